@@ -41,6 +41,9 @@ use std::time::Duration;
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
 const RETRY_MAX: Duration = Duration::from_millis(500);
+/// The settings of contexts in all held requests together: the holder reads the calls of all gateways in
+/// one answer of the store (ADR 0036).
+const HELD_SETTINGS_MIB_MAX: usize = 1;
 
 /// Which drivers are linked, so that a written job can be hinted to its driver.
 pub(crate) type DriverLinks = BTreeMap<ContextId, Identity>;
@@ -74,6 +77,8 @@ enum Next {
 #[derive(Clone, Debug)]
 struct Held {
     asked: Asked,
+    /// Of the context that it asks for, if any.
+    settings_bytes: usize,
     deadline: Time,
     /// What it looks at when something changes.
     watches: Query,
@@ -95,6 +100,7 @@ pub(crate) struct Gateway {
 impl Gateway {
     /// Takes a request of the host, or refuses it at once (C6).
     pub(crate) fn take(&mut self, shared: &mut Shared, command: Command) {
+        let settings_bytes = settings_bytes(&command);
         let (request, asked, wait) = match command {
             Command::Call { request, call } => {
                 let hold = shared.times().gateway_hold;
@@ -126,14 +132,13 @@ impl Gateway {
             }
             Command::Leave => return,
         };
-        let more = usize::from(planted!(OneHeldTooMany));
-        if self.held.len() >= shared.limits().held_max.saturating_add(more) {
-            let limit = format!("{} requests held by this server", shared.limits().held_max);
+        if let Some(limit) = self.limit_against(shared, settings_bytes) {
             answer(shared, request, Answer::TooMany { limit });
             return;
         }
         let held = Held {
             asked,
+            settings_bytes,
             deadline: shared.now.after(wait),
             watches: Query::default(),
             busy: false,
@@ -144,6 +149,19 @@ impl Gateway {
         };
         self.held.insert(request, held);
         self.go_on(shared, request);
+    }
+
+    /// The limit that one more request with so many bytes of settings would pass, in words.
+    fn limit_against(&self, shared: &Shared, settings_bytes: usize) -> Option<String> {
+        let max = shared.limits().held_max;
+        let more = usize::from(planted!(OneHeldTooMany));
+        if self.held.len() >= max.saturating_add(more) {
+            return Some(format!("{max} requests held by this server"));
+        }
+        let all = self.held.values().map(|held| held.settings_bytes);
+        let max = HELD_SETTINGS_MIB_MAX;
+        (settings_bytes > 0 && all.sum::<usize>().saturating_add(settings_bytes) > max << 20)
+            .then(|| format!("{max} MiB of contexts' settings in requests held by this server"))
     }
 
     /// How many requests are held.
@@ -404,4 +422,13 @@ fn read_key(record: &KeyRecord, request_digest: &str) -> KeyAnswer {
 
 fn watch(keys: impl IntoIterator<Item = Key>) -> Query {
     Query::keys(keys)
+}
+
+/// Bytes of the settings of the context that a request asks for.
+fn settings_bytes(command: &Command) -> usize {
+    match command {
+        Command::Call { call, .. } => call.operation.settings_bytes(),
+        Command::Submit { job, .. } => job.adhoc.as_ref().map_or(0, |own| own.settings.len()),
+        Command::KillJob { .. } | Command::Forget { .. } | Command::Leave => 0,
+    }
 }

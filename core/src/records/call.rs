@@ -35,6 +35,14 @@ impl CallOperation {
             Self::CreateContext { name, .. } | Self::DeleteContext { name } => name,
         }
     }
+
+    /// Bytes of the settings that the call carries.
+    pub(crate) const fn settings_bytes(&self) -> usize {
+        match self {
+            Self::CreateContext { settings, .. } => settings.len(),
+            Self::DeleteContext { .. } => 0,
+        }
+    }
 }
 
 /// How far a call is (C2).

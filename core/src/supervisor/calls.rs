@@ -21,6 +21,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The settings of all live contexts together: they are read in one answer of the store (ADR 0036).
+const LIVE_SETTINGS_MIB_MAX: usize = 4;
+
 /// What an open call leads to.
 enum Decision {
     /// It is answered, and nothing else changes.
@@ -104,13 +107,8 @@ impl Supervisor {
                 self.settles(transaction, &layout, call, CallOutcome::ContextExists)
             }
             (CallOperation::CreateContext { .. }, None) => {
-                let max = shared.limits().contexts_max;
-                let more = usize::from(planted!(ContextTooMany));
-                let live = self.view.contexts.len().saturating_add(self.being_made());
-                if live >= max.saturating_add(more) {
-                    let outcome = CallOutcome::TooMany {
-                        limit: format!("{max} live contexts"),
-                    };
+                if let Some(limit) = self.limit_against(shared, &call.value.operation) {
+                    let outcome = CallOutcome::TooMany { limit };
                     return self.settles(transaction, &layout, call, outcome);
                 }
                 let transaction = create(shared, transaction, &layout, call);
@@ -130,12 +128,26 @@ impl Supervisor {
         }
     }
 
-    /// Contexts whose creation is being committed.
-    fn being_made(&self) -> usize {
-        let changed = self.busy_calls.values().flatten();
-        changed
-            .filter(|name| self.view.named(name).is_none())
-            .count()
+    /// The limit of the cluster that one more context would pass, in words.
+    fn limit_against(&self, shared: &Shared, creation: &CallOperation) -> Option<String> {
+        let (contexts, calls) = (&self.view.contexts, &self.view.calls);
+        let max = shared.limits().contexts_max;
+        let more = usize::from(planted!(ContextTooMany));
+        if contexts.len().saturating_add(self.being_made().count()) >= max.saturating_add(more) {
+            return Some(format!("{max} live contexts"));
+        }
+        let live = contexts.values().map(|one| one.value.settings.len());
+        let coming = self.being_made().filter_map(|id| calls.get(id));
+        let coming = coming.map(|call| &call.value.operation).chain([creation]);
+        let bytes: usize = live.chain(coming.map(CallOperation::settings_bytes)).sum();
+        (bytes > LIVE_SETTINGS_MIB_MAX << 20)
+            .then(|| format!("{LIVE_SETTINGS_MIB_MAX} MiB of settings in all live contexts"))
+    }
+
+    /// The calls whose creation of a context is being committed.
+    fn being_made(&self) -> impl Iterator<Item = &CallId> {
+        let busy = self.busy_calls.iter();
+        busy.filter_map(|(id, name)| self.view.named(name.as_ref()?).is_none().then_some(id))
     }
 
     /// Whether a call was accepted for a context that is gone: that ended while the call was known as

@@ -23,6 +23,7 @@ mod office;
 mod quiet;
 mod races;
 mod refounding;
+mod room;
 mod roster;
 mod singleton;
 mod splits;

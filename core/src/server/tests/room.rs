@@ -1,0 +1,66 @@
+//! The holder reads all calls and contexts in one answer of the store: their settings are bounded
+//! together (ADR 0036).
+
+use super::estate::{call_id, context_id, creation, deletion, gateway, new_job};
+use super::world::{World, layout, secs};
+use crate::input::{Command, Input, NewAdhoc, RequestId};
+use crate::output::Answer;
+use crate::records::call::{CallOperation, CallOutcome};
+
+/// Sixteen of these are a mebibyte.
+fn large_settings() -> String {
+    "x".repeat(64 * 1024)
+}
+
+fn large(n: u64) -> CallOperation {
+    CallOperation::CreateContext {
+        name: format!("c{n}"),
+        settings: large_settings(),
+        adhoc: false,
+    }
+}
+
+#[test]
+fn settings_of_live_contexts_and_of_those_being_made_are_bounded_together() {
+    let mut world = World::holder();
+    world.hold(layout().context(&context_id(64)));
+    for n in 1..=64 {
+        world.others_call(n, large(n));
+        assert_eq!(world.settled(n), None);
+    }
+    world.others_call(65, creation("small"));
+    let limit = "4 MiB of settings in all live contexts".to_owned();
+    assert_eq!(world.settled(65), Some(CallOutcome::TooMany { limit }));
+
+    world.others_call(66, deletion("c1"));
+    world.others_call(67, large(67));
+    assert!(world.context(67).is_some(), "one that ended made room");
+}
+
+#[test]
+fn a_gateway_bounds_the_settings_that_it_holds_and_still_takes_deletions() {
+    let mut world = gateway();
+    for n in 1..=15 {
+        world.asks(n, large(n));
+    }
+    let mut job = new_job(16, false);
+    job.adhoc = Some(NewAdhoc {
+        call: call_id(16),
+        settings: large_settings(),
+        wait: secs(30),
+    });
+    world.submits_job(16, job);
+    assert_eq!(world.answers, []);
+    world.forget();
+    world.asks(17, creation("small"));
+    let limit = "1 MiB of contexts' settings in requests held by this server".to_owned();
+    assert_eq!(world.answer_to(17), Some(&Answer::TooMany { limit }));
+    assert_eq!(world.commits, []);
+
+    world.asks(18, deletion("c1"));
+    assert!(world.call(18).is_some());
+    let request = RequestId(1);
+    world.tell(Input::Command(Command::Forget { request }));
+    world.asks(19, large(19));
+    assert!(world.call(19).is_some(), "one that is over made room");
+}
