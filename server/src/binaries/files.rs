@@ -358,20 +358,29 @@ mod tests {
         let store = FileBinaries::open(temporary.path()).unwrap();
         let path = store.path("a").unwrap();
         let day = Duration::from_secs(86_400);
-        let mut deleted = 0;
-        for round in 0..300 {
+        // Who is first is up to the machine: the sweep's lead grows until it has won at least once.
+        let (mut round, mut deleted, mut lead) = (0, 0, Duration::ZERO);
+        while round < 300 || deleted == 0 {
+            round += 1;
+            assert!(
+                round < 3_000,
+                "nothing was ever deleted: this proves nothing"
+            );
             store.put("a", content("x")).await.unwrap();
             let file = File::options().append(true).open(&path).unwrap();
             file.set_modified(SystemTime::now() - day).unwrap();
             let sweeping = store.clone();
             let sweep = tokio::spawn(async move { sweeping.delete_older("a", day).await.unwrap() });
-            // Sometimes the one is first, sometimes the other.
-            std::thread::sleep(Duration::from_micros(20 * (round % 10)));
+            std::thread::sleep(lead);
             store.put("a", content("x")).await.unwrap();
-            deleted += u32::from(sweep.await.unwrap());
+            if sweep.await.unwrap() {
+                deleted += 1;
+                lead /= 2;
+            } else {
+                lead += Duration::from_micros(20);
+            }
             assert!(path.exists(), "a put that was answered is lost");
         }
-        assert!(deleted > 0, "nothing was ever deleted: this proves nothing");
     }
 
     #[tokio::test]
