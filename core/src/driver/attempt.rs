@@ -5,7 +5,6 @@ use super::desk::{Desk, look};
 use super::ending::{Reason, stops_on_job_error};
 use super::life::{Life, Written};
 use super::listing::Scope;
-use super::room::Queue;
 use super::slots::Jobs;
 use super::take::{Standing, is_stopping, standing};
 use crate::input::Ticket;
@@ -211,7 +210,6 @@ impl Attempt {
             return;
         }
         self.reason = Some(reason);
-        self.life.take_back_room(desk.now);
         if self.engine.is_up() {
             self.engine = Engine::Stopping { since: desk.now };
             desk.outbox.push(Output::Effect(Effect::StopEngine));
@@ -259,11 +257,7 @@ impl Attempt {
         }
         self.conclude(desk);
         let takes_jobs = self.engine.is_ready() && self.reason.is_none();
-        let queue = if takes_jobs {
-            self.jobs.queue
-        } else {
-            Queue::default()
-        };
+        let queue = takes_jobs.then_some(self.jobs.queue);
         self.life.pump(self.fence, queue, &mut self.jobs.room, desk);
         if !is_settled {
             self.jobs.write(self.fence, desk);

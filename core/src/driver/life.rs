@@ -62,13 +62,6 @@ impl Life {
         self.wanted = phase;
     }
 
-    /// Servers queue jobs by themselves as long as it offers them room (ADR 0022): that is over now.
-    pub(super) fn take_back_room(&mut self, now: Time) {
-        if self.record.room > 0 {
-            self.stamp_at = now;
-        }
-    }
-
     /// Whether it was told to say that the driver is about to exit.
     pub(super) const fn says_ended(&self) -> bool {
         matches!(self.wanted, DriverPhase::Ended { .. })
@@ -85,11 +78,19 @@ impl Life {
     }
 
     /// Writes when there is something to say, a stamp is due, or the room in the queue should be shared
-    /// out anew.
-    pub(super) fn pump(&mut self, fence: Version, queue: Queue, room: &mut Room, desk: &mut Desk) {
-        let places = Room::places(queue, desk);
+    /// out anew. A context that takes no jobs has no `queue`: servers queue jobs by themselves for as long as
+    /// the record offers them room (ADR 0022), so that is taken back.
+    pub(super) fn pump(
+        &mut self,
+        fence: Version,
+        queue: Option<Queue>,
+        room: &mut Room,
+        desk: &mut Desk,
+    ) {
+        let places = queue.map_or(0, |queue| Room::places(queue, desk));
         let news = self.record.phase != self.wanted
             || desk.now >= self.stamp_at
+            || (queue.is_none() && self.record.room > 0)
             || room.is_past(places, desk);
         if !news || self.due().is_none() || !desk.store.is_open() {
             return;
@@ -165,6 +166,7 @@ impl Life {
         self.version = found.version;
         self.record.count = self.record.count.max(found.value.count);
         self.record.phase = found.value.phase;
+        self.record.room = found.value.room;
         self.record.rest = found.value.rest;
         let mine = found.value.driver == Some(desk.launch.identity.incarnation);
         if mine && self.says_ended() && self.record.phase == self.wanted {

@@ -2,13 +2,11 @@
 
 use super::world::{Answers, World, context, context_id, job, server};
 use crate::config::Config;
-use crate::identity::Role;
+use crate::identity::{ClusterId, Role};
 use crate::input::{EffectReport, Input, LinkEvent};
 use crate::membership::Status;
 use crate::output::{Effect, StopReason};
-use crate::records::cluster::ClusterRecord;
-use crate::records::encode;
-use crate::records::key;
+use crate::records::cluster::Secret;
 use crate::wire::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -177,11 +175,10 @@ fn no_server_left_is_no_reason_to_end() {
     let mut world = World::ready(&context());
     world.link(1);
     world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
-    let mut cluster: ClusterRecord = world.get(&key::cluster()).unwrap().value;
-    cluster.roster.generation = cluster.roster.generation.next();
-    cluster.roster.listed.clear();
-    let text = encode(&cluster);
-    world.other(|transaction| transaction.put_any(key::cluster(), text));
+    world.change_cluster(|cluster| {
+        cluster.roster.generation = cluster.roster.generation.next();
+        cluster.roster.listed.clear();
+    });
     world.pass(Duration::from_secs(900));
     assert_eq!(world.stop, None);
     world.submit(&job(1));
@@ -208,11 +205,10 @@ fn it_dials_servers_that_came_after_it_started() {
         .collect();
     assert_eq!(ports, BTreeSet::from([1, 2, 3]));
     // A new roster says more than what was heard from a server that it does not list.
-    let mut cluster: ClusterRecord = world.get(&key::cluster()).unwrap().value;
-    cluster.roster.generation = cluster.roster.generation.next();
-    cluster.roster.listed = vec![server(2)];
-    let text = encode(&cluster);
-    world.other(|transaction| transaction.put_any(key::cluster(), text));
+    world.change_cluster(|cluster| {
+        cluster.roster.generation = cluster.roster.generation.next();
+        cluster.roster.listed = vec![server(2)];
+    });
     let ports: BTreeSet<u16> = world.dials[before + 1]
         .iter()
         .map(crate::identity::Address::port)
@@ -249,4 +245,47 @@ fn its_view_shows_itself_and_whom_it_is_connected_with() {
         view.not_ready.as_deref(),
         Some("the engine of context ctx is not ready")
     );
+}
+
+#[test]
+fn e9_each_secret_of_its_cluster_is_handed_to_the_transport_once_and_none_of_another() {
+    let mut world = World::ready(&context());
+    world.change_cluster(|cluster| cluster.roster.listed.push(server(9)));
+    world.change_cluster(|cluster| cluster.secret = Secret("new".into()));
+    world.change_cluster(|cluster| {
+        cluster.id = ClusterId::new("two");
+        cluster.secret = Secret("foreign".into());
+    });
+    let given = world.credentials.iter().flatten();
+    let secrets: Vec<&str> = given.map(|one| one.secret.0.as_str()).collect();
+    assert_eq!(secrets, ["secret", "new"]);
+    let warning = "`cluster` is of cluster two, this driver is of one";
+    assert_eq!(world.warnings(), [warning]);
+}
+
+#[test]
+fn a_server_gets_a_beat_as_soon_as_it_is_linked() {
+    let mut world = World::ready(&context());
+    for port in [1, 2, 2] {
+        world.link(port);
+    }
+    let beaten: Vec<_> = world.sent.iter().map(|(to, _)| to.clone()).collect();
+    assert_eq!(beaten, [server(1), server(2)]);
+}
+
+#[test]
+fn a_refusal_by_a_dialled_server_is_said_once_until_it_changes_or_was_over() {
+    let mut world = World::ready(&context());
+    let rejects = |world: &mut World, port, reason: &str| {
+        let (address, reason) = (server(port).address, reason.to_owned());
+        world.tell(Input::Link(LinkEvent::Rejected { address, reason }));
+    };
+    for (port, reason) in [(1, "old"), (1, "old"), (9, "not dialled"), (1, "foreign")] {
+        rejects(&mut world, port, reason);
+    }
+    world.link(1);
+    rejects(&mut world, 1, "foreign");
+    let said = ["old", "foreign", "foreign"];
+    let said = said.map(|why| format!("10.0.0.1:1 refused this driver: {why}"));
+    assert_eq!(world.warnings(), said);
 }

@@ -157,11 +157,40 @@ fn an_adhoc_context_that_gets_no_job_stops_after_its_idle_time() {
     assert_eq!(world.count(&Effect::StopEngine), 0);
 }
 
-#[test]
-fn a_job_error_ends_the_context_that_says_so() {
+fn stopping_on_error() -> World {
     let mut record = context();
     record.settings = r#"{"stop-context-on-job-error":true}"#.into();
-    let mut world = World::ready(&record);
+    World::ready(&record)
+}
+
+/// lifecycle.md 7, step 6.
+#[test]
+fn a_failed_validation_ends_the_context_that_says_so_and_stays_the_reason() {
+    let mut world = stopping_on_error();
+    world.submit(&job(1));
+    let error = JobError::new("E", "no input");
+    let (job, refusal) = (job_id(1), JobRefusal::ValidationFailed { error });
+    let why = format!("Job {job} failed, and `stop-context-on-job-error` is set: no input");
+    world.report(EffectReport::JobRefused { job, refusal });
+    assert_eq!(world.count(&Effect::StopEngine), 1);
+    world.change_context(|one| one.state = ContextState::Stopping);
+    world.engine_ended(true);
+    assert!(ended(false, Some(&why), &world.life().phase));
+}
+
+#[test]
+fn the_error_of_a_job_that_has_finished_ends_no_context() {
+    let mut world = stopping_on_error();
+    world.submit(&job(1));
+    world.finish(1, "1");
+    let (job, error) = (job_id(1), JobError::new("E", "late"));
+    world.report(EffectReport::JobFailed { job, error });
+    assert_eq!(world.count(&Effect::StopEngine), 0);
+}
+
+#[test]
+fn a_job_error_ends_the_context_that_says_so() {
+    let mut world = stopping_on_error();
     world.submit(&job(1));
     world.submit(&job(2));
     world.running(1);
@@ -292,4 +321,18 @@ fn the_bound_of_slots_is_the_contexts() {
     world.submit(&job(2));
     let refusal = JobRefusal::NoSlots { max: 1 };
     assert_eq!(world.open(2).unwrap().state, JobState::Refused { refusal });
+}
+
+/// J4, J5: the holder clears the owner once `life` says so, and no end of a job is accepted then.
+#[test]
+fn a_driver_says_that_it_has_ended_only_after_a_job_that_it_was_not_told_of() {
+    let mut world = World::ready(&context());
+    world.watched = false;
+    world.submit(&job(1));
+    world.answers = Answers::Held;
+    world.engine_ended(false);
+    assert!(world.open(1).unwrap().state.is_final());
+    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
+    world.release();
+    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
 }

@@ -3,7 +3,7 @@
 use super::world::{Answers, World, context, context_id, job, job_id};
 use crate::identity::{JobId, hour_of};
 use crate::input::EffectReport;
-use crate::output::{ClusterEvent, Effect};
+use crate::output::Effect;
 use crate::records::job::{JobContextRecord, JobError, JobRefusal, JobState, Payload};
 use crate::records::long_lived::{LIFE_HOURS, LongLivedRecord};
 
@@ -257,8 +257,7 @@ fn a_record_that_cannot_be_read_is_reported_once_and_passed_over() {
     world.submit(&job(1));
     world.submit(&job(2));
     assert_eq!(world.started(), [job_id(1), job_id(2)]);
-    let warnings = |event: &&ClusterEvent| matches!(event, ClusterEvent::Warning { .. });
-    assert_eq!(world.events.iter().filter(warnings).count(), 1);
+    assert_eq!(world.warnings().len(), 1);
 }
 
 #[test]

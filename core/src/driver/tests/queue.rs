@@ -3,12 +3,11 @@
 use super::world::{Answers, World, context, job, job_id, server};
 use crate::config::Config;
 use crate::identity::JobId;
-use crate::input::{EffectReport, Input};
-use crate::records::cluster::ClusterRecord;
+use crate::input::{Command, EffectReport, Input};
 use crate::records::context::ContextState;
-use crate::records::job::{JobError, JobRefusal, JobState};
+use crate::records::job::{JobError, JobRefusal, JobState, Payload};
+use crate::records::key;
 use crate::records::transaction::Change;
-use crate::records::{encode, key};
 use std::time::Duration;
 
 /// A ready driver with one slot and room for so many jobs behind it.
@@ -177,9 +176,7 @@ fn a_server_that_comes_gets_its_share_of_the_room_and_no_more() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
     assert_eq!(room(&world), 49);
-    let mut cluster: ClusterRecord = world.get(&key::cluster()).unwrap().value;
-    cluster.roster.listed.push(server(9));
-    world.other(|transaction| transaction.put_any(key::cluster(), encode(&cluster)));
+    world.change_cluster(|cluster| cluster.roster.listed.push(server(9)));
     assert_eq!(room(&world), 33);
 }
 
@@ -235,4 +232,79 @@ fn a_driver_heeds_its_own_context_and_the_roster() {
         assert_eq!(heeded.has(&Change::Record(key.clone())), is_heeded, "{key}");
     }
     assert!(heeded.has(&Change::Everything));
+}
+
+/// Jobs that servers queued by that offer would be acknowledged, and never run.
+#[test]
+fn an_offer_that_is_being_written_when_the_context_ends_is_taken_back() {
+    for answers in [Answers::Held, Answers::Lost] {
+        let mut world = world(100);
+        world.submit(&job(1));
+        world.answers = answers;
+        world.submit(&job(2));
+        assert_eq!(room(&world), 49);
+        world.tell(Input::Command(Command::Leave));
+        world.release();
+        world.pass(Duration::from_secs(1));
+        assert_eq!(room(&world), 0, "{answers:?}");
+    }
+}
+
+#[test]
+fn a_queue_holds_eight_mebibytes_of_configurations() {
+    let mut world = world(1_000);
+    for number in 1..=130 {
+        let mut large = job(number);
+        large.config = Payload::Inline("x".repeat(64 * 1024));
+        world.submit(&large);
+    }
+    assert!(world.open(129).unwrap().queued, "one runs, 128 wait");
+    let refusal = JobRefusal::NoSlots { max: 1 };
+    assert_eq!(
+        world.open(130).unwrap().state,
+        JobState::Refused { refusal }
+    );
+}
+
+#[test]
+fn the_place_of_a_job_that_starts_goes_to_one_that_came_meanwhile() {
+    let mut world = world(1);
+    (1..=2).for_each(|number| world.submit(&job(number)));
+    world.answers = Answers::Held;
+    world.finish(1, "1");
+    world.submit(&job(3));
+    world.release();
+    assert_eq!(world.started(), [job_id(1), job_id(2)]);
+    assert!(world.open(3).unwrap().queued);
+}
+
+#[test]
+fn a_waiting_job_whose_record_is_removed_never_starts() {
+    let mut world = world(2);
+    (1..=3).for_each(|number| world.submit(&job(number)));
+    world.remove(2);
+    world.finish(1, "1");
+    assert_eq!(world.started(), [job_id(1), job_id(3)]);
+}
+
+#[test]
+fn a_job_whose_record_is_removed_frees_its_slot_when_the_engine_refuses_it() {
+    let mut world = world(1);
+    (1..=2).for_each(|number| world.submit(&job(number)));
+    world.remove(1);
+    assert_eq!(world.started(), [job_id(1)]);
+    let (job, refusal) = (job_id(1), JobRefusal::ClassNotFound);
+    world.report(EffectReport::JobRefused { job, refusal });
+    assert_eq!(world.started(), [job_id(1), job_id(2)]);
+}
+
+#[test]
+fn an_end_that_has_no_record_to_be_stored_in_frees_its_slot() {
+    let mut world = world(1);
+    (1..=2).for_each(|number| world.submit(&job(number)));
+    world.watched = false;
+    world.remove(1);
+    world.finish(1, "1");
+    assert_eq!(world.started(), [job_id(1), job_id(2)]);
+    assert!(world.warnings()[0].ends_with("was removed before its end was stored"));
 }

@@ -1,8 +1,10 @@
 //! W4, J4, B1: the store answers late, twice, or not at all.
 
-use super::world::{Answers, World, context, job, job_id};
+use super::world::{Answers, World, context, context_id, job, job_id};
 use crate::input::Input;
 use crate::output::ClusterEvent;
+use crate::records::context::DriverPhase;
+use crate::records::encode;
 use crate::records::job::{JobState, Payload};
 use crate::records::transaction::{Change, CommitOutcome};
 use std::time::Duration;
@@ -195,4 +197,48 @@ fn only_jobs_that_changed_are_read() {
     assert_eq!(world.started().len(), 5);
     world.tell(Input::StoreChanged(Change::Everything));
     assert_eq!(world.listings, before + 1);
+}
+
+#[test]
+fn w4_a_last_word_that_never_arrived_is_said_again_before_the_driver_exits() {
+    let mut world = World::ready(&context());
+    world.answers = Answers::Dropped;
+    world.engine_ended(false);
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.stop, None);
+    world.answers = Answers::AtOnce;
+    world.pass(Duration::from_secs(2));
+    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+    assert!(world.stop.is_some());
+}
+
+/// E8: the driver that hears no server would give up after four minutes without one.
+#[test]
+fn w4_a_sign_of_life_whose_answer_was_lost_counts_once_it_is_read() {
+    let mut world = World::ready(&context());
+    let before = world.life().count;
+    world.answers = Answers::Lost;
+    world.pass(Duration::from_secs(330));
+    assert_eq!(world.life().count, before + 5);
+    assert_eq!(world.stop, None);
+}
+
+#[test]
+fn a_record_that_names_another_job_than_its_key_is_reported_and_not_run() {
+    let mut world = World::ready(&context());
+    let key = world.layout.job(&context_id(), &job_id(1));
+    let warning = format!("record `{key}` says that it is job {}", job_id(2));
+    world.other(|transaction| transaction.create(key, encode(&job(2))));
+    assert_eq!(world.started(), []);
+    assert_eq!(world.warnings(), [warning]);
+}
+
+#[test]
+fn a_context_that_cannot_be_read_any_more_is_reported_and_goes_on() {
+    let mut world = World::ready(&context());
+    let key = world.layout.context(&context_id());
+    world.other(|transaction| transaction.put_any(key, "{".into()));
+    assert!(world.warnings()[0].contains("cannot be read as a context"));
+    world.submit(&job(1));
+    assert_eq!(world.started(), [job_id(1)]);
 }

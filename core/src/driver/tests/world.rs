@@ -4,7 +4,7 @@ use crate::config::Config;
 use crate::driver::{DriverLaunch, DriverProcess};
 use crate::identity::{Address, ClusterId, ContextId, Identity, Incarnation, JobId};
 use crate::input::{EffectReport, Input, LinkEvent};
-use crate::output::{ClusterEvent, Effect, Output, StopReason};
+use crate::output::{ClusterEvent, Credentials, Effect, Output, StopReason};
 use crate::records::cluster::{ClusterRecord, Generation, Roster, Secret};
 use crate::records::content::Record;
 use crate::records::context::{
@@ -58,6 +58,7 @@ pub(super) struct World {
     pub(super) listings: usize,
     pub(super) events: Vec<ClusterEvent>,
     pub(super) dials: Vec<BTreeSet<Address>>,
+    pub(super) credentials: Vec<Option<Credentials>>,
     pub(super) sent: Vec<(Identity, Message)>,
     pub(super) stop: Option<StopReason>,
     queue: VecDeque<Input>,
@@ -180,6 +181,7 @@ impl World {
             listings: 0,
             events: Vec::new(),
             dials: Vec::new(),
+            credentials: Vec::new(),
             sent: Vec::new(),
             stop: None,
             queue: VecDeque::new(),
@@ -272,7 +274,8 @@ impl World {
             Output::Dial { addresses } => self.dials.push(addresses),
             Output::Send { to, message } => self.sent.push((to, message)),
             Output::Stop(reason) => self.stop = Some(reason),
-            Output::Credentials(_) | Output::Answer { .. } => {}
+            Output::Credentials(credentials) => self.credentials.push(credentials),
+            Output::Answer { .. } => {}
             Output::Beat(_) => panic!("a driver has no beats of servers"),
         }
     }
@@ -362,11 +365,24 @@ impl World {
         self.other(|transaction| transaction.put_any(key, encode(&record)));
     }
 
+    /// Somebody removes a job's record by hand.
+    pub(super) fn remove(&mut self, number: u16) {
+        let key = self.layout.job(&context_id(), &job_id(number));
+        let version = self.get::<JobRecord>(&key).unwrap().version;
+        self.other(|transaction| transaction.delete(key, version));
+    }
+
     pub(super) fn change_context(&mut self, change: impl FnOnce(&mut ContextRecord)) {
         let key = self.layout.context(&context_id());
         let mut record: ContextRecord = self.get(&key).unwrap().value;
         change(&mut record);
         self.other(|transaction| transaction.put_any(key, encode(&record)));
+    }
+
+    pub(super) fn change_cluster(&mut self, change: impl FnOnce(&mut ClusterRecord)) {
+        let mut record: ClusterRecord = self.get(&key::cluster()).unwrap().value;
+        change(&mut record);
+        self.other(|transaction| transaction.put_any(key::cluster(), encode(&record)));
     }
 
     pub(super) fn change_owner(&mut self, change: impl FnOnce(&mut OwnerRecord)) {
@@ -417,6 +433,14 @@ impl World {
             _ => None,
         });
         started.collect()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<&str> {
+        let texts = self.events.iter().filter_map(|event| match event {
+            ClusterEvent::Warning { text } => Some(text.as_str()),
+            _ => None,
+        });
+        texts.collect()
     }
 
     pub(super) fn count(&self, effect: &Effect) -> usize {
