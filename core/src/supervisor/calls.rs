@@ -36,6 +36,7 @@ impl Supervisor {
     pub(super) fn decide_calls(&mut self, shared: &mut Shared) {
         let now = shared.now;
         self.call_retries.retain(|_, at| *at > now);
+        self.keyless.retain(|id| self.view.calls.contains_key(id));
         if let Some(at) = self.call_retries.values().min().copied() {
             self.wake(at);
         }
