@@ -442,3 +442,15 @@ fn a_store_that_was_away_delays_and_a_damaged_record_is_named_and_stays() {
     let named = format!("{:?}", world.events);
     assert!(named.contains(damaged.as_str()), "{named}");
 }
+
+#[test]
+fn a_pass_comes_once_an_hour_and_only_the_first_of_a_day_looks_far_back() {
+    let mut world = holder();
+    let [first, between, second] = [40, 20, 40].map(|minutes| {
+        world.pages = 0;
+        world.pass(secs(minutes * 60));
+        world.pages
+    });
+    assert_eq!(between, 0);
+    assert!(0 < second && second < first / 4, "{first}, then {second}");
+}

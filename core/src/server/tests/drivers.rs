@@ -7,6 +7,7 @@ use crate::identity::{Identity, Incarnation};
 use crate::input::{Input, LinkEvent};
 use crate::output::Effect;
 use crate::records::context::ContextState;
+use crate::server::DRIVERS_MAX;
 use crate::wire::Message;
 
 fn reports(world: &World) -> Vec<Identity> {
@@ -190,4 +191,16 @@ fn e8_a_server_that_is_not_listed_confirms_nothing() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
     world.driver_beats(1, 1);
     assert_eq!(confirmed(&world), [0; 0]);
+}
+
+#[test]
+fn the_drivers_that_a_server_remembers_are_bounded_and_linked_ones_stay() {
+    let mut world = World::member(2, &[1, 2], 1);
+    world.driver_is_linked(1);
+    for number in 0..2 * DRIVERS_MAX as u64 {
+        let driver = Incarnation(1_000_000 + number);
+        world.says(&s(1), Message::DriverSeen { driver });
+        assert!(world.server.drivers.len() <= DRIVERS_MAX);
+    }
+    assert!(world.server.drivers.contains_key(&driver().incarnation));
 }

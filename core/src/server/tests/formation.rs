@@ -1,5 +1,6 @@
 //! Starting servers: contacts, founding, joining (protocol.md F1 to F3, F6 to F8; seed-join.md J).
 
+use super::races::warnings;
 use super::world::{Say, World, config, ms, s, secs};
 use crate::config::seed_digest;
 use crate::input::{Command, Input, LinkEvent, NewCall, RequestId};
@@ -345,11 +346,7 @@ fn f6_another_seed_list_is_noticed_at_the_first_contact() {
             },
         );
     }
-    let warned = world.events.iter().filter_map(|event| match event {
-        ClusterEvent::Warning { text } => Some(text.clone()),
-        _ => None,
-    });
-    let warned: Vec<_> = warned.collect();
+    let warned = warnings(&world);
     assert_eq!(warned.len(), 1);
     assert!(
         warned[0].starts_with("10.0.0.1:2 has another seed list"),
@@ -453,4 +450,24 @@ fn f2_who_is_listed_already_is_not_listed_again() {
     );
     world.pass(secs(2));
     assert_eq!(world.written(&key::cluster()), [[""; 0]; 0]);
+}
+
+#[test]
+fn f6_a_starting_server_learns_of_another_seed_list_from_any_answer() {
+    let (generation, reason) = (Generation(3), NackReason::Joining);
+    let seeds = || "other".to_owned();
+    for answer in [
+        Message::ContactAck {
+            seeds: seeds(),
+            generation,
+        },
+        Message::ContactNack {
+            seeds: seeds(),
+            reason,
+        },
+    ] {
+        let mut world = World::newcomer(&s(3), &[1], 1);
+        world.says(&s(1), answer);
+        assert!(warnings(&world)[0].starts_with("10.0.0.1:1 has another seed list"));
+    }
 }

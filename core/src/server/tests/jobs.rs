@@ -22,7 +22,7 @@ fn ops(list: &[&str]) -> Vec<String> {
     list.iter().map(text).collect()
 }
 
-fn kill(world: &mut World, request: u64, n: u64) {
+pub(super) fn kill(world: &mut World, request: u64, n: u64) {
     let (request, job) = (RequestId(request), job_id(n));
     world.tell(Input::Command(Command::KillJob { request, job }));
 }

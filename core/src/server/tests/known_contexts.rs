@@ -1,7 +1,7 @@
 //! J1 and J2 for a context that took a job of this server before: written without a look, under
 //! guards on what was seen, and acknowledged with that while there is room in the queue.
 
-use super::estate::{context_id, is_running, job_key};
+use super::estate::{context_id, deletion, is_running, job_key};
 use super::world::{Say, World, layout};
 use crate::output::Answer;
 use crate::records::context::{ContextState, LifeRecord};
@@ -93,4 +93,13 @@ fn j2_a_lost_answer_to_a_queued_job_is_settled_by_its_record() {
     world.let_go(Say::Lost);
     let answer = Answer::JobAccepted(Box::new(world.live_job(2).unwrap()));
     assert_eq!(world.answer_to(2), Some(&answer));
+}
+
+#[test]
+fn a_context_that_is_seen_to_stop_gets_no_job_written_in_vain() {
+    let mut world = World::with_context();
+    world.submits(1, true);
+    world.asks(9, deletion("etl"));
+    world.submits(2, false);
+    assert!(world.written(&job_key(2)).is_empty());
 }

@@ -68,7 +68,7 @@ fn s3_the_office_is_granted_to_nobody_who_is_not_heard() {
 }
 
 /// Another server says in its gossip that it leaves.
-fn says_that_it_leaves(world: &mut World, n: u16) {
+pub(super) fn says_that_it_leaves(world: &mut World, n: u16) {
     let mut theirs = Membership::new(s(n), String::new());
     theirs.adopt(&world.roster().unwrap());
     assert!(theirs.set_leaving(&s(n)));

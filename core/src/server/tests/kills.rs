@@ -1,0 +1,54 @@
+//! Kills whose job does not simply end (protocol.md J3, B2).
+
+use super::estate::{job_id, job_key};
+use super::jobs::kill;
+use super::world::{World, layout, secs};
+use crate::output::Answer;
+use crate::records::job::{JobRefusal, JobState};
+
+fn with_job(state: JobState) -> World {
+    let mut world = World::with_context();
+    world.puts_job(1, state);
+    world
+}
+
+#[test]
+fn j3_two_kills_are_one_write_and_both_clients_are_told_that_it_goes_on() {
+    let mut world = with_job(JobState::Running);
+    kill(&mut world, 5, 1);
+    kill(&mut world, 6, 1);
+    assert_eq!(world.written(&job_key(1)).len(), 1);
+    world.pass(secs(3));
+    let goes_on = Answer::JobWaiting { job: job_id(1) };
+    assert_eq!([5, 6].map(|n| world.answer_to(n)), [Some(&goes_on); 2]);
+}
+
+#[test]
+fn j3_a_kill_that_was_written_goes_on_though_nothing_is_read_afterwards() {
+    let mut world = with_job(JobState::Running);
+    world.watched = false;
+    kill(&mut world, 5, 1);
+    world.store_away = true;
+    world.pass(secs(3));
+    let job = job_id(1);
+    assert_eq!(world.answer_to(5), Some(&Answer::JobWaiting { job }));
+}
+
+#[test]
+fn j3_a_refused_job_is_not_there_to_be_killed() {
+    let refusal = JobRefusal::ClassNotFound;
+    let mut world = with_job(JobState::Refused { refusal });
+    kill(&mut world, 5, 1);
+    assert_eq!(world.answer_to(5), Some(&Answer::JobNotFound));
+    assert!(!world.live_job(1).unwrap().kill);
+}
+
+#[test]
+fn b2_a_job_that_is_missed_twice_and_seen_between_is_not_gone() {
+    let mut world = with_job(JobState::Running);
+    world.torn = Some(job_key(1));
+    kill(&mut world, 5, 1);
+    world.torn = Some(layout().done(&job_id(1)));
+    world.job_is_done(1, JobState::Killed);
+    assert!(matches!(world.answer_to(5), Some(Answer::JobDone(_))));
+}

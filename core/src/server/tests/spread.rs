@@ -1,0 +1,100 @@
+//! What is passed on at once, and not with the next second's gossip or the next look (design.md 7).
+
+use super::estate::{call_id, creation, gateway};
+use super::joining::asks_to_join;
+use super::leave::says_that_it_leaves;
+use super::world::{World, layout, ms, s, secs};
+use crate::identity::Identity;
+use crate::input::{Input, LinkEvent};
+use crate::output::ClusterEvent;
+use crate::records::cluster::Generation;
+use crate::records::singleton::Epoch;
+use crate::wire::Message;
+
+/// Server 2 of three, between two rounds of gossip.
+fn at_rest() -> World {
+    let mut world = World::member(2, &[1, 2, 3], 1);
+    world.pass(ms(250));
+    world.forget();
+    world
+}
+
+/// Who was sent gossip, each once.
+fn told(world: &World) -> Vec<Identity> {
+    let all = world.sent.iter();
+    let gossip = all.filter(|(_, one)| matches!(one, Message::Gossip { .. }));
+    let mut told: Vec<_> = gossip.map(|(to, _)| to.clone()).collect();
+    told.sort();
+    told.dedup();
+    told
+}
+
+#[test]
+fn at_rest_one_peer_a_second_gets_gossip_each_in_its_turn() {
+    let mut world = at_rest();
+    world.pass(secs(2));
+    assert_eq!(world.sent.len(), 2);
+    assert_eq!(told(&world), [s(1), s(3)]);
+}
+
+#[test]
+fn news_of_a_member_goes_to_all_at_once() {
+    let leaves: fn(&mut World) = |world| says_that_it_leaves(world, 3);
+    let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 3);
+    for news in [leaves, joins] {
+        let mut world = at_rest();
+        news(&mut world);
+        assert_eq!(told(&world), [s(1), s(3)]);
+    }
+}
+
+#[test]
+fn a_member_that_is_linked_again_gets_gossip_at_once() {
+    let mut world = at_rest();
+    world.tell(Input::Link(LinkEvent::Down { peer: s(3) }));
+    world.tell(Input::Link(LinkEvent::Up { peer: s(3) }));
+    assert_eq!(told(&world), [s(3)]);
+}
+
+#[test]
+fn a_new_roster_and_a_new_holder_are_in_the_log_and_in_the_beat_at_once() {
+    let mut world = at_rest();
+    let (generation, listed) = (Generation(4), vec![s(1), s(2), s(3), s(4)]);
+    world.lists(&listed);
+    assert_eq!(world.plan.beat.as_ref().unwrap().generation, generation);
+    let (epoch, holder) = (Epoch(6), s(3));
+    world.takes_office(&holder);
+    assert_eq!(world.plan.beat.as_ref().unwrap().epoch, epoch);
+    let roster = ClusterEvent::RosterChanged { generation, listed };
+    let office = ClusterEvent::SingletonMoved { epoch, holder };
+    assert_eq!(world.events, [roster, office]);
+}
+
+#[test]
+fn b1_a_peer_that_knows_a_later_roster_makes_up_for_a_lost_event() {
+    let beats: fn(&mut World) = |world| world.beat(&s(1));
+    let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 4);
+    for knows in [beats, joins] {
+        let mut world = at_rest();
+        world.watched = false;
+        world.lists(&[s(1), s(2)]);
+        knows(&mut world);
+        assert_eq!(world.server.view(world.now).generation, Generation(4));
+    }
+}
+
+#[test]
+fn b1_a_call_that_changes_while_it_is_read_is_read_once_more() {
+    let mut world = gateway();
+    world.asks(1, creation("etl"));
+    world.forget();
+    world.slow_reads = true;
+    let key = layout().call(&call_id(1));
+    for _ in 0..5 {
+        world.tell_changes([key.clone()].into());
+        world.run();
+    }
+    assert_eq!(world.queries.len(), 1);
+    world.release_reads();
+    assert_eq!(world.queries.len(), 2);
+}
