@@ -35,6 +35,8 @@ struct Candidate {
     since: Option<Time>,
     /// Its challenge or claim under way.
     busy: Option<Ticket>,
+    /// How many the last roster lists that it read: turns are told from that one.
+    listed: usize,
 }
 
 impl Oracle for Proof {
@@ -71,9 +73,12 @@ impl Oracle for Proof {
                         one.since = clock.filter(|_| one.busy.is_none());
                     }
                     // Whose turn it is may be told anew.
-                    ClusterEvent::RosterChanged { .. }
-                    | ClusterEvent::SingletonMoved { .. }
-                    | ClusterEvent::StoreReachable { .. } => one.since = None,
+                    ClusterEvent::RosterChanged { listed, .. } => {
+                        (one.since, one.listed) = (None, listed.len());
+                    }
+                    ClusterEvent::SingletonMoved { .. } | ClusterEvent::StoreReachable { .. } => {
+                        one.since = None
+                    }
                     _ => {}
                 }
             }
@@ -96,7 +101,7 @@ impl Oracle for Proof {
                 // With a change of the roster it moves for other reasons (F4, R5).
                 let since = since.filter(|_| claims && !shape.puts(Kind::Cluster));
                 if let (Some(since), Some(life)) = (since, facts.at_node(*node)) {
-                    in_turn(at, since, life, facts)?;
+                    in_turn(at, since, one.listed, life, facts)?;
                 }
             }
             _ => {}
@@ -106,8 +111,13 @@ impl Oracle for Proof {
 }
 
 /// A candidate acts on its proof, which it has had since then.
-fn in_turn(at: Time, since: Time, life: &Life, facts: &Facts) -> Result<(), Violation> {
-    let listed = facts.roster().map_or(0, |roster| roster.listed.len());
+fn in_turn(
+    at: Time,
+    since: Time,
+    listed: usize,
+    life: &Life,
+    facts: &Facts,
+) -> Result<(), Violation> {
     // The holder is none of them, and the first one does not wait.
     let others = u32::try_from(listed.saturating_sub(2)).unwrap_or(u32::MAX);
     let turn = facts.times.candidate_step.saturating_mul(others);
@@ -137,11 +147,15 @@ fn in_turn(at: Time, since: Time, life: &Life, facts: &Facts) -> Result<(), Viol
 mod tests {
     use super::*;
     use crate::oracle::history::{History, server};
+    use doyen_core::records::cluster::Generation;
 
     #[test]
     fn who_has_a_proof_claims_in_its_turn() {
-        for (waits, good) in [(250, true), (700, false)] {
+        for (known, waits, good) in [(3, 250, true), (3, 550, false), (5, 550, true)] {
             let mut history = History::cluster(Proof::default(), vec![]);
+            let generation = Generation(3);
+            let listed = (1..=known).map(|number| server(number, 1)).collect();
+            history.event(2, ClusterEvent::RosterChanged { generation, listed });
             history.wait(60_000).input(2, &Input::Timeout);
             let member = server(1, 1);
             let how = "refused";

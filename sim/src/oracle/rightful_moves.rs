@@ -12,7 +12,7 @@
 //! | for three times as long as it took to write, by its writer's clock (S5) | all have the same configuration |
 //! | a founding anew waits until `pulse` stood still, and for its turn (F4), or is alone (F5) | clocks true |
 //! | time without the store is none in which `pulse` stood still (ADR 0026) | as above |
-//! | a holder that lives, runs and has the store keeps the office while it is listed (S1) | no firewall that refuses |
+//! | a holder that lives, runs and has the store keeps the office while it is listed (S1) | no firewall that refuses; the claimant's clock true |
 //!
 //! Source: protocol.md S, F4, F5, R5.
 
@@ -317,7 +317,7 @@ impl RightfulMoves {
             let old_roster = step.was().map_or(&nobody, |one| &one.roster);
             return self.with_roster(at, by, old_roster, roster, facts);
         }
-        self.keeps(at, old, &name, facts)?;
+        self.keeps(at, old, by, facts)?;
         self.claimed(at, written, old, facts)
     }
 
@@ -382,7 +382,7 @@ impl RightfulMoves {
         &self,
         at: Time,
         old: &SingletonRecord,
-        name: &str,
+        by: &Identity,
         facts: &Facts,
     ) -> Result<(), Violation> {
         let Some(life) = facts
@@ -397,12 +397,16 @@ impl RightfulMoves {
             && facts
                 .roster()
                 .is_some_and(|roster| roster.lists(&old.holder));
+        // A clock that leaps cuts the wait for the holder's answer short.
+        let is_true = |one: &Life| facts.envelope.spared(at, SOUND, envelope::CLOCK, one.node);
+        let waited = facts.life(by.incarnation).is_none_or(is_true);
         claim!(
             NAME,
             at,
-            !sound || refuses(facts),
+            !sound || !waited || refuses(facts),
             "taken from the living",
-            "{name} took the office from {}, which lives, runs and has the store",
+            "{} took the office from {}, which lives, runs and has the store",
+            facts.name(by),
             life.name
         );
         Ok(())

@@ -41,6 +41,8 @@ pub(super) struct Told {
     pub(super) moved: Option<Time>,
     /// When the store last answered.
     answered: Time,
+    /// The latest call that it answered: the failure of an earlier one tells of no outage.
+    latest: Option<Ticket>,
     /// The store has not answered for longer than two calls may take, and a call failed.
     is_cut_off: bool,
     /// When the store answered again after that: until then nobody sees `pulse` (ADR 0026).
@@ -59,21 +61,21 @@ impl Told {
             Input::StoreChanged(Change::Record(key)) if names(key, Kind::Pulse, "pulse") => {
                 self.moved = Some(clock);
             }
-            Input::Read { outcome, .. } => match outcome {
+            Input::Read { ticket, outcome } => match outcome {
                 ReadOutcome::Snapshot(_) => {
-                    self.called(clock, true, times);
+                    self.called(clock, *ticket, true, times);
                     self.reads(clock, facts.found.pulse.as_deref());
                 }
-                ReadOutcome::Failed { .. } => self.called(clock, false, times),
+                ReadOutcome::Failed { .. } => self.called(clock, *ticket, false, times),
             },
             Input::Committed { ticket, outcome } => match outcome {
                 CommitOutcome::Committed { .. } => {
-                    self.called(clock, true, times);
+                    self.called(clock, *ticket, true, times);
                     self.stored(clock, *ticket);
                 }
-                CommitOutcome::Refused { .. } => self.called(clock, true, times),
+                CommitOutcome::Refused { .. } => self.called(clock, *ticket, true, times),
                 CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
-                    self.called(clock, false, times);
+                    self.called(clock, *ticket, false, times);
                 }
             },
             _ => {}
@@ -94,13 +96,15 @@ impl Told {
     }
 
     /// The store answered a call of its own, or did not.
-    fn called(&mut self, clock: Time, answers: bool, times: &Times) {
+    fn called(&mut self, clock: Time, ticket: Ticket, answers: bool, times: &Times) {
         if !answers {
             let silent = clock.since(self.answered);
-            self.is_cut_off |= silent > times.store_call.saturating_mul(2);
+            self.is_cut_off |=
+                Some(ticket) >= self.latest && silent > times.store_call.saturating_mul(2);
             return;
         }
         self.answered = clock;
+        self.latest = self.latest.max(Some(ticket));
         if std::mem::take(&mut self.is_cut_off) {
             self.back = Some(clock);
         }

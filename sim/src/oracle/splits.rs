@@ -9,7 +9,7 @@
 //! | nobody is left out to whom, and to whose writer, nothing has happened | always |
 //! | nor by a writer to which nothing has happened but that it stood still, and that just woke (S5) | always |
 //! | `stable-after`, or the announcement, counts from when the writer was last connected with all (R4) | clocks true, all exchange beats |
-//! | each that is left out was not connected with the writer for `stable-after` (R4) | clocks true, all exchange beats |
+//! | each that is left out was not connected with the writer for `stable-after` (R4) | clocks true, all have exchanged beats for so long |
 //! | a side keeps those alone that it is connected with as it sends the roster (R3, R4) | the same, the writer has run |
 //! | who is preferred announces nothing (R4) | all prefer the same side |
 //! | a server that is dead is off the roster in time | nothing else goes wrong |
@@ -22,7 +22,7 @@ use super::facts::{Facts, Life, percent};
 use super::records::{Change, Kind};
 use super::report::claim;
 use super::shape::Shape;
-use super::splits_ears::{Apart, Ears};
+use super::splits_ears::{Apart, Ears, all_beat};
 use super::splits_in_time::{cuts_are_decided, dead_are_taken_off};
 use super::splits_needless::Listed;
 use super::{Oracle, Violation, kinds};
@@ -59,6 +59,8 @@ pub(super) struct Splits {
     hurried: BTreeMap<Incarnation, (Generation, Time)>,
     ears: Ears,
     listed: Listed,
+    /// When the last roster was replaced of which some pairs exchanged no beats.
+    crowded: Option<Time>,
     /// What is wrong with rosters that were sent and are not carried out yet.
     doubtful: BTreeMap<TransactionId, Violation>,
 }
@@ -94,6 +96,11 @@ impl Oracle for Splits {
                 let wrong = self.doubtful.remove(&written.transaction.id);
                 for change in &facts.changes {
                     self.listed.note(at, change);
+                    if let Change::Cluster(step) = change
+                        && step.was().is_some_and(|old| !all_beat(&old.roster, facts))
+                    {
+                        self.crowded = Some(at);
+                    }
                     if let Change::Split(step) = change
                         && let Some(split) = step.now().filter(|one| one.writer.is_some())
                         && written.told
@@ -231,8 +238,7 @@ impl Splits {
                 let waits = hurried.is_none() && announced.is_none();
                 let announced = announced.filter(|_| !preferred);
                 after_whole(at, &name, whole, announced, hurried, facts)?;
-                // Beyond that some pairs exchange no beats.
-                if old.listed.len() <= facts.limits.monitored_by.saturating_add(1) {
+                if all_beat(old, facts) {
                     self.one_by_one(at, by, &out, waits, new, facts)?;
                 }
             }
@@ -257,6 +263,9 @@ impl Splits {
             return Ok(());
         };
         let stable = percent(facts.times.stable_after, 98);
+        // Of whom it had no beats gossip told it (R3), maybe before their silence would have.
+        let counted = stable.saturating_add(facts.times.detection);
+        let waits = waits && self.crowded.is_none_or(|until| at.since(until) > counted);
         for one in out {
             let apart = self.ears.apart(by, one, writer.clock, facts);
             let enough = match apart {

@@ -4,6 +4,7 @@
 use super::facts::Facts;
 use crate::trace::seen::NodeId;
 use doyen_core::identity::{Identity, Incarnation};
+use doyen_core::records::cluster::Roster;
 use doyen_core::time::Time;
 use doyen_core::wire::Beat;
 use std::collections::BTreeMap;
@@ -31,6 +32,11 @@ pub(super) enum Apart {
     Connected,
     /// Not so for so long at most.
     For(Duration),
+}
+
+/// Whether each two servers of this roster exchange beats.
+pub(super) fn all_beat(roster: &Roster, facts: &Facts) -> bool {
+    roster.listed.len() <= facts.limits.monitored_by.saturating_add(1)
 }
 
 /// Who heard whom.
@@ -99,9 +105,8 @@ impl Ears {
             let last = heard.get(&one.incarnation);
             one == me || last.is_some_and(|one| one.mutual && clock.since(one.clock) < detection)
         };
-        // Beyond that some pairs exchange no beats.
-        let all_beat = roster.listed.len() <= facts.limits.monitored_by.saturating_add(1);
-        if taken.mutual && all_beat && roster.lists(me) && roster.listed.iter().all(connected) {
+        let would_know = all_beat(roster, facts) && roster.lists(me);
+        if taken.mutual && would_know && roster.listed.iter().all(connected) {
             self.whole.insert(me.incarnation, at);
         }
     }

@@ -42,11 +42,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "0a6fc9a634c7ea24",
-            "a05d0ca1bdcf82b7",
-            "e308e8331a879703",
-            "e4724522a88ecf95",
-            "2bff30b778520e24"
+            "dd55c5c8ad0299bb",
+            "45e9c29536bcd6e8",
+            "cc31878dfb7ff77e",
+            "e314b1e16546760e",
+            "4793134488c62b31"
         ]
     );
 }
