@@ -77,7 +77,7 @@ impl Oracle for Proof {
                         (one.since, one.listed) = (None, listed.len());
                     }
                     ClusterEvent::SingletonMoved { .. } | ClusterEvent::StoreReachable { .. } => {
-                        one.since = None
+                        one.since = None;
                     }
                     _ => {}
                 }
