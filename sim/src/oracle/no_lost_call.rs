@@ -297,10 +297,13 @@ impl NoLostCall {
             }
             (Answer::ContextNotFound, What::Submit(context, _)) => {
                 let before = looked_since(at, held, facts);
+                // The context that it was meant for may have ended, and another one have its name.
+                let last = facts.records.last_names.get(context);
+                let was_free = last.is_some_and(|ended| ended.at >= held.asked);
                 claim!(
                     NAME,
                     at,
-                    !was_there(context, before, facts),
+                    was_free || !was_there(context, before, facts),
                     "false 404",
                     "{name} does not find context {context}, which has run since {before}"
                 );
