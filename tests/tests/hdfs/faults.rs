@@ -41,6 +41,22 @@ async fn it_bears_what_fails_with_one_name_node() {
     back(&store, &["first", "waited", "hung", "after"]).await;
 }
 
+/// This HDFS closes a file before a DataNode has told of its last block (`num-committed-allowed`), and
+/// until then readers are given the file without that block.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_stored_is_whole_at_once_though_data_nodes_report_late() {
+    let Some(mut servers) = servers(1, false).await else {
+        return;
+    };
+    servers.kill(Node::Data(0)).unwrap();
+    let late = ["dfs.blockreport.incremental.intervalMsec=1000"];
+    servers.restart_with(Node::Data(0), &late).unwrap();
+    let store = store(&servers, "/late");
+    for index in 0..5 {
+        soon(&store, &format!("object-{index}")).await;
+    }
+}
+
 /// These objects are whole as soon as the DataNodes, which are new, have told what they keep.
 async fn back(store: &HdfsBinaries, names: &[&str]) {
     for name in names {

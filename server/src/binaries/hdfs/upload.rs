@@ -9,7 +9,7 @@ use bytes::Bytes;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::StreamExt;
 use hdfs_native::file::FileWriter;
-use hdfs_native::{HdfsError, WriteOptions};
+use hdfs_native::{Client, HdfsError, WriteOptions};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, mpsc};
@@ -25,8 +25,8 @@ const SLOW: Duration = Duration::from_secs(1);
 const ONE_BLOCK_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// An abandoned writer ends by itself after the crate's minute without an acknowledgement.
 const ABANDONED: Duration = Duration::from_secs(150);
-/// The pause between two looks whether a file is closed.
-const CLOSED_AGAIN: Duration = Duration::from_millis(200);
+/// The pause between two looks whether a file is closed, or whole.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// A closed file of the right length; deleted when dropped before it was published.
 pub(super) struct Written {
@@ -236,29 +236,23 @@ impl Open {
 
     /// Closes the file and sees that it is whole.
     async fn close(mut self, names: &NameNodes) -> Result<(Temporary, u64), Trouble> {
-        let path = self.temporary.path.clone();
+        let path = &self.temporary.path.clone();
         if !self.is_closed && self.end(names.data_step()).await.is_err() {
             // The answer may be lost and the file closed; else the NameNode closes it now.
-            let begun = Instant::now();
-            while !names
-                .ask(|client| {
-                    let path = path.clone();
-                    async move { client.recover_lease(&path).await }
-                })
-                .await?
-            {
-                if begun.elapsed() > names.call() {
-                    return Err(Trouble::silent(names.call()));
-                }
-                sleep(CLOSED_AGAIN).await;
-            }
+            let recover = |client: Client| async move { client.recover_lease(path).await };
+            until(names, recover, Trouble::silent).await?;
         }
         // A close after a failure may succeed with a part of the file, or with none.
-        let found = u64::try_from(names.status(&path).await?.length).unwrap_or(u64::MAX);
-        if found != self.length {
+        let found = names.status(path).await?.length;
+        if u64::try_from(found) != Ok(self.length) {
             let said = format!("{found} of {} bytes arrived", self.length);
             return Err(Trouble::new(Kind::DataNode, said));
         }
+        // A NameNode may close a file before a DataNode has told of its last block
+        // (`dfs.namenode.file.close.num-committed-allowed`): until then readers get it without that block.
+        let is_whole =
+            |client: Client| async move { Ok(client.read(path).await?.file_length() == found) };
+        until(names, is_whole, Trouble::stalled).await?;
         Ok((self.temporary, self.length))
     }
 
@@ -269,4 +263,20 @@ impl Open {
             drop(self.temporary);
         });
     }
+}
+
+/// Asks the NameNode until it says yes, for the time of one call.
+async fn until<F: Future<Output = hdfs_native::Result<bool>>>(
+    names: &NameNodes,
+    question: impl Fn(Client) -> F,
+    too_late: fn(Duration) -> Trouble,
+) -> Result<(), Trouble> {
+    let begun = Instant::now();
+    while !names.ask(&question).await? {
+        if begun.elapsed() > names.call() {
+            return Err(too_late(names.call()));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+    Ok(())
 }
