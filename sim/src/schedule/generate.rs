@@ -5,7 +5,8 @@ use super::edges::Edges;
 use super::fairness;
 use super::hasten::{FORMED, hasten};
 use super::model::{
-    At, Expect, FORMAT, Fault, Phases, RULES, Rest, Schedule, Server, Setting, StoreProfile, Target,
+    Accident, At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Rest, Schedule, Server, Setting,
+    StoreProfile, Target,
 };
 use super::profile::{Between, Profile, ValidProfile};
 use super::settings;
@@ -24,15 +25,17 @@ const LOST_SOON: Duration = Duration::from_secs(24);
 /// How likely each number of servers is, where a profile allows it.
 const SERVERS: [(u32, u32); 5] = [(1, 5), (2, 12), (3, 60), (4, 10), (5, 13)];
 const CONTEXTS: [(u32, u32); 5] = [(0, 5), (1, 20), (2, 50), (3, 15), (4, 10)];
+/// How likely each larger number is.
+const MORE: u32 = 10;
 
 /// Draws the schedule of a seed.
 #[must_use]
 pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let profile = profile.get();
     let mut stream = Stream::of(seed, "servers");
-    let count = count(profile.servers, &SERVERS, &mut stream);
-    let mut servers = servers(profile, count, &mut stream);
-    let contexts: Vec<_> = (1..=count_of(profile.contexts, &mut stream))
+    let how_many = count(profile.servers, &SERVERS, &mut stream);
+    let mut servers = servers(profile, how_many, &mut stream);
+    let contexts: Vec<_> = (1..=count(profile.contexts, &CONTEXTS, &mut stream))
         .map(|number| format!("c{number}"))
         .collect();
     let cast = Cast {
@@ -106,17 +109,12 @@ fn known(mut cast: Cast, workload: &[super::model::Ask]) -> Cast {
 }
 
 fn count(range: Between, likely: &[(u32, u32)], stream: &mut Stream) -> u32 {
-    let within: Vec<_> = likely
-        .iter()
-        .copied()
-        .filter(|(count, _)| (range.least..=range.most).contains(count))
-        .collect();
-    let drawn = stream.weighted(&within);
-    drawn.unwrap_or_else(|| stream.between_u32(range.least, range.most))
-}
-
-fn count_of(contexts: Between, stream: &mut Stream) -> u32 {
-    count(contexts, &CONTEXTS, stream)
+    let weighed = |count| {
+        let known = likely.iter().find(|(one, _)| *one == count);
+        known.copied().unwrap_or((count, MORE))
+    };
+    let within: Vec<_> = (range.least..=range.most).map(weighed).collect();
+    stream.weighted(&within).unwrap_or(range.least)
 }
 
 fn servers(profile: &Profile, count: u32, stream: &mut Stream) -> Vec<Server> {
@@ -246,7 +244,14 @@ fn faults(
         faults.extend(drawn);
     }
     // Combinations hold single kinds, too: what never comes does not come with them either.
-    faults.retain(|fault| profile.weights.get(fault.kind.name()) != Some(&0));
+    faults.retain(|fault| !is_unwanted(&fault.kind, profile));
     faults.sort_by_key(|fault| fault.at);
     faults
+}
+
+/// Whether the profile gives it no weight. A leap at one commit is a step of the store's clock, too.
+fn is_unwanted(kind: &FaultKind, profile: &Profile) -> bool {
+    let never = |name| profile.weights.get(name) == Some(&0);
+    let leaps = matches!(kind, FaultKind::AtAct { what, .. } if *what == Accident::StampLeaps);
+    never(kind.name()) || (leaps && never("stamp-step"))
 }

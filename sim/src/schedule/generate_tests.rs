@@ -4,7 +4,7 @@
 use super::check::check;
 use super::format;
 use super::generate::generate;
-use super::model::{At, Fault, FaultKind, Setting, StoreProfile, Target, Topology};
+use super::model::{At, FaultKind, Setting, StoreProfile, Target, Topology};
 use super::profile::{Profile, ValidProfile};
 use crate::fnv::fnv;
 use std::collections::BTreeMap;
@@ -130,10 +130,23 @@ fn what_a_suite_never_wants_comes_with_no_combination_either() {
     let text = include_str!("../../suites/own.toml");
     let suite: crate::suite::Suite = toml::from_str(text).unwrap();
     let profile = suite.profile().unwrap();
-    let never =
-        |fault: &Fault| fault.kind.name().starts_with("clock") || fault.kind.name() == "stamp-step";
     for seed in 0..200 {
-        let faults = generate(seed, &profile).faults;
-        assert!(!faults.iter().any(never), "seed {seed}");
+        let text = format::write(&generate(seed, &profile)).unwrap();
+        for never in ["\"clock-", "\"stamp-step\"", "\"stamp-leaps\""] {
+            assert!(!text.contains(never), "seed {seed}: {never}");
+        }
     }
+}
+
+#[test]
+fn every_number_of_servers_and_contexts_that_a_suite_allows_comes() {
+    let text = "servers = { least = 4, most = 9 }\ncontexts = { least = 3, most = 7 }\n";
+    let profile = toml::from_str::<Profile>(text).unwrap().validate().unwrap();
+    let all: Vec<_> = (0..100).map(|seed| generate(seed, &profile)).collect();
+    let servers: BTreeSet<_> = all.iter().map(|one| one.servers.len()).collect();
+    assert_eq!(servers, (4..=9).collect());
+    let mut asks = all.iter().flat_map(|one| &one.workload);
+    let context = "c7".to_owned();
+    let last = super::model::Request::CreateContext { context };
+    assert!(asks.any(|ask| ask.what == last));
 }
