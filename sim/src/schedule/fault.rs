@@ -367,6 +367,26 @@ impl FaultKind {
         }
     }
 
+    /// Its lists of targets: sides, ends of links, those that the store fails.
+    pub(crate) fn lists_mut(&mut self) -> Vec<&mut Vec<Target>> {
+        match self {
+            Self::Cut { topology, .. } | Self::Flap { topology, .. } => match topology {
+                Topology::Sides(sides) => sides.iter_mut().collect(),
+                Topology::Isolate(alone) => vec![alone],
+                Topology::OneWay(one, other) | Topology::Bridge(one, _, other) => vec![one, other],
+                Topology::MajoritiesRing => Vec::new(),
+            },
+            Self::Link { from, to, .. } => vec![from, to],
+            Self::Swizzle { targets, .. }
+            | Self::StoreSlow { targets, .. }
+            | Self::StoreAway { targets, .. }
+            | Self::SessionLost { targets }
+            | Self::AnswersLost { targets, .. }
+            | Self::EventsMerged { targets, .. } => vec![targets],
+            _ => Vec::new(),
+        }
+    }
+
     /// Its name in a schedule.
     #[must_use]
     pub const fn name(&self) -> &'static str {

@@ -109,12 +109,10 @@ impl Search<'_> {
         self.best = with(&kept);
     }
 
-    /// Leaves out servers, the youngest first; who named them then names nobody.
+    /// Leaves out servers, the youngest first.
     fn servers(&mut self) {
         for index in (0..self.best.servers.len()).rev() {
-            if self.best.servers.len() > 1 {
-                let mut without = self.best.clone();
-                without.servers.remove(index);
+            if let Some(without) = simpler::without_server(&self.best, index) {
                 self.try_it(without);
             }
         }

@@ -1,9 +1,9 @@
 //! Simpler forms of the parts of a schedule, the simplest first.
 
-use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, StoreProfile};
+use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, StoreProfile, Target};
 use std::collections::BTreeMap;
 
-/// Simpler forms of a fault: without an end, at a rounder time, shorter, milder.
+/// Simpler forms of a fault: without an end, at a rounder time, shorter, milder, for fewer.
 pub(super) fn faults(fault: &Fault) -> Vec<Fault> {
     let mut forms = Vec::new();
     let with = |change: &dyn Fn(&mut Fault)| {
@@ -33,10 +33,44 @@ pub(super) fn faults(fault: &Fault) -> Vec<Fault> {
             forms.push(with(&|form| form.until = Some(end)));
         }
     }
-    for kind in milder(&fault.kind) {
+    for kind in milder(&fault.kind).into_iter().chain(narrower(&fault.kind)) {
         forms.push(with(&|form| form.kind = kind.clone()));
     }
     forms
+}
+
+/// The same with one target less in a list. None is emptied: that means everybody.
+fn narrower(kind: &FaultKind) -> Vec<FaultKind> {
+    let mut forms = Vec::new();
+    for (place, list) in kind.clone().lists_mut().into_iter().enumerate() {
+        for index in (0..list.len()).filter(|_| list.len() > 1) {
+            let mut form = kind.clone();
+            form.lists_mut()[place].remove(index);
+            forms.push(form);
+        }
+    }
+    forms
+}
+
+/// The schedule without a server, unless it is the last: its clients ask the first one, and lists do
+/// without it. A fault that is about it alone still names it, so that `check` refuses the result.
+pub(super) fn without_server(schedule: &Schedule, index: usize) -> Option<Schedule> {
+    let mut form = schedule.clone();
+    let name = form.servers.remove(index).name;
+    let first = Target::Named(form.servers.first()?.name.clone());
+    for server in &mut form.servers {
+        server.seed_list.retain(|seed| *seed != name);
+    }
+    let gone = Target::Named(name);
+    for ask in form.workload.iter_mut().filter(|ask| ask.of == gone) {
+        ask.of = first.clone();
+    }
+    let faults = form.faults.iter_mut();
+    let lists = faults.flat_map(|fault| fault.kind.lists_mut());
+    for list in lists.filter(|list| list.len() > 1) {
+        list.retain(|target| *target != gone);
+    }
+    Some(form)
 }
 
 /// A link with fewer ills, an act that comes earlier, a cut that only drops.

@@ -44,6 +44,23 @@ fn what_the_failure_needs_is_kept() {
 }
 
 #[test]
+fn who_is_only_named_beside_others_is_left_out() {
+    let text = r#"format = 1
+        rules = 1
+        seed = 1
+        servers = [{ name = "s1", seed-list = ["s1", "s4"] }, { name = "s2" }, { name = "s3" }, { name = "s4" }]
+        workload = [{ at = "0s", of = "s4", ask = "create-context", context = "c1" }]
+        faults = [{ at = "10s", kind = "cut", topology.sides = [["s1", "s3", "driver-of(c1)"], ["s2", "s4"]] }]"#;
+    let schedule = crate::schedule::format::read("named", text).unwrap();
+    let needs = |schedule: &Schedule| !schedule.faults.is_empty() && !schedule.workload.is_empty();
+    let mut shrunk = shrink(&schedule, 10_000, &mut |schedule| needs(schedule)).schedule;
+    let names: Vec<_> = shrunk.servers.iter().map(|one| one.name.as_str()).collect();
+    assert!(names.len() <= 2, "{names:?}");
+    let sides = shrunk.faults[0].kind.lists_mut();
+    assert!(sides.iter().all(|side| side.len() == 1), "{sides:?}");
+}
+
+#[test]
 fn what_a_run_must_bring_about_is_left_out() {
     let mut schedule = with_crashes(1);
     schedule.happens = vec![Thing::Replaced];
