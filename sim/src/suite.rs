@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use crate::engine::direct::Direct;
 use crate::schedule::format;
 use crate::schedule::generate::generate;
-use crate::schedule::model::{Expect, Schedule};
+use crate::schedule::model::Schedule;
 use crate::schedule::profile::{Profile, ValidProfile};
 use crate::sometimes::Thing;
 use crate::sweep::{Counter, Plan, sweep};
@@ -158,6 +158,7 @@ pub fn swept(base: &Schedule) -> Result<Vec<Schedule>, String> {
 #[derive(Debug)]
 pub struct Work {
     named: Vec<Schedule>,
+    waiting: usize,
     seeds: Range<u64>,
     profile: ValidProfile,
 }
@@ -168,23 +169,36 @@ impl Work {
     pub fn of(named: Vec<Schedule>) -> Self {
         Self {
             named,
+            waiting: 0,
             seeds: 0..0,
             profile: ValidProfile::default(),
         }
     }
 
-    /// The work of a suite with these seeds. Schedules that wait for something are left out.
+    /// The work of a suite with these seeds. Schedules that wait for something are counted and left out.
     ///
     /// # Errors
     /// A named schedule cannot be read.
     pub fn new(suite: &Suite, seeds: Range<u64>) -> Result<Self, String> {
-        let mut named = suite.named()?;
-        named.retain(|schedule| !matches!(schedule.expect, Expect::Waiting(_)));
+        let (waiting, named): (Vec<_>, _) = suite.named()?.into_iter().partition(Schedule::waits);
         Ok(Self {
             named,
+            waiting: waiting.len(),
             seeds,
             profile: suite.profile()?,
         })
+    }
+
+    /// The named schedules that are run.
+    #[must_use]
+    pub fn named(&self) -> &[Schedule] {
+        &self.named
+    }
+
+    /// How many are not, since they wait for what is not built yet.
+    #[must_use]
+    pub const fn waiting(&self) -> usize {
+        self.waiting
     }
 
     /// How many trials.

@@ -90,7 +90,7 @@ fn is_of_a_family(stem: &str) -> bool {
 #[test]
 fn every_story_is_checked_by_more_than_its_verdict() {
     for (stem, _, schedule) in corpus() {
-        let waits = matches!(schedule.expect, Expect::Waiting(_));
+        let waits = schedule.waits();
         let says = !schedule.happens.is_empty() || !schedule.never.is_empty();
         assert!(
             says || waits || !is_of_a_family(&stem),
@@ -121,15 +121,11 @@ fn every_weakness_race_case_hazard_and_rule_has_a_schedule() {
     }
 }
 
-/// Schedules that show a fault which is known and not mended yet: they may end otherwise. Whoever
-/// mends one takes its lines out.
-const OPEN: &[(&str, &str)] = &[];
-
 #[test]
 fn what_waits_for_nothing_ends_as_it_says() {
     let failed: Vec<String> = corpus()
         .into_iter()
-        .filter(|(_, _, schedule)| !matches!(schedule.expect, Expect::Waiting(_)))
+        .filter(|(_, _, schedule)| !schedule.waits())
         .filter_map(|(stem, _, schedule)| ended_otherwise(&stem, &schedule))
         .collect();
     assert!(
@@ -143,6 +139,5 @@ fn what_waits_for_nothing_ends_as_it_says() {
 fn ended_otherwise(stem: &str, schedule: &Schedule) -> Option<String> {
     let result = trial(&Direct, schedule).map_err(|fault| fault.0);
     let standing = standing(schedule, &result);
-    let is_open = OPEN.iter().any(|(name, _)| *name == stem);
-    (standing != Standing::AsExpected && !is_open).then(|| format!("{stem}: {standing:?}"))
+    (standing != Standing::AsExpected).then(|| format!("{stem}: {standing:?}"))
 }

@@ -44,7 +44,7 @@ impl Flavour {
         let engine = engine.or_else(|| engine_of_suite(arguments));
         if has("--conformance") || engine.as_deref() == Some("madsim") {
             Self::Madsim
-        } else if has("--planted") || has("--bug") {
+        } else if has("--planted") || value_of("--bug", arguments).is_some() {
             Self::Planted
         } else {
             Self::Direct
@@ -120,10 +120,9 @@ fn value_of<'a>(flag: &str, arguments: &'a [String]) -> Option<&'a str> {
     })
 }
 
-/// The engine that a suite is run with when the command names none. What is wrong with its file
+/// The engine of a suite, for when the command names none. What is wrong with its file
 /// `doyen-sim` tells.
 fn engine_of_suite(arguments: &[String]) -> Option<String> {
-    arguments.first().filter(|verb| *verb == "run")?;
     let file = program::root().join(value_of("--suite", arguments)?);
     let suite: toml::Table = std::fs::read_to_string(file).ok()?.parse().ok()?;
     Some(suite.get("engine")?.as_str()?.to_owned())
@@ -184,6 +183,7 @@ mod tests {
             ("replay 7 --engine=madsim", Flavour::Madsim),
             ("selfcheck --conformance", Flavour::Madsim),
             ("selfcheck --planted --bug canary", Flavour::Planted),
+            ("replay 11 --bug=canary", Flavour::Planted),
             ("explain 11 --bug answers-once", Flavour::Planted),
         ] {
             let arguments: Vec<_> = line.split(' ').map(ToOwned::to_owned).collect();
@@ -203,7 +203,7 @@ mod tests {
                 format!("run --suite {suite} --engine direct"),
                 Flavour::Direct,
             ),
-            (format!("replay 7 --suite {suite}"), Flavour::Direct),
+            (format!("replay 7 --suite {suite}"), Flavour::Madsim),
             ("run --suite none.toml".to_owned(), Flavour::Direct),
         ] {
             let arguments: Vec<_> = line.split(' ').map(ToOwned::to_owned).collect();

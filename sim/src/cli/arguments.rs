@@ -1,5 +1,6 @@
 //! Values of arguments: ranges of seeds, shards, times.
 
+use crate::schedule::check::SEED_MAX;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -14,11 +15,14 @@ pub(super) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
             .map_err(|_| error())
     };
     let (from, to) = (number(from)?, number(to)?);
-    if from < to {
-        Ok(from..to)
-    } else {
-        Err(error())
+    if from >= to {
+        return Err(error());
     }
+    // A failure could not be kept: a schedule's file has no larger numbers.
+    if to - 1 > SEED_MAX {
+        return Err(format!("`{text}`: expected seeds up to {SEED_MAX}"));
+    }
+    Ok(from..to)
 }
 
 /// `I/N`, from 1.
@@ -75,6 +79,7 @@ mod tests {
         for refused in [
             parse_seeds("7").err(),
             parse_seeds("7..7").err(),
+            parse_seeds("0..9223372036854775809").err(),
             parse_shard("0/4").err(),
             parse_shard("5/4").err(),
             parse_time("10").err(),

@@ -2,14 +2,14 @@
 
 use super::shrink::violation;
 use super::{
-    EngineName, Exit, Outcome, engine_of, note, note_unknown, run::cores, say_json, schedule_of,
+    EngineName, Exit, Outcome, engine_of, note, remark, run::cores, say_json, schedule_of,
 };
 use crate::oracle::Violation;
 use crate::report::{Standing, standing};
 use crate::runner::run_all;
 use crate::schedule::model::{Expect, Schedule};
 use crate::shrink::shrink;
-use crate::suite::{read_schedule, schedule_files, write_schedule};
+use crate::suite::{Suite, read_schedule, schedule_files, write_schedule};
 use crate::trial::tried;
 use clap::Subcommand;
 use serde_json::json;
@@ -82,7 +82,7 @@ fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
             "--name {name}: expected lower-case words joined by `-`"
         ));
     }
-    let mut schedule = schedule_of(what, None)?;
+    let mut schedule = schedule_of(what, &Suite::default())?;
     name.clone_into(&mut schedule.name);
     if let Some(story) = story {
         story.clone_into(&mut schedule.story);
@@ -91,11 +91,12 @@ fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
         return Err("--story: nobody will know why it is kept: say what happens".to_owned());
     }
     let engine = engine_of(EngineName::Direct)?;
-    if let Some(violation) = violation(&*engine, &schedule)? {
-        note(&format!(
-            "it fails now: {} ({}); mend that, or give it `expect` by hand",
-            violation.oracle, violation.what
-        ));
+    match standing(&schedule, &tried(&*engine, &schedule)) {
+        Standing::AsExpected => {}
+        Standing::Failed(why) | Standing::Undecided(why) => note(&format!(
+            "`corpus check` fails on it now: {why}; mend that, or what the file expects"
+        )),
+        Standing::Fault(why) => return Err(why),
     }
     let file = folder.join(format!("{name}.toml"));
     if file.exists() {
@@ -112,7 +113,7 @@ fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>, String> {
     for path in paths {
         for file in schedule_files(path)? {
             let schedule = read_schedule(&file)?;
-            note_unknown(&file.display().to_string(), &schedule);
+            remark(&file.display().to_string(), &schedule);
             found.push((file, schedule));
         }
     }
@@ -132,10 +133,8 @@ fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>, String> {
 fn check(paths: &[PathBuf], engine: EngineName, json: bool) -> Outcome {
     let engine = engine_of(engine)?;
     let all = read(paths)?;
-    let is_waiting = |schedule: &Schedule| matches!(schedule.expect, Expect::Waiting(_));
-    let (waiting, ready): (Vec<_>, Vec<_>) = all
-        .into_iter()
-        .partition(|(_, schedule)| is_waiting(schedule));
+    let (waiting, ready): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|(_, schedule)| schedule.waits());
     let (mut failed, mut undecided, mut fault) = (0_u32, 0_u32, None);
     let length = u64::try_from(ready.len()).unwrap_or(u64::MAX);
     let one = |number: u64| {

@@ -13,15 +13,17 @@ mod unknown;
 use crate::engine::Engine;
 use crate::engine::direct::Direct;
 use crate::report::Standing;
+use crate::schedule::check::SEED_MAX;
+use crate::schedule::format::rules_mismatch;
 use crate::schedule::generate::generate;
-use crate::schedule::model::Schedule;
+use crate::schedule::model::{Expect, Schedule};
 use crate::suite::{Suite, read_schedule};
 use clap::{Parser, Subcommand, ValueEnum};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Simulates whole Doyen clusters under faults, thousands of minutes a second.
+/// Simulates whole Doyen clusters under faults, thousands of times as fast as they live.
 ///
 /// Every failure is a schedule: a text file that is replayed, shrunk and explained.
 #[derive(Parser, Debug)]
@@ -127,6 +129,19 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// The engine that the command names, or else the suite.
+fn engine_name(named: Option<EngineName>, suite: &Suite) -> Result<EngineName, String> {
+    match (named, suite.engine.as_deref()) {
+        (Some(engine), _) => Ok(engine),
+        (None, None | Some("direct")) => Ok(EngineName::Direct),
+        (None, Some("madsim")) => Ok(EngineName::Madsim),
+        (None, Some(other)) => Err(format!(
+            "suite {}: engine = \"{other}\" is none: expected \"direct\" or \"madsim\"",
+            suite.name
+        )),
+    }
+}
+
 /// The engine of this name.
 fn engine_of(name: EngineName) -> Result<Box<dyn Engine + Sync>, String> {
     match name {
@@ -167,27 +182,43 @@ fn plant(bug: Option<&str>) -> Result<(), String> {
     ))
 }
 
+/// The suite in this file; without one, the generator's own.
+fn suite_of(file: Option<&Path>) -> Result<Suite, String> {
+    file.map_or_else(|| Ok(Suite::default()), Suite::read)
+}
+
 /// The schedule in a file, the one that a seed generates under a suite's profile, or the one that a
 /// suite's corpus has under this name.
-fn schedule_of(what: &str, suite: Option<&Path>) -> Result<Schedule, String> {
-    let suite = suite.map(Suite::read).transpose()?;
+fn schedule_of(what: &str, suite: &Suite) -> Result<Schedule, String> {
     // Generated schedules are called by their seed.
     if let Ok(seed) = what.strip_prefix("seed-").unwrap_or(what).parse::<u64>() {
-        return Ok(generate(seed, &suite.unwrap_or_default().profile()?));
+        if seed > SEED_MAX {
+            return Err(format!("`{what}` is no seed: the largest is {SEED_MAX}"));
+        }
+        return Ok(generate(seed, &suite.profile()?));
     }
     let file = Path::new(what);
-    let named = match suite.filter(|_| !file.exists()) {
-        Some(suite) => suite.named()?,
-        None => Vec::new(),
+    let named = if file.exists() {
+        Vec::new()
+    } else {
+        suite.named()?
     };
     let named = named.into_iter().find(|schedule| schedule.name == what);
     let schedule = named.map_or_else(|| read_schedule(file), Ok)?;
-    note_unknown(what, &schedule);
+    remark(what, &schedule);
+    if let Expect::Waiting(why) = &schedule.expect {
+        note(&format!(
+            "{what}: it waits ({why}): this run says nothing of what its story tells"
+        ));
+    }
     Ok(schedule)
 }
 
-/// Tells which keys have no effect.
-fn note_unknown(file: &str, schedule: &Schedule) {
+/// Tells why a schedule may not go as its author meant: other rules, keys that have no effect.
+fn remark(file: &str, schedule: &Schedule) {
+    if let Some(warning) = rules_mismatch(schedule) {
+        note(&format!("{file}: {warning}"));
+    }
     for key in unknown::unknown(schedule) {
         note(&format!(
             "{file}: `{key}` is not known here: it is kept, and does nothing"

@@ -3,7 +3,7 @@
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say_json};
 use crate::judge::Verdict;
-use crate::report::{counted, standing};
+use crate::report::{Standing, counted, standing};
 use crate::schedule::format;
 use crate::trace::seen::{Seen, Sink};
 use crate::trace::trail::Tracker;
@@ -54,9 +54,6 @@ pub(super) fn run(options: &Options) -> Outcome {
         super::say(&format::write(&schedule).map_err(|error| error.to_string())?);
         return Ok(Exit::Passed);
     }
-    if let Some(warning) = format::rules_mismatch(&schedule) {
-        note(&format!("{}: {warning}", schedule.name));
-    }
     let engine = options.subject.engine()?;
     let (result, trail) = alone(&*engine, || {
         let lines = || BufWriter::new(io::stdout().lock());
@@ -89,6 +86,7 @@ pub(super) fn run(options: &Options) -> Outcome {
             say_json(&json!({
                 "name": schedule.name,
                 "verdict": verdict,
+                "as_expected": standing == Standing::AsExpected,
                 "events": trial.events,
                 "trace": format!("{:016x}", trail.hash()),
                 "observations": trail.length(),

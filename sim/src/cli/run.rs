@@ -1,7 +1,10 @@
 //! `doyen-sim run`: generated schedules, or a suite, on every core.
 
 use super::arguments::{parse_seeds, parse_shard, parse_time, shard_of};
-use super::{EngineName, Exit, Outcome, engine_of, note, say_json, schedule_of};
+use super::{
+    EngineName, Exit, Outcome, engine_name, engine_of, note, remark, say_json, schedule_of,
+    suite_of,
+};
 use crate::report::{Counts, Report, Tried, summary};
 use crate::runner::run_all;
 use crate::sometimes::Thing;
@@ -9,6 +12,7 @@ use crate::suite::{Suite, Work, swept};
 use crate::trial::tried;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use std::io::IsTerminal;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -57,25 +61,19 @@ pub(super) struct Options {
     /// ./doyen-sim-failures.
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// End with one JSON object on one line of standard output.
+    /// End with one JSON object on one line of standard output also if that is a terminal.
     #[arg(long)]
     json: bool,
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let suite = match &options.suite {
-        Some(file) => Suite::read(file)?,
-        None => Suite::default(),
-    };
+    let suite = suite_of(options.suite.as_deref())?;
     let options = &Options {
         for_: bound_of(options, &suite)?,
         ..options.clone()
     };
-    let engine = engine_of(engine_name(options, &suite)?)?;
-    let work = match &options.sweep {
-        Some(what) => Work::of(swept(&schedule_of(what, options.suite.as_deref())?)?),
-        None => Work::new(&suite, seeds_of(options, &suite)?)?,
-    };
+    let engine = engine_of(engine_name(options.engine, &suite)?)?;
+    let work = work_of(options, &suite)?;
     let jobs = options.jobs.map_or_else(cores, NonZeroUsize::get);
     let stopped = stopped_by_hand()?;
     let mut report = Report::new(engine.name(), options.report.clone())?;
@@ -108,10 +106,31 @@ pub(super) fn run(options: &Options) -> Outcome {
     if stopped.load(Ordering::Relaxed) {
         note("stopped by a signal: what follows is of the schedules until then");
     }
+    if failures(report.counts()) >= FAILURES_MAX {
+        note(&format!("stopped after {FAILURES_MAX} failures"));
+    }
     match trouble {
         Some(error) => Err(error),
         None => end(options, &suite, report, started.elapsed(), jobs),
     }
+}
+
+/// What there is to run; says what is odd about named schedules.
+fn work_of(options: &Options, suite: &Suite) -> Result<Work, String> {
+    if let Some(what) = &options.sweep {
+        return Ok(Work::of(swept(&schedule_of(what, suite)?)?));
+    }
+    let work = Work::new(suite, seeds_of(options, suite)?)?;
+    for schedule in work.named() {
+        remark(&schedule.name, schedule);
+    }
+    let waiting = work.waiting();
+    if waiting > 0 {
+        note(&format!(
+            "{waiting} named schedules wait for what is not built yet, and are not run"
+        ));
+    }
+    Ok(work)
 }
 
 /// Becomes true with the first SIGINT or SIGTERM, so that hours of work end with their report; another one
@@ -154,7 +173,7 @@ fn end(options: &Options, suite: &Suite, report: Report, took: Duration, jobs: u
             thing.sentence()
         ));
     }
-    if options.json {
+    if options.json || !std::io::stdout().is_terminal() {
         say_json(&line);
     }
     Ok(match counts {
@@ -175,20 +194,10 @@ fn never(suite: &Suite, report: &Report) -> Vec<Thing> {
     report.sometimes().never().filter(needed).collect()
 }
 
+/// All that is told and kept: what was not decided, too.
 const fn failures(counts: Counts) -> u64 {
-    counts.violations.saturating_add(counts.faults)
-}
-
-fn engine_name(options: &Options, suite: &Suite) -> Result<EngineName, String> {
-    match (options.engine, suite.engine.as_deref()) {
-        (Some(engine), _) => Ok(engine),
-        (None, None | Some("direct")) => Ok(EngineName::Direct),
-        (None, Some("madsim")) => Ok(EngineName::Madsim),
-        (None, Some(other)) => Err(format!(
-            "suite {}: engine = \"{other}\" is none: expected \"direct\" or \"madsim\"",
-            suite.name
-        )),
-    }
+    let wrong = counts.violations.saturating_add(counts.faults);
+    wrong.saturating_add(counts.undecided)
 }
 
 /// For how long, as the command says, or else the suite.

@@ -1,6 +1,6 @@
 //! What `replay`, `shrink` and `explain` are about: a schedule, and what carries it out.
 
-use super::{EngineName, engine_of, plant, schedule_of};
+use super::{EngineName, engine_name, engine_of, plant, schedule_of, suite_of};
 use crate::engine::Engine;
 use crate::schedule::model::Schedule;
 use clap::Args;
@@ -12,9 +12,9 @@ pub(super) struct Subject {
     /// A schedule's file, the seed of a generated one, or a name in the suite's corpus.
     #[arg(value_name = "FILE|SEED")]
     what: String,
-    /// Which engine.
-    #[arg(long, value_enum, default_value_t = EngineName::Direct)]
-    engine: EngineName,
+    /// Which engine. Default: the suite's, or direct.
+    #[arg(long, value_enum)]
+    engine: Option<EngineName>,
     /// The suite that a seed or a name belongs to: its profile generates the schedule.
     #[arg(long, value_name = "FILE")]
     suite: Option<PathBuf>,
@@ -26,12 +26,13 @@ pub(super) struct Subject {
 impl Subject {
     /// The schedule.
     pub(super) fn schedule(&self) -> Result<Schedule, String> {
-        schedule_of(&self.what, self.suite.as_deref())
+        schedule_of(&self.what, &suite_of(self.suite.as_deref())?)
     }
 
     /// The engine, with the bug planted for this thread, if one is named.
     pub(super) fn engine(&self) -> Result<Box<dyn Engine + Sync>, String> {
-        let engine = engine_of(self.engine)?;
+        let suite = suite_of(self.suite.as_deref())?;
+        let engine = engine_of(engine_name(self.engine, &suite)?)?;
         plant(self.bug.as_deref())?;
         Ok(engine)
     }

@@ -73,6 +73,12 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    /// Whether it waits for what is not built yet: suites count it, and do not run it.
+    #[must_use]
+    pub const fn waits(&self) -> bool {
+        matches!(self.expect, Expect::Waiting(_))
+    }
+
     /// Forgets what a run must bring about: that belongs to a story which a changed schedule no
     /// longer tells.
     pub(crate) fn forget_deeds(&mut self) {
@@ -90,7 +96,7 @@ pub enum Expect {
     Pass,
     /// This oracle is violated (a planted bug, the canary).
     Violation(String),
-    /// Waits for arbitration by gossip: counted, not run.
+    /// Waits for what is not built yet, and says for what: counted, not run.
     Waiting(String),
 }
 
