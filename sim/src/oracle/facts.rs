@@ -109,7 +109,7 @@ pub struct Facts {
     pub found: Own,
     /// The digest of the state of membership that is being told, if one is.
     pub gossip: Option<u64>,
-    /// When a client asked last.
+    /// When a client asked last. The reads of the final check give nobody work, and do not count.
     pub asked: Time,
     /// When the records of contexts, calls and jobs last changed.
     pub progressed: Time,
@@ -222,8 +222,9 @@ impl Facts {
                     one.ended = Some(at);
                 }
             }
-            Seen::Asked { .. } => self.asked = at,
+            Seen::Asked { .. } if self.phase.0 != Phase::Final => self.asked = at,
             Seen::Output { .. }
+            | Seen::Asked { .. }
             | Seen::Lost { .. }
             | Seen::Answered { .. }
             | Seen::Read { .. }
@@ -399,6 +400,8 @@ impl Facts {
                 };
                 self.launched.insert(*driver, launched);
             }
+            // One that hits nobody troubles nobody: repeated for ever, it would excuse everything.
+            Deed::Killed { hit: None, .. } => {}
             Deed::Killed { .. } => self.envelope.moment(at, envelope::DEATH, node),
             Deed::JobStarted { job, driver } => {
                 self.runs.insert(job.clone(), *driver);

@@ -154,9 +154,13 @@ fn unproved(facts: &Facts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::history::{History, context_record, layout, owner, server};
+    use crate::oracle::history::{History, context_record, layout, owner, owner_of, server};
     use crate::oracle::no_panic::NoPanic;
+    use crate::schedule::model::Request;
+    use crate::trace::seen::{Deed, NodeId, Seen};
     use doyen_core::identity::ContextId;
+    use doyen_core::input::RequestId;
+    use doyen_core::records::context::IntentNumber;
     use doyen_core::records::encode;
 
     #[test]
@@ -174,6 +178,42 @@ mod tests {
         }
         history.wait(200_000);
         assert!(rightly(stuck(&history)), "nobody lives");
+    }
+
+    #[test]
+    fn who_was_just_asked_has_time_again_but_not_by_the_final_check() {
+        for (phase, wrongly) in [(Phase::Converge, false), (Phase::Final, true)] {
+            let mut history = History::cluster(NoPanic, vec![]);
+            history.phase(Phase::Converge).wait(200_000).phase(phase);
+            let context = "c".to_owned();
+            history.sees(&Seen::Asked {
+                node: NodeId(1),
+                request: RequestId(1),
+                what: &Request::ReadContext { context },
+                key: None,
+                job: None,
+                deadline: history.now(),
+            });
+            let stuck = judge(history.now(), &history.facts);
+            assert_eq!(stuck == Stuck::Wrongly, wrongly, "{phase:?}");
+        }
+    }
+
+    #[test]
+    fn a_kill_excuses_only_if_it_hits_somebody() {
+        let owner = owner_of(1);
+        for hit in [None, Some(owner.driver)] {
+            let mut history = History::cluster(NoPanic, vec![]);
+            let kill = Deed::Killed {
+                context: ContextId::new("c"),
+                intent: IntentNumber(2),
+                owner: owner.clone(),
+                hit,
+            };
+            history.phase(Phase::Converge).wait(200_000).deed(1, &kill);
+            let stuck = judge(history.now(), &history.facts);
+            assert_eq!(stuck == Stuck::Wrongly, hit.is_none());
+        }
     }
 
     #[test]
