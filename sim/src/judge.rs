@@ -62,6 +62,13 @@ impl<'a> Judge<'a> {
         }
     }
 
+    /// Judges the hosts of the processes too: they are those of the runtime.
+    #[must_use]
+    pub const fn of_real_hosts(mut self) -> Self {
+        self.oracles.hosts_are_real();
+        self
+    }
+
     /// Lets somebody else listen too.
     #[must_use]
     pub fn recorded_by(mut self, recorder: &'a mut dyn Sink) -> Self {

@@ -61,6 +61,9 @@ fn judged(
 ) -> Result<Trial, HarnessFault> {
     let config = common_config(schedule)?;
     let mut judge = Judge::new(schedule, &config);
+    if engine.has_real_hosts() {
+        judge = judge.of_real_hosts();
+    }
     if let Some(recorder) = recorder {
         judge = judge.recorded_by(recorder);
     }

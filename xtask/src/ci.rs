@@ -57,7 +57,7 @@ const SIMULATIONS_ASSERTED: [(&str, &str); 3] = [
 ];
 
 /// What CI simulates in the fast build.
-const SIMULATIONS: [(&str, &str); 6] = [
+const SIMULATIONS: [(&str, &str); 7] = [
     ("named schedules", "corpus check tests/corpus"),
     ("simulate: crowds", "run --suite sim/suites/crowds.toml"),
     ("simulate: drivers", "run --suite sim/suites/drivers.toml"),
@@ -67,6 +67,7 @@ const SIMULATIONS: [(&str, &str); 6] = [
         "determinism: madsim",
         "selfcheck --determinism --engine madsim --seeds 0..100",
     ),
+    ("conformance", "selfcheck --conformance --seeds 0..100"),
 ];
 
 /// What it simulates at the end, with all processors. A slow machine does fewer: CI must end.

@@ -33,6 +33,11 @@ pub trait Engine {
         false
     }
 
+    /// Whether processes live in the runtime's own hosts, and not in ones that the engine plays.
+    fn has_real_hosts(&self) -> bool {
+        false
+    }
+
     /// Carries a schedule out to its end.
     ///
     /// # Errors

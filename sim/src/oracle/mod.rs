@@ -28,6 +28,8 @@ mod failover;
 mod fenced_drivers;
 mod guards;
 mod hearing;
+mod host;
+mod host_peers;
 mod keys;
 mod leaving;
 mod limits;
@@ -160,6 +162,7 @@ macro_rules! oracles {
 
 oracles! {
     no_panic: no_panic::NoPanic,
+    host: host::Host,
     guards: guards::Guards,
     decisions: decisions::Decisions,
     sane_records: sane_records::SaneRecords,
@@ -200,6 +203,11 @@ oracles! {
 }
 
 impl Oracles {
+    /// From now on what the runtime's own hosts owe their processes is claimed, too.
+    pub const fn hosts_are_real(&mut self) {
+        self.host.is_real = true;
+    }
+
     /// One observation of this kind; `facts` know it already.
     ///
     /// # Errors

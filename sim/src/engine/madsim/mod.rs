@@ -41,6 +41,10 @@ impl Engine for Madsim {
         true
     }
 
+    fn has_real_hosts(&self) -> bool {
+        true
+    }
+
     fn run(&self, schedule: &Schedule, sink: &mut dyn Sink) -> Result<Ran, HarnessFault> {
         run::run(schedule, sink, false).map(|(ran, _)| ran)
     }
