@@ -310,6 +310,8 @@ mod catalogue {
         LateFailureIsOutage "late-failure-is-outage" ["owed"],
         /// A context that was not ready when it was last seen is not found, though the store is silent since.
         SilenceIsNotFound "silence-is-not-found" ["no_lost_call"],
+        /// The death of an engine does not end the jobs that it was validating (J5).
+        ValidatedForEver "validated-for-ever" ["converges", "no_lost_call"],
     }
 
     thread_local! {

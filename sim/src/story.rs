@@ -76,6 +76,7 @@ pub(crate) fn request_told(request: &Request) -> String {
             lasts,
             sync,
             fails,
+            invalid,
             adhoc,
         } => {
             let waits = if *sync {
@@ -83,7 +84,11 @@ pub(crate) fn request_told(request: &Request) -> String {
             } else {
                 ""
             };
-            let fails = if *fails { " and fails" } else { "" };
+            let fails = match (invalid, fails) {
+                (true, _) => " and is not valid",
+                (false, true) => " and fails",
+                (false, false) => "",
+            };
             let own = if *adhoc { "one of its own, " } else { "" };
             format!("to run job {job} in {own}{context}, which lasts {lasts}{fails}{waits}")
         }

@@ -168,6 +168,20 @@ fn the_ninth_job_finds_no_slot() {
     assert_eq!(refused, Answer::JobRefused(JobRefusal::NoSlots { max: 8 }));
 }
 
+/// protocol.md J2: also who does not wait for the result is told.
+#[test]
+fn an_invalid_job_is_refused_and_gives_its_slot_back() {
+    let (mut world, all) = cluster(1, 9);
+    created(&mut world, &all[0], "etl");
+    for _ in 0..10 {
+        let job = submit(&mut world, &all[0], "etl", "invalid", false);
+        let refused = answer(&mut world, job);
+        let Answer::JobRefused(JobRefusal::ValidationFailed { .. }) = refused else {
+            panic!("{refused:?}")
+        };
+    }
+}
+
 /// protocol.md, Times: what is final goes after `dao-cleanup-after`, and nothing else.
 #[test]
 fn what_is_past_is_deleted_and_what_is_not_stays() {

@@ -5,6 +5,7 @@ use super::desk::Desk;
 use super::slots::{Jobs, Outcome, Stage, cut};
 use crate::config::switch;
 use crate::identity::JobId;
+use crate::planted::planted;
 use crate::records::context::DriverPhase;
 use crate::records::job::{JobError, JobRefusal};
 
@@ -99,6 +100,7 @@ impl Jobs {
                 Stage::Started if reason.is_meant() => {
                     job.stage = Stage::Refusing(reason.refusal());
                 }
+                Stage::Started if planted!(ValidatedForEver) => {}
                 Stage::Started | Stage::Running => {
                     job.stage =
                         Stage::Ending(Outcome::failed(reason.job_error(desk), desk.stamp()));

@@ -328,6 +328,7 @@ mod tests {
                 lasts: At::from_secs(5),
                 sync: false,
                 fails: false,
+                invalid: false,
                 adhoc: false,
             };
             Ask::new(At::from_secs(seconds), Target::Oldest, what)

@@ -1,5 +1,6 @@
 //! From a seed to a schedule: the same seed and profile, the same schedule, on every machine.
 
+use super::aim::aim;
 use super::draw::Draw;
 use super::edges::Edges;
 use super::fairness;
@@ -58,11 +59,13 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let heal = profile.heal.unwrap_or_else(|| heal(&common, &mut stream));
     let mut stream = Stream::of(seed, "workload");
     let asks = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
-    let workload = workload::draw(&cast, &contexts, asks, heal, stream);
+    let mut workload = workload::draw(&cast, &contexts, asks, heal, stream);
+    workload::spoil(&mut workload, seed);
     let cast = known(cast, &workload);
     let starts = servers.iter().map(|server| server.start).collect();
     let edges = Edges::new(&common, &workload);
-    let faults = faults(seed, profile, cast, starts, heal, edges);
+    let mut faults = faults(seed, profile, cast, starts, heal, edges);
+    aim(&mut faults, &workload, heal, &mut Stream::of(seed, "aim"));
     let mut schedule = Schedule {
         format: FORMAT,
         rules: RULES,

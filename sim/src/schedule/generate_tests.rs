@@ -42,11 +42,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "dd55c5c8ad0299bb",
-            "45e9c29536bcd6e8",
-            "cc31878dfb7ff77e",
-            "e314b1e16546760e",
-            "4793134488c62b31"
+            "9578faea3fc4e361",
+            "d99cd645a92ebc72",
+            "164984177423f124",
+            "c3d890e9e204e51c",
+            "0911e07fd5374ffb"
         ]
     );
 }

@@ -3,6 +3,7 @@
 //! A seed is only a generator of a schedule; what is kept, shrunk and replayed is the schedule.
 
 pub mod acts;
+mod aim;
 pub mod check;
 mod combos;
 mod combos_of_work;

@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 1;
 
 /// The version of the rules that this release simulates: it rises whenever a change of core, world
 /// or oracles may change what a schedule leads to.
-pub const RULES: u32 = 9;
+pub const RULES: u32 = 10;
 
 /// What a release does not know, kept as it was.
 pub type Rest = toml::Table;
@@ -260,6 +260,9 @@ pub enum Request {
         /// It ends with an error.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         fails: bool,
+        /// Its validation says no, so that its code never runs.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        invalid: bool,
         /// It gets a context of its own: `POST /jobs` without one. `context` begins its name.
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         adhoc: bool,

@@ -64,6 +64,19 @@ const fn last(heal: At) -> At {
     At(heal.0.saturating_add(AFTER_HEAL.0))
 }
 
+/// Makes a third of the jobs invalid, in a tenth of the runs. By their names: a job that is submitted
+/// again is the same job.
+pub(super) fn spoil(workload: &mut [Ask], seed: u64) {
+    if !Stream::of(seed, "invalid").percent(10) {
+        return;
+    }
+    for ask in workload {
+        if let Request::Submit { job, invalid, .. } = &mut ask.what {
+            *invalid = Stream::of(seed, job).percent(33);
+        }
+    }
+}
+
 /// Lets the work end soon after the heal, once that is known: to simulate a healed cluster that waits
 /// for a last ask or a long job costs as much as the rest, and finds nothing. The asks are in order of
 /// time, and stay so.
@@ -200,6 +213,7 @@ impl Client<'_> {
             lasts,
             sync: self.stream.percent(30),
             fails: self.stream.percent(15),
+            invalid: false,
             adhoc: self.stream.percent(8),
         };
         self.ask(at, what);
@@ -242,6 +256,7 @@ mod tests {
                 lasts: At::from_secs(30),
                 sync: false,
                 fails: false,
+                invalid: false,
                 adhoc: false,
             };
             Ask::new(At::from_secs(seconds), Target::FirstSeed, what)

@@ -158,25 +158,30 @@ pub(super) fn asks(ask: &Ask) -> Vec<Ask> {
         lasts,
         sync,
         fails,
+        invalid,
         adhoc,
     } = &ask.what
     {
-        let form = |lasts, sync, fails| Ask {
+        let form = |lasts, sync, fails, invalid| Ask {
             what: Request::Submit {
                 context: context.clone(),
                 job: job.clone(),
                 lasts,
                 sync,
                 fails,
+                invalid,
                 adhoc: *adhoc,
             },
             ..ask.clone()
         };
         if *sync || *fails {
-            forms.push(form(*lasts, false, false));
+            forms.push(form(*lasts, false, false, *invalid));
+        }
+        if *invalid {
+            forms.push(form(*lasts, *sync, *fails, false));
         }
         for lasts in rounder(*lasts) {
-            forms.push(form(lasts, *sync, *fails));
+            forms.push(form(lasts, *sync, *fails, *invalid));
         }
     }
     forms

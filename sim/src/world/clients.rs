@@ -2,7 +2,7 @@
 //! are told.
 
 use super::World;
-use super::engines::main_class;
+use super::engines::{INVALID, main_class};
 use super::events::{Event, Life};
 use super::known_jobs::KnownJobs;
 use super::random::Random;
@@ -180,9 +180,14 @@ pub(crate) fn order(ask: &Ask, id: &str) -> Option<Order> {
             lasts,
             sync,
             fails,
+            invalid,
             adhoc,
         } => {
-            let class = main_class(lasts.duration(), *fails);
+            let class = if *invalid {
+                INVALID.to_owned()
+            } else {
+                main_class(lasts.duration(), *fails)
+            };
             let content = format!("{context}\u{0}{class}\u{0}{sync}\u{0}{job}");
             let key = ask.key.as_ref();
             let adhoc = adhoc.then(|| own_context(id));

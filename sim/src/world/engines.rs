@@ -7,7 +7,7 @@ use super::hosts::{AttemptId, EngineChild, RunningJob};
 use crate::trace::seen::{Deed, NodeId, Sink};
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;
-use doyen_core::records::job::{JobError, JobRecord, Payload};
+use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,6 +15,16 @@ use std::time::Duration;
 const TERM_TO_KILL: Duration = Duration::from_secs(2);
 /// The keeper's grace for children of a dead driver.
 const KEEPER_GRACE: Duration = Duration::from_millis(1_500);
+
+/// The main class of a job whose validation says no.
+pub(crate) const INVALID: &str = "invalid";
+
+/// What an engine says of such a job.
+pub(crate) fn refused(job: JobId) -> EffectReport {
+    let error = JobError::new("doyen.ValidationFailed", "told to be invalid");
+    let refusal = JobRefusal::ValidationFailed { error };
+    EffectReport::JobRefused { job, refusal }
+}
 
 /// What a job is told in its main class: `sleep-20ms`, `fail-1500us`.
 #[must_use]
@@ -122,6 +132,7 @@ impl<S: Sink> World<S> {
             runs: false,
             dies: false,
             fails,
+            is_invalid: job.main_class == INVALID,
             lasts,
         };
         engine.jobs.insert(job.id.clone(), running);
@@ -207,6 +218,10 @@ impl<S: Sink> World<S> {
         if running.dies {
             return;
         }
+        if running.is_invalid {
+            self.job_gone(id, &job);
+            return self.tell_driver(id, Duration::from_micros(200), refused(job));
+        }
         running.runs = true;
         let lasts = Duration::from_micros(running.lasts);
         let deed = Deed::JobStarted {
@@ -251,12 +266,13 @@ impl<S: Sink> World<S> {
         Some(running)
     }
 
+    fn jobs_of(&self, id: AttemptId) -> Vec<JobId> {
+        let engine = self.hosts[id].engine.iter();
+        engine.flat_map(|one| one.jobs.keys().cloned()).collect()
+    }
+
     fn end_jobs(&mut self, id: AttemptId, report: impl Fn(JobId) -> EffectReport) {
-        let engine = self.hosts[id].engine.as_ref();
-        let jobs: Vec<JobId> = engine
-            .map(|engine| engine.jobs.keys().cloned().collect())
-            .unwrap_or_default();
-        for job in jobs {
+        for job in self.jobs_of(id) {
             self.job_gone(id, &job);
             self.tell_driver(id, Duration::from_micros(200), report(job));
         }
@@ -275,13 +291,21 @@ impl<S: Sink> World<S> {
         }
     }
 
-    /// The engine child dies without having been asked to; its jobs with it.
+    /// The engine child dies without having been asked to; its jobs with it. Half of the times their
+    /// keeper is gone too, and nobody tells of them.
     pub(super) fn engine_dies(&mut self, id: AttemptId) {
         let engine = self.hosts[id].engine.as_ref();
         if engine.is_none_or(|engine| engine.is_ending) {
             return;
         }
         let error = || JobError::new("doyen.EngineEnded", "the engine was killed by signal 9");
+        let jobs = self.jobs_of(id);
+        let node = self.hosts[id].node.filter(|_| !jobs.is_empty());
+        if node.is_some_and(|node| self.nodes[node].random.engine.below(2) == 0) {
+            for job in &jobs {
+                self.job_gone(id, job);
+            }
+        }
         self.end_jobs(id, |job| EffectReport::JobFailed {
             job,
             error: error(),

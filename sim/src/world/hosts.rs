@@ -43,6 +43,8 @@ pub(crate) struct RunningJob {
     pub(crate) dies: bool,
     /// It ends with an error.
     pub(crate) fails: bool,
+    /// Its validation says no.
+    pub(crate) is_invalid: bool,
     /// How long it runs, in microseconds.
     pub(crate) lasts: u64,
 }

@@ -353,6 +353,28 @@ fn a_death_is_not_proved_on_a_host_without_its_data() {
     }
 }
 
+/// Its driver dies after the server is back: the lock file is no longer there to prove it.
+#[test]
+fn a_server_comes_back_with_its_data_or_without() {
+    for (lost, proofs) in [(false, 1), (true, 0)] {
+        let crash = |whom| FaultKind::Crash {
+            target: target(whom),
+        };
+        let mut schedule = with_fault(crash("s1"));
+        schedule.servers.truncate(1);
+        schedule.workload.truncate(1);
+        schedule.workload[0].of = target("s1");
+        let mut add = |at, kind| schedule.faults.push(Fault::new(At::from_millis(at), kind));
+        if lost {
+            let target = target("s1");
+            add(BEGINS + 500, FaultKind::DataLost { target });
+        }
+        add(ENDS + 2_000, crash("driver-of(c1)"));
+        let (trace, _) = run(&schedule);
+        assert_eq!(trace.after("proved-dead").min(1), proofs, "{lost}");
+    }
+}
+
 /// The context is deleted while its engine does not heed SIGTERM: it takes SIGKILL.
 #[test]
 fn an_engine_that_ignores_sigterm_ends_two_seconds_later() {

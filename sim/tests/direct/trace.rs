@@ -46,6 +46,7 @@ pub(crate) fn calm() -> Schedule {
             lasts: At::from_millis(300),
             sync: false,
             fails: false,
+            invalid: false,
             adhoc: false,
         };
         workload.push(ask(8_000 + n * 500, of, what));

@@ -3,7 +3,7 @@
 use crate::watcher::{Watcher, at, named, play, schedule, with};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
-use doyen_core::records::job::JobState;
+use doyen_core::records::job::{JobRefusal, JobState};
 use doyen_sim::schedule::model::{Ask, Fault, FaultKind, Request, Target};
 
 fn create(millis: u64, of: &str) -> Ask {
@@ -18,6 +18,7 @@ fn submit(millis: u64, of: &str, job: &str, lasts: u64) -> Ask {
         lasts: at(lasts),
         sync: true,
         fails: false,
+        invalid: false,
         adhoc: false,
     };
     Ask::new(at(millis), named(of), what)
@@ -46,6 +47,19 @@ fn answers(watcher: &Watcher) -> Vec<Option<Answer>> {
         .iter()
         .filter(|(_, r)| watcher.answers.contains_key(r));
     calls.map(|(_, request)| answer(request)).collect()
+}
+
+#[test]
+fn an_invalid_job_is_refused() {
+    let mut job = submit(7_000, "s2", "one", 500);
+    if let Request::Submit { invalid, .. } = &mut job.what {
+        *invalid = true;
+    }
+    let asks = vec![create(5_000, "s1"), job];
+    let (watcher, ..) = play(&with(schedule(3, 4, 30), vec![], asks));
+    let Some(Answer::JobRefused(JobRefusal::ValidationFailed { .. })) = answers(&watcher)[1] else {
+        panic!("{}", watcher.story())
+    };
 }
 
 #[test]

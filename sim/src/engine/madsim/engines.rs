@@ -5,7 +5,7 @@ use super::launcher::Reports;
 use super::world::{Kind, World};
 use crate::schedule::model::LaunchFault;
 use crate::trace::seen::{Deed, NodeId};
-use crate::world::engines::told;
+use crate::world::engines::{INVALID, refused, told};
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
@@ -144,12 +144,17 @@ impl World {
         let id = job.id.clone();
         let started = self.with(|state| {
             let child = state.engines.get_mut(&driver)?;
-            child.jobs.insert(id.clone());
+            if job.main_class != INVALID {
+                child.jobs.insert(id.clone());
+            }
             Some((child.node, child.reports.clone()))
         });
         let Some((node, reports)) = started else {
             return;
         };
+        if job.main_class == INVALID {
+            return self.report(JOB_START_NANOS, reports, refused(id));
+        }
         let deed = Deed::JobStarted {
             job: id.clone(),
             driver,

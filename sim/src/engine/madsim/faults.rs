@@ -176,6 +176,7 @@ impl World {
             FaultKind::Replay { from, to } => all_of(&[&vec![from.clone()], &vec![to.clone()]]),
             FaultKind::CrashLoop { target, .. }
             | FaultKind::Start { target }
+            | FaultKind::DataLost { target }
             | FaultKind::Launches { target, .. } => self.one(target, |_| true),
             FaultKind::Pause { target }
             | FaultKind::Crash { target }
@@ -183,8 +184,7 @@ impl World {
             | FaultKind::AtAct { target, .. }
             | FaultKind::ClockDrift { target, .. }
             | FaultKind::ClockStep { target, .. }
-            | FaultKind::ClockFreeze { target }
-            | FaultKind::DataLost { target } => self.one(target, |place| place.life.is_some()),
+            | FaultKind::ClockFreeze { target } => self.one(target, |place| place.life.is_some()),
             FaultKind::EngineDeath { target }
             | FaultKind::IgnoresTerm { target }
             | FaultKind::PidReused { target } => self.one(target, |place| {

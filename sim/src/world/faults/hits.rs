@@ -26,6 +26,7 @@ impl<S: Sink> World<S> {
             FaultKind::Replay { from, to } => self.nodes_of(&[from.clone(), to.clone()]),
             FaultKind::CrashLoop { target, .. }
             | FaultKind::Start { target }
+            | FaultKind::DataLost { target }
             | FaultKind::Launches { target, .. } => self.nodes_of(std::slice::from_ref(target)),
             FaultKind::CrashAll { drivers } => {
                 let living = self.nodes.iter().filter(|node| node.lives());
@@ -38,8 +39,7 @@ impl<S: Sink> World<S> {
             | FaultKind::AtAct { target, .. }
             | FaultKind::ClockDrift { target, .. }
             | FaultKind::ClockStep { target, .. }
-            | FaultKind::ClockFreeze { target }
-            | FaultKind::DataLost { target } => self.living(target),
+            | FaultKind::ClockFreeze { target } => self.living(target),
             FaultKind::StampStep { .. } => Vec::new(),
             FaultKind::EngineDeath { target }
             | FaultKind::IgnoresTerm { target }
