@@ -10,6 +10,7 @@ use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
 use doyen_core::records::job::{JobError, JobRecord, Payload};
+use doyen_runtime::simulated::sleep_until;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -153,7 +154,7 @@ impl World {
             return;
         };
         if job.main_class == INVALID {
-            return self.report(JOB_START_NANOS, reports, refused(id));
+            return self.validated(driver, reports, refused(id));
         }
         let deed = Deed::JobStarted {
             job: id.clone(),
@@ -161,7 +162,7 @@ impl World {
         };
         self.note(Noted::Deed(node, deed));
         let running = EffectReport::JobRunning { job: id.clone() };
-        self.report(JOB_START_NANOS, reports.clone(), running);
+        self.validated(driver, reports, running);
         let (lasts, fails) = told(&job.main_class);
         let lasts = lasts.saturating_mul(1_000).saturating_add(JOB_START_NANOS);
         self.later(lasts, move |world| {
@@ -179,6 +180,18 @@ impl World {
                 }
             };
             world.end_job(driver, &id, report);
+        });
+    }
+
+    /// Tells what came of a job's validation, unless the engine dies first: its end is the last that is
+    /// told of it.
+    fn validated(self: &Arc<Self>, driver: Incarnation, reports: Reports, report: EffectReport) {
+        let (world, at) = (self.clone(), self.now().saturating_add(JOB_START_NANOS));
+        self.aside(async move {
+            sleep_until(at).await;
+            if world.with(|state| state.engines.contains_key(&driver)) {
+                let _ = reports.send(report).await;
+            }
         });
     }
 
