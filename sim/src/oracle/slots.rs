@@ -5,7 +5,7 @@
 //! | no more jobs of a context run at once than it has slots (J2) | all have the same configuration |
 //! | a driver queues no more of them than may be (J2); what servers queue may pass that (ADR 0022) | the same |
 //! | a job that is to be killed, as its driver read it, is not started (J2) | always |
-//! | no job is started while the end of another could not be stored (J4) | always |
+//! | no job is started while the end of another could not be stored (J4); a refusal is no result | always |
 //! | whoever is told that its job, or its kill, is under way finds it in the store (J2, W4) | always |
 //!
 //! Source: protocol.md J1, J2, W4; rest-api.md 6.2.
@@ -17,7 +17,7 @@ use super::{Oracle, Violation, kinds};
 use crate::schedule::model::Request;
 use crate::trace::seen::{Deed, NodeId, Seen};
 use doyen_core::identity::{Incarnation, JobId};
-use doyen_core::input::{Input, RequestId, Ticket};
+use doyen_core::input::{EffectReport, Input, RequestId, Ticket};
 use doyen_core::output::{Answer, Effect, Output};
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::transaction::{CommitOutcome, Operation, Transaction};
@@ -33,6 +33,8 @@ pub(super) struct Slots {
     kills: BTreeSet<RequestId>,
     /// Jobs whose turn has come, whatever their records say yet.
     started: BTreeSet<JobId>,
+    /// Those of them that their engine refused.
+    invalid: BTreeSet<JobId>,
     /// Commits under way that store the end of a job.
     ends: BTreeMap<(NodeId, Ticket), JobId>,
     /// Jobs whose end a driver could not store so far.
@@ -50,7 +52,7 @@ impl Oracle for Slots {
 
     fn listens(&self) -> u32 {
         let store = kinds::STORE | kinds::COMMIT | kinds::COMMITTED;
-        kinds::DEED | kinds::EFFECT | kinds::CLIENT | store
+        kinds::DEED | kinds::EFFECT | kinds::REPORT | kinds::CLIENT | store
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -73,6 +75,13 @@ impl Oracle for Slots {
                 ..
             } => {
                 self.answered(*node, *ticket, outcome);
+                Ok(())
+            }
+            Seen::Input {
+                input: Input::EffectReport(EffectReport::JobRefused { job, .. }),
+                ..
+            } => {
+                self.invalid.insert(job.clone());
                 Ok(())
             }
             Seen::Asked {
@@ -128,6 +137,7 @@ impl Slots {
         if let Some(job) = self.ends.remove(&(node, ticket))
             && failed
             && self.started.contains(&job)
+            && !self.invalid.contains(&job)
         {
             self.unstored.insert((node, job));
         }
