@@ -45,7 +45,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Planted bugs: give one up after so many seconds of one core with the generator's own schedules, and
-    /// as many with those of crowds.
+    /// as many with those of each of four suites for what it seldom draws.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     patience: u64,
     /// Planted bugs: only this one.

@@ -24,12 +24,13 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// Whose schedules are searched, one after the other: the generator's own, those of crowds, those of drivers
-/// that nobody hears, and those of what it seldom reaches.
-const SUITES: [&str; 4] = [
+/// that nobody hears, those of what it seldom reaches, and floods of gossip.
+const SUITES: [&str; 5] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
     include_str!("../../../suites/seldom.toml"),
+    include_str!("../../../suites/floods.toml"),
 ];
 
 /// How a bug was found.
