@@ -1,6 +1,6 @@
 //! The conformance suite on the embedded store.
 
-use super::support::{Data, until};
+use super::support::{Data, commit_at_last, until};
 use doyen_runtime::store::conformance::{check_faults, check_metadata};
 use rustix::process::Signal;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ async fn the_embedded_store_passes_the_conformance_suite() {
 #[tokio::test]
 async fn the_embedded_store_passes_the_check_of_faults() {
     let data = Data::new();
+    // The check begins with a store that serves.
+    commit_at_last(&data.client(), "a").await;
     let disturb = async {
         for signal in [Signal::KILL, Signal::STOP, Signal::KILL] {
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -25,5 +27,5 @@ async fn the_embedded_store_passes_the_check_of_faults() {
             .await;
         }
     };
-    check_faults(|| Arc::new(data.client()), disturb).await;
+    check_faults(|| Arc::new(data.hasty_client()), disturb).await;
 }

@@ -51,7 +51,7 @@ async fn write(store: EmbeddedStore, name: String, stop: Arc<AtomicBool>) -> See
 /// Hits the store of three clients under load `rounds` times and checks what is left.
 async fn hit(signal: Signal, rounds: usize) {
     let data = Data::new();
-    let clients: Vec<_> = (0..3).map(|_| data.client()).collect();
+    let clients: Vec<_> = (0..3).map(|_| data.hasty_client()).collect();
     commit_at_last(&clients[0], "first").await;
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..6)
@@ -145,7 +145,7 @@ async fn an_idle_client_notices_a_stopped_store_and_one_that_dials_it_too() {
 #[tokio::test]
 async fn calls_keep_their_time_while_the_store_is_stopped_and_reads_outlive_a_kill() {
     let data = Data::new();
-    let client = data.client();
+    let client = data.hasty_client();
     commit_at_last(&client, "a").await;
     data.signal(Signal::STOP);
     let start = Instant::now();
@@ -165,7 +165,7 @@ async fn calls_keep_their_time_while_the_store_is_stopped_and_reads_outlive_a_ki
     commit_at_last(&client, "c").await;
     let victim = data.signal(Signal::STOP);
     let read = tokio::spawn({
-        let client = client.clone();
+        let client = client.clone().with_store_call(BACK_WITHIN);
         async move { client.read(Query::keys([Key::new("a")])).await }
     });
     tokio::time::sleep(Duration::from_millis(20)).await;

@@ -48,7 +48,7 @@ fn bare(data: &Data) -> Vec<Duration> {
 #[ignore = "measures: run it with --release --nocapture"]
 async fn figures_of_commits_and_reads() {
     let data = Data::new();
-    let store = data.client();
+    let store = data.hasty_client();
     commit_at_last(&store, "a").await;
     let times = bare(&data);
     eprintln!(
@@ -105,7 +105,7 @@ fn usage(data: &Data) -> (u64, u64) {
 #[ignore = "measures: run it with --release --nocapture"]
 async fn an_idle_store_costs_little() {
     let data = Data::new();
-    let clients: Vec<_> = (0..3).map(|_| data.client()).collect();
+    let clients: Vec<_> = (0..3).map(|_| data.hasty_client()).collect();
     commit_at_last(&clients[0], "a").await;
     let (before, _) = usage(&data);
     let seconds = 5;

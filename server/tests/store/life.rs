@@ -128,7 +128,7 @@ async fn a_newer_format_is_refused_and_the_reason_reaches_the_caller() {
         said.contains("format 77") && said.contains("meta.sqlite"),
         "{said}"
     );
-    let outcome = data.client().commit(create("1", "b")).await;
+    let outcome = data.hasty_client().commit(create("1", "b")).await;
     let CommitOutcome::NotSent { reason } = outcome else {
         panic!("{outcome:?}");
     };
@@ -186,7 +186,7 @@ async fn a_client_too_many_is_told_why_and_a_query_over_the_bound_harms_no_other
     let others: Vec<_> = (0..1_199)
         .map(|_| std::os::unix::net::UnixStream::connect(&socket).unwrap())
         .collect();
-    let late = data.client();
+    let late = data.hasty_client();
     let outcome = late.commit(create("1", "b")).await;
     let CommitOutcome::NotSent { reason } = outcome else {
         panic!("{outcome:?}");

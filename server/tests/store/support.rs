@@ -12,6 +12,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+/// How long an answer may take on the busiest machine.
+const BUSY: Duration = Duration::from_secs(20);
+
 /// A data directory; the store process that serves it at the end is killed with it.
 pub(crate) struct Data {
     folder: TempDir,
@@ -32,7 +35,13 @@ impl Data {
         self.path().join("store").join(name)
     }
 
+    /// A client that waits long for answers: for promises, which hold on the busiest machine.
     pub(crate) fn client(&self) -> EmbeddedStore {
+        self.hasty_client().with_store_call(BUSY)
+    }
+
+    /// A client that gives a call up as soon as a server does: for what is told when no answer comes.
+    pub(crate) fn hasty_client(&self) -> EmbeddedStore {
         EmbeddedStore::open(self.path(), program()).unwrap()
     }
 
@@ -101,12 +110,12 @@ pub(crate) fn create(id: &str, key: &str) -> Transaction {
 
 /// Reads until it is answered: on a busy machine a read may take longer than a call may.
 pub(crate) async fn snapshot(store: &EmbeddedStore, query: Query) -> Snapshot {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + BUSY;
     loop {
         match store.read(query.clone()).await {
             ReadOutcome::Snapshot(snapshot) => return snapshot,
             ReadOutcome::Failed { reason } => {
-                assert!(Instant::now() < end, "no read within 20 s: {reason}");
+                assert!(Instant::now() < end, "no read within {BUSY:?}: {reason}");
             }
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -115,7 +124,7 @@ pub(crate) async fn snapshot(store: &EmbeddedStore, query: Query) -> Snapshot {
 
 /// Commits until it is done; the outcome of each try must be one of *not done*.
 pub(crate) async fn commit_at_last(store: &EmbeddedStore, key: &str) {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + BUSY;
     while Instant::now() < end {
         match store.commit(create("at-last", key)).await {
             CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => return,
@@ -123,7 +132,7 @@ pub(crate) async fn commit_at_last(store: &EmbeddedStore, key: &str) {
         }
     }
     panic!(
-        "no commit within 20 s: {:?}",
+        "no commit within {BUSY:?}: {:?}",
         store.commit(create("x", "x")).await
     );
 }
