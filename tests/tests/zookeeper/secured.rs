@@ -1,8 +1,7 @@
 //! TLS, SASL and quotas, on a server that has all three.
 
-use super::support::{commit_at_last, create, record, refused, start, store};
+use super::support::{commit_at_last, record, refused, start, store};
 use doyen::store::zookeeper::{Login, Scheme, Tls, ZooKeeperOptions, ZooKeeperStore};
-use doyen_runtime::store::MetaDataDao;
 use doyen_tests::services::zookeeper::{Options, secured::LOGIN};
 use std::path::{Path, PathBuf};
 
@@ -81,9 +80,7 @@ async fn tls_and_sasl_let_in_whom_they_should_and_quotas_are_told() {
         let path = format!("/zookeeper/quota/db/{name}");
         raw.create(&path, text.as_bytes(), &options).await.unwrap();
     }
-    for n in 0..8 {
-        ours.commit(create("filling", &format!("c/1/{n}"))).await;
-    }
+    // Its first tries use up what is left.
     refused(&ours, "setquota").await;
     assert!(record(&ours, "c/1/a").await.is_some());
 }

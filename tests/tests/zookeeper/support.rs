@@ -138,12 +138,13 @@ pub(crate) async fn drain(changes: &mut Changes) {
     {}
 }
 
-/// The reason that a store gives for being away, once it has this word.
+/// The reason that a store gives for being away, once it has this word. Each try is of a new record:
+/// one that got through would refuse the next for its own sake.
 pub(crate) async fn refused(store: &ZooKeeperStore, word: &str) -> String {
     let end = Instant::now() + Duration::from_secs(20);
     let mut last = String::new();
-    while Instant::now() < end {
-        match store.commit(create("x", "x")).await {
+    for number in (0..).take_while(|_| Instant::now() < end) {
+        match store.commit(create("x", &format!("x{number}"))).await {
             CommitOutcome::NotSent { reason } if reason.contains(word) => return reason,
             other => last = format!("{other:?}"),
         }
