@@ -50,6 +50,19 @@ fn every_verb_tells_of_other_rules_and_of_keys_that_do_nothing() {
 }
 
 #[test]
+fn a_suite_may_come_through_a_pipe() {
+    let folder = folder_of(&[]);
+    for verb in ["replay", "shrink", "explain"] {
+        let piped = r#"echo 'engine = "steam"' | "$0" "$1" 1 --suite /dev/stdin"#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", piped, env!("CARGO_BIN_EXE_doyen-sim"), verb]);
+        let output = shell.current_dir(folder.path()).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(said.contains("\"steam\" is none"), "{verb}: {said}");
+    }
+}
+
+#[test]
 fn what_waits_is_counted_by_a_suite_and_named_by_a_replay() {
     let waits = format!("{SMALL}expect.waiting = \"for leases\"\n");
     let suite = "corpus = [\"waits.toml\"]\nseeds = \"0..2\"\n";

@@ -20,8 +20,8 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let schedule = options.subject.schedule()?;
-    let engine = options.subject.engine()?;
+    let (suite, schedule) = options.subject.read()?;
+    let engine = options.subject.engine(&suite)?;
     let mut recorder = Recorder::new(&schedule, engine.name());
     let trial = recorded(&*engine, &schedule, &mut recorder).map_err(|fault| fault.0)?;
     let violation = match &trial.verdict {

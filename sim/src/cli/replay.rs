@@ -49,12 +49,12 @@ impl Sink for Witness {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let schedule = options.subject.schedule()?;
+    let (suite, schedule) = options.subject.read()?;
     if options.print {
         super::say(&format::write(&schedule).map_err(|error| error.to_string())?);
         return Ok(Exit::Passed);
     }
-    let engine = options.subject.engine()?;
+    let engine = options.subject.engine(&suite)?;
     let (result, trail) = alone(&*engine, || {
         let lines = || BufWriter::new(io::stdout().lock());
         let mut witness = Witness {

@@ -34,8 +34,8 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let schedule = options.subject.schedule()?;
-    let engine = options.subject.engine()?;
+    let (suite, schedule) = options.subject.read()?;
+    let engine = options.subject.engine(&suite)?;
     let Some(violation) = violation(&*engine, &schedule)? else {
         let name = &schedule.name;
         note(&format!(

@@ -3,6 +3,7 @@
 use super::{EngineName, engine_name, engine_of, plant, schedule_of, suite_of};
 use crate::engine::Engine;
 use crate::schedule::model::Schedule;
+use crate::suite::Suite;
 use clap::Args;
 use std::path::PathBuf;
 
@@ -24,15 +25,16 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// The schedule.
-    pub(super) fn schedule(&self) -> Result<Schedule, String> {
-        schedule_of(&self.what, &suite_of(self.suite.as_deref())?)
+    /// The suite, and the schedule. The suite is read once: its file may be a pipe.
+    pub(super) fn read(&self) -> Result<(Suite, Schedule), String> {
+        let suite = suite_of(self.suite.as_deref())?;
+        let schedule = schedule_of(&self.what, &suite)?;
+        Ok((suite, schedule))
     }
 
     /// The engine, with the bug planted for this thread, if one is named.
-    pub(super) fn engine(&self) -> Result<Box<dyn Engine + Sync>, String> {
-        let suite = suite_of(self.suite.as_deref())?;
-        let engine = engine_of(engine_name(self.engine, &suite)?)?;
+    pub(super) fn engine(&self, suite: &Suite) -> Result<Box<dyn Engine + Sync>, String> {
+        let engine = engine_of(engine_name(self.engine, suite)?)?;
         plant(self.bug.as_deref())?;
         Ok(engine)
     }
