@@ -56,8 +56,9 @@ impl Oracle for NoDoubleRun {
                     at,
                     earlier.is_none(),
                     "engine",
-                    "driver {driver} started an engine of context {context}, which {earlier:?} \
-                     had started before"
+                    "driver {driver} started an engine of context {context}, which {} had \
+                     started before",
+                    earlier.unwrap_or(*driver)
                 );
             }
             Deed::JobStarted { job, driver } => {
@@ -67,7 +68,8 @@ impl Oracle for NoDoubleRun {
                     at,
                     earlier.is_none(),
                     "job",
-                    "driver {driver} started job {job}, which {earlier:?} had started before"
+                    "driver {driver} started job {job}, which {} had started before",
+                    earlier.unwrap_or(*driver)
                 );
             }
             Deed::DriverStarted { .. }
@@ -82,11 +84,9 @@ impl Oracle for NoDoubleRun {
 
 impl NoDoubleRun {
     fn ended(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
-        let never = |change: &&Change| match change {
-            Change::Done(id, step) => {
-                step.now().is_some_and(|job| job.never_ran) && self.ran.contains(id)
-            }
-            _ => false,
+        let is_driver = || {
+            let life = facts.life(by.incarnation);
+            life.is_some_and(|life| life.role == Role::Driver)
         };
         for change in &facts.changes {
             let Change::Done(id, step) = change else {
@@ -100,17 +100,16 @@ impl NoDoubleRun {
                 "{} stores the end of job {id}, which never began, as if it had run",
                 facts.name(by)
             );
+            let denied = step.now().is_some_and(|job| job.never_ran) && self.ran.contains(id);
+            claim!(
+                NAME,
+                at,
+                !(denied && is_driver()),
+                "denied",
+                "{} was told that job {id} runs, and stores that it never did",
+                facts.name(by)
+            );
         }
-        let life = facts.life(by.incarnation);
-        let denied = facts.changes.iter().find(never);
-        claim!(
-            NAME,
-            at,
-            denied.is_none() || life.is_none_or(|life| life.role != Role::Driver),
-            "denied",
-            "{} was told that a job runs, and stores that it never did: {denied:?}",
-            facts.name(by)
-        );
         Ok(())
     }
 }
