@@ -5,7 +5,7 @@ use super::{PROFILE, compile, layout};
 use doyen_tests::program;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
 
 /// What is taken notes of; more schedules change nothing.
 const WATCHED: [&str; 3] = ["run", "--seeds", "0..600"];
@@ -46,7 +46,9 @@ pub(super) fn build() -> Result<PathBuf, String> {
 /// the notes are as good.
 pub(super) fn watch(program: &Path, folder: &Path) -> Result<(), String> {
     let mut schedules = Command::new(program);
-    let status = schedules.args(WATCHED).current_dir(folder).status();
+    // Its summary for machines is of no use to who installs.
+    schedules.args(WATCHED).stdout(Stdio::null());
+    let status = schedules.current_dir(folder).status();
     let told = status.map_err(|error| format!("{}: {error}", program.display()));
     told.map(drop)
 }
