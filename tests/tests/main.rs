@@ -3,9 +3,15 @@
 //! One topic a file: `cargo test -p doyen-tests site::`.
 #![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
 
+mod access;
 mod bad_input;
 mod bad_start;
 mod basics;
+mod callbacks;
+mod clients;
+mod cluster_managers;
+mod cluster_mode;
+mod data;
 mod deploy;
 mod drivers;
 mod explain;
@@ -13,12 +19,18 @@ mod failover;
 mod ha_document;
 mod hdfs;
 mod hocon;
+mod import;
 mod jvm;
 mod keys;
+mod lifecycle;
 mod no_spark;
+mod object_stores;
+mod observe;
 mod postgres;
+mod restart;
 mod site;
 mod spark;
 mod store;
+mod tls;
 mod verbs;
 mod zookeeper;

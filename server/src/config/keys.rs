@@ -12,7 +12,7 @@ use super::key::Effect::Used;
 use super::key::{Effect, KeyDoc, Kind};
 use strsim::levenshtein as distance;
 
-const fn key(
+pub(super) const fn key(
     key: &'static str,
     kind: Kind,
     default: &'static str,
@@ -32,7 +32,7 @@ const fn key(
     }
 }
 
-const fn other(key: &'static str, effect: Effect) -> KeyDoc {
+pub(super) const fn other(key: &'static str, effect: Effect) -> KeyDoc {
     KeyDoc {
         key,
         kind: Kind::Any,
@@ -44,7 +44,8 @@ const fn other(key: &'static str, effect: Effect) -> KeyDoc {
 
 /// Every key that is known.
 pub(super) fn all() -> impl Iterator<Item = &'static KeyDoc> {
-    spark::KEYS.iter().chain(akka::KEYS).chain(doyen::KEYS)
+    let base = spark::KEYS.iter().chain(akka::KEYS).chain(doyen::KEYS);
+    base.chain(super::features::keys())
 }
 
 /// Every key that is understood. A key with an older name has a second row under that name.

@@ -8,6 +8,7 @@ mod checks;
 mod context_defaults;
 mod defaults;
 mod fault;
+pub(crate) mod features;
 mod hdfs;
 mod hocon;
 mod key;

@@ -3,6 +3,7 @@
 use super::checks::{self, Context};
 use super::context_defaults::{self, PYTHON, object};
 use super::fault::{Fault, Sources};
+use super::features::Features;
 use super::hocon::parse_file;
 use super::report::{ConfigErrors, Problem, Report};
 use super::stores;
@@ -236,7 +237,7 @@ fn inspect_given(
     (settings, report)
 }
 
-fn problem(sources: &Sources, file: Option<&Path>, fault: &Fault) -> Problem {
+pub(super) fn problem(sources: &Sources, file: Option<&Path>, fault: &Fault) -> Problem {
     let place = fault.origin.map(|origin| sources.place(origin));
     let whole = || file.map(|file| file.display().to_string());
     Problem {
@@ -259,6 +260,7 @@ fn build(
     checks::http(&mut context, &http, &cluster);
     let (store, binaries) = stores::stores(&mut context, &cluster);
     checks::features(&mut context);
+    Features::read(&mut context);
     let core = times::core(&mut context, &cluster.seeds, http.request_timeout)?;
     let token_file = checks::path(&mut context, "doyen.token-file");
     let cache_dir = checks::path(&mut context, "spark.jobserver.daorootdir");

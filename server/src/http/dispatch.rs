@@ -1,11 +1,12 @@
-//! The table of routes, and what every request passes through.
+//! What every request passes through, and the handler of each operation.
 
+use super::operation::{self, Operation};
 use super::reply::{self, Failure, Outcome};
 use super::request::{Asked, Params, check_escapes, segments};
 use super::server::Peer;
 use super::upload::NAME_BYTES_MAX;
 use super::{App, binaries, cluster, contexts, guard, job_config, job_list, jobs, submit, upload};
-use super::{reader, unread};
+use super::{context_config, context_reset, data, metricz, observe, openapi, reader, unread};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN};
@@ -17,76 +18,8 @@ use hyper::body::Body as _;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::oneshot;
-
-/// Where a request goes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Route {
-    Binaries,
-    Binary(String),
-    Contexts,
-    Context(String),
-    ContextConfig(String),
-    Jobs,
-    Job(String),
-    JobConfig(String),
-    Data,
-    Health,
-    Live,
-    Ready,
-    Cluster,
-    Leave,
-}
-
-impl Route {
-    fn of(parts: &[String]) -> Option<Self> {
-        let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-        Some(match parts.as_slice() {
-            ["binaries"] => Self::Binaries,
-            ["binaries", name] => Self::Binary((*name).to_owned()),
-            ["contexts"] => Self::Contexts,
-            ["contexts", name] => Self::Context((*name).to_owned()),
-            ["contexts", name, "config"] => Self::ContextConfig((*name).to_owned()),
-            ["jobs"] => Self::Jobs,
-            ["jobs", id] => Self::Job((*id).to_owned()),
-            ["jobs", id, "config"] => Self::JobConfig((*id).to_owned()),
-            ["data", ..] => Self::Data,
-            ["healthz", ..] => Self::Health,
-            ["livez"] => Self::Live,
-            ["readyz"] => Self::Ready,
-            ["cluster"] => Self::Cluster,
-            ["cluster", "leave"] => Self::Leave,
-            _ => return None,
-        })
-    }
-
-    /// Probes and the view of the cluster answer at once, also while the server joins.
-    const fn needs_cluster(&self) -> bool {
-        !matches!(
-            self,
-            Self::Health | Self::Live | Self::Ready | Self::Cluster | Self::Leave | Self::Data
-        )
-    }
-
-    /// In the order in which 405 names them.
-    fn methods(&self) -> &'static [Method] {
-        match self {
-            Self::Binary(_) | Self::Context(_) => &[Method::GET, Method::POST, Method::DELETE],
-            Self::Contexts => &[Method::GET, Method::PUT],
-            Self::Jobs => &[Method::GET, Method::POST],
-            Self::Job(_) => &[Method::GET, Method::DELETE],
-            Self::Data => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
-            Self::Leave => &[Method::POST],
-            Self::Binaries
-            | Self::ContextConfig(_)
-            | Self::JobConfig(_)
-            | Self::Health
-            | Self::Live
-            | Self::Ready
-            | Self::Cluster => &[Method::GET],
-        }
-    }
-}
 
 /// Answers a request: who may ask, then the work, which goes on when its time is over.
 pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) -> Response {
@@ -221,85 +154,88 @@ async fn route(app: &Arc<App>, asked: &Asked, body: Body, peer: Option<Peer>) ->
     if is_long && asked.method != Method::POST {
         return Ok(reply::no_route());
     }
-    let Some(route) = Route::of(&asked.segments) else {
-        // As in spark-jobserver, any method but GET on an unknown path is 405.
-        return Ok(match asked.method {
-            Method::GET => reply::no_route(),
-            _ => reply::wrong_method(&[Method::GET]),
-        });
+    let found = operation::at(&asked.segments).find(|(_, method)| **method == asked.method);
+    let Some((operation, _)) = found else {
+        return Ok(no_operation(asked));
     };
-    if !route.methods().contains(&asked.method) {
-        return Ok(reply::wrong_method(route.methods()));
-    }
-    if !accepts_json(&asked.headers) {
+    if operation.returns_json() && !accepts_json(&asked.headers) {
         let text = "Resource representation is only available with these types:\napplication/json";
         return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
     }
-    if route.needs_cluster() {
+    let start = Instant::now();
+    if operation.needs_cluster() {
         app.wait_until_joined(asked.method != Method::GET).await;
     }
+    let outcome = perform(app, operation, asked, body, peer).await;
+    app.services
+        .meters
+        .record(operation, &outcome, start.elapsed());
+    outcome
+}
+
+fn no_operation(asked: &Asked) -> Response {
+    let methods = operation::at(&asked.segments).map(|(_, method)| method.clone());
+    let methods: Vec<_> = methods.collect();
     match asked.method {
-        Method::GET => Ok(get(app, route, asked).await),
-        Method::POST => post(app, route, asked, body, peer).await,
-        Method::DELETE => match route {
-            Route::Binary(name) => binaries::delete(app, &name).await,
-            Route::Context(name) => contexts::delete(app, &name, asked).await,
-            Route::Job(id) => jobs::delete(app, &id).await,
-            _ => Ok(reply::not_built("data files (/data) are")),
-        },
-        _ => Ok(put(&route, asked)),
+        _ if !methods.is_empty() => reply::wrong_method(&methods),
+        Method::GET => reply::no_route(),
+        // As in spark-jobserver, any method but GET on an unknown path is 405.
+        _ => reply::wrong_method(&[Method::GET]),
     }
 }
 
-async fn get(app: &Arc<App>, route: Route, asked: &Asked) -> Response {
-    let resource = asked
-        .uri
-        .path_and_query()
-        .map_or("/", |path_and_query| path_and_query.as_str());
-    match route {
-        Route::Health => reply::success(StatusCode::OK, None),
-        Route::Live => reply::success(StatusCode::OK, None),
-        Route::Ready => cluster::ready(app),
-        Route::Cluster | Route::Leave => cluster::show(app),
-        Route::Data => reply::not_built("data files (/data) are"),
-        Route::Binaries => reader::answer(app, resource, || binaries::list(app)).await,
-        Route::Binary(name) => reader::answer(app, resource, || binaries::get(app, &name)).await,
-        Route::Contexts => reader::answer(app, resource, || contexts::list(app)).await,
-        Route::Context(name) => reader::answer(app, resource, || contexts::get(app, &name)).await,
-        Route::ContextConfig(name) => {
-            reader::answer(app, resource, || super::context_config::get(app, &name)).await
-        }
-        Route::Jobs => reader::answer(app, resource, || job_list::list(app, &asked.query)).await,
-        Route::Job(id) => reader::answer(app, resource, || jobs::get(app, &id)).await,
-        Route::JobConfig(id) => reader::answer(app, resource, || job_config::get(app, &id)).await,
-    }
-}
-
-async fn post(
+async fn perform(
     app: &Arc<App>,
-    route: Route,
+    operation: Operation,
     asked: &Asked,
     body: Body,
     peer: Option<Peer>,
 ) -> Outcome {
-    match route {
-        Route::Binary(name) => upload::post(app, &name, asked, body).await,
-        Route::Context(name) => contexts::post(app, &name, asked, body).await,
-        Route::Jobs => submit::post(app, asked, body).await,
-        Route::Leave => Ok(cluster::leave(app, peer, asked)),
-        _ => Ok(reply::not_built("data files (/data) are")),
-    }
-}
-
-fn put(route: &Route, asked: &Asked) -> Response {
-    if asked.query.get("reset").is_none() {
-        let text = "Request is missing required query parameter 'reset'";
-        return reply::text(StatusCode::NOT_FOUND, text);
-    }
-    match route {
-        Route::Contexts => reply::not_built("PUT /contexts?reset is"),
-        _ => reply::not_built("data files (/data) are"),
-    }
+    let segment = |index: usize| asked.segments.get(index).map_or("", String::as_str);
+    let name = segment(1);
+    let resource = asked
+        .uri
+        .path_and_query()
+        .map_or("/", |path_and_query| path_and_query.as_str());
+    Ok(match operation {
+        Operation::ListBinaries => reader::answer(app, resource, || binaries::list(app)).await,
+        Operation::GetBinary => reader::answer(app, resource, || binaries::get(app, name)).await,
+        Operation::UploadBinary => upload::post(app, name, asked, body).await?,
+        Operation::DeleteBinary => binaries::delete(app, name).await?,
+        Operation::ListContexts => reader::answer(app, resource, || contexts::list(app)).await,
+        Operation::ResetContexts => context_reset::put(app, asked).await?,
+        Operation::GetContext => reader::answer(app, resource, || contexts::get(app, name)).await,
+        Operation::CreateContext => contexts::post(app, name, asked, body).await?,
+        Operation::DeleteContext => contexts::delete(app, name, asked).await?,
+        Operation::GetContextConfig => {
+            reader::answer(app, resource, || context_config::get(app, name)).await
+        }
+        Operation::GetContextLog => observe::context_log(app, name, asked).await?,
+        Operation::ListNamedObjects => observe::list_objects(app, name, asked).await?,
+        Operation::DropNamedObject => observe::drop_object(app, name, segment(3), asked).await?,
+        Operation::ListJobs => {
+            reader::answer(app, resource, || job_list::list(app, &asked.query)).await
+        }
+        Operation::SubmitJob => submit::post(app, asked, body).await?,
+        Operation::GetJob => reader::answer(app, resource, || jobs::get(app, name)).await,
+        Operation::KillJob => jobs::delete(app, name).await?,
+        Operation::GetJobConfig => {
+            reader::answer(app, resource, || job_config::get(app, name)).await
+        }
+        Operation::GetJobLog => observe::job_log(app, name, asked).await?,
+        Operation::ListData => data::list(app, asked).await?,
+        Operation::ResetData => data::reset(app, asked).await?,
+        Operation::GetData => data::get(app, name, asked).await?,
+        Operation::UploadData => data::post(app, name, asked, body).await?,
+        Operation::DeleteData => data::delete(app, name, asked).await?,
+        Operation::Events => observe::events(app, asked).await?,
+        Operation::Health | Operation::Live => reply::success(StatusCode::OK, None),
+        Operation::Ready => cluster::ready(app),
+        Operation::Metricz => metricz::get(app),
+        Operation::OpenApi => openapi::get(app),
+        Operation::GetCluster => cluster::show(app),
+        Operation::Leave => cluster::leave(app, peer, asked),
+    })
 }
 
 /// Whether the client takes JSON: no `Accept`, or one that names it or a wildcard of it.

@@ -6,14 +6,17 @@
 //!
 //! [`router`] makes the service, [`serve`] the accept loop with its time limits.
 
+pub(crate) mod access;
 mod binaries;
 mod body;
 mod cache;
 mod cluster;
 mod context_class_path;
 mod context_config;
+mod context_reset;
 mod context_settings;
 mod contexts;
+pub(crate) mod data;
 mod dispatch;
 mod format;
 mod gateway;
@@ -24,6 +27,10 @@ mod job_list;
 mod job_request;
 mod jobs;
 mod large_texts;
+pub(crate) mod metricz;
+pub(crate) mod observe;
+mod openapi;
+mod operation;
 mod reader;
 mod reply;
 pub(crate) mod request;
@@ -64,6 +71,15 @@ pub struct Http {
     pub settings: HttpSettings,
 }
 
+/// What the program adds to [`Http`], one field for each feature.
+#[derive(Default)]
+pub(crate) struct Services {
+    pub(crate) access: access::Access,
+    pub(crate) data: data::DataFiles,
+    pub(crate) meters: metricz::Meters,
+    pub(crate) observer: observe::Observer,
+}
+
 /// The state that all handlers share.
 pub(crate) struct App {
     pub(crate) gateway: Arc<dyn Gateway>,
@@ -72,6 +88,7 @@ pub(crate) struct App {
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) binaries: Arc<dyn BinaryDao>,
     pub(crate) settings: HttpSettings,
+    pub(crate) services: Services,
     /// The last answers to reads, for while the store is away (rule B3).
     pub(crate) answers: AnswerCache,
     pub(crate) places: JobPlaces,
@@ -88,6 +105,10 @@ pub(crate) struct App {
 /// Paths are matched by hand, since names are percent-decoded once and may hold slashes
 /// and since 404, 405 and `_method` have answers of their own.
 pub fn router(http: Http) -> Router {
+    router_with(http, Services::default())
+}
+
+pub(crate) fn router_with(http: Http, services: Services) -> Router {
     let budget = body::budget_kib(&http.settings);
     let app = Arc::new(App {
         gateway: http.gateway,
@@ -95,6 +116,7 @@ pub fn router(http: Http) -> Router {
         metadata: http.metadata,
         binaries: http.binaries,
         settings: http.settings,
+        services,
         answers: AnswerCache::default(),
         places: JobPlaces::default(),
         body_budget: Arc::new(Semaphore::new(budget)),

@@ -1,9 +1,12 @@
 //! What each verb starts: where configuration, stores, runtime, engines and REST meet.
 
+mod access;
+mod data;
 mod driver;
 mod fetch;
 mod given_up;
 mod heeded;
+mod observe;
 mod server;
 mod stores;
 mod sweep;

@@ -5,11 +5,12 @@ use super::given_up::{Killer, keep_killing};
 use super::stores::Stores;
 use super::sweep::{Sweeper, sweep};
 use crate::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
+use crate::config::features::Features;
 use crate::config::{BinaryKind, Settings, StoreKind, parse_untrusted};
 use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::leftovers::keep_removing;
 use crate::exit;
-use crate::http::{self, Gateway, Http, HttpSettings, ServeLimits};
+use crate::http::{self, Gateway, Http, HttpSettings, ServeLimits, Services};
 use async_trait::async_trait;
 use doyen_core::identity::{ClusterId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -34,7 +35,29 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// How long open requests may take to end once the process has stopped.
 const DRAIN: Duration = Duration::from_secs(3);
 
+/// What the features of a running server are started with.
+pub(super) struct Site<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) features: &'a Features,
+    pub(super) data_dir: &'a Path,
+    pub(super) metadata: &'a Arc<dyn MetaDataDao>,
+    pub(super) binaries: &'a Arc<dyn BinaryDao>,
+    pub(super) handle: &'a HostHandle,
+}
+
+impl Site<'_> {
+    fn services(&self) -> Result<Services, Failure> {
+        Ok(Services {
+            access: super::access::start(self)?,
+            data: super::data::start(self)?,
+            observer: super::observe::start(self)?,
+            ..Services::default()
+        })
+    }
+}
+
 pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
+    let features = Features::of(&settings).map_err(Failure::usage)?;
     let listener = listen(&settings).await?;
     let http = listener.local_addr().map_err(Failure::failed)?;
     let data_dir = data_dir(&settings)?;
@@ -73,12 +96,22 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     tokio::spawn(keep_killing(killer, handle.clone()));
 
     let (stop_http, http_stops) = oneshot::channel::<()>();
-    let router = http::router(Http {
+    let site = Site {
+        settings: &settings,
+        features: &features,
+        data_dir: &data_dir,
+        metadata: &metadata,
+        binaries: &binaries,
+        handle: &handle,
+    };
+    let services = site.services()?;
+    let parts = Http {
         gateway: Arc::new(HostGateway(handle.clone())),
         metadata,
         binaries,
         settings: http_settings(&settings, &data_dir)?,
-    });
+    };
+    let router = http::router_with(parts, services);
     let limits = ServeLimits {
         idle_timeout: settings.http.idle_timeout,
         drain: DRAIN,

@@ -60,29 +60,6 @@ async fn generic_responses_are_those_of_spark_jobserver() {
 }
 
 #[tokio::test]
-async fn what_is_not_built_says_so() {
-    let world = World::new();
-    for line in [
-        "PUT /contexts?reset=reboot",
-        "GET /data",
-        "GET /data/",
-        "POST /data/x",
-        "DELETE /data/x",
-        "PUT /data?reset=reboot",
-        "POST /jobs?cp=a&mainClass=b&callbackUrl=http%3A%2F%2Fh%2F",
-    ] {
-        let seen = world.send(line, &[], Body::empty()).await;
-        assert_eq!(seen.status, 501, "{line}");
-        let json = seen.json();
-        assert_eq!(json["status"], "ERROR", "{line}");
-        assert!(
-            json["result"].as_str().unwrap().contains("not built yet"),
-            "{line}"
-        );
-    }
-}
-
-#[tokio::test]
 async fn health_and_life_answer_whatever_the_store_does() {
     let world = World::new();
     world.store.away.store(true, Ordering::SeqCst);

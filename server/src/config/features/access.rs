@@ -1,0 +1,13 @@
+//! Authentication, permissions and the audit log: keys and settings.
+
+use crate::config::checks::Context;
+use crate::config::key::KeyDoc;
+
+pub(super) const KEYS: &[KeyDoc] = &[];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AccessSettings {}
+
+pub(super) fn read(_context: &mut Context<'_>) -> AccessSettings {
+    AccessSettings {}
+}

@@ -1,0 +1,13 @@
+//! Callbacks of jobs: keys and settings.
+
+use crate::config::checks::Context;
+use crate::config::key::KeyDoc;
+
+pub(super) const KEYS: &[KeyDoc] = &[];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallbackSettings {}
+
+pub(super) fn read(_context: &mut Context<'_>) -> CallbackSettings {
+    CallbackSettings {}
+}

@@ -1,0 +1,13 @@
+//! Logs, progress and events: keys and settings.
+
+use crate::config::checks::Context;
+use crate::config::key::KeyDoc;
+
+pub(super) const KEYS: &[KeyDoc] = &[];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ObserveSettings {}
+
+pub(super) fn read(_context: &mut Context<'_>) -> ObserveSettings {
+    ObserveSettings {}
+}

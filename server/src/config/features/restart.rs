@@ -1,0 +1,13 @@
+//! Restart policies: keys and settings.
+
+use crate::config::checks::Context;
+use crate::config::key::KeyDoc;
+
+pub(super) const KEYS: &[KeyDoc] = &[];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RestartSettings {}
+
+pub(super) fn read(_context: &mut Context<'_>) -> RestartSettings {
+    RestartSettings {}
+}

@@ -1,0 +1,4 @@
+//! Who may do what.
+
+#[derive(Default)]
+pub(crate) struct Access {}

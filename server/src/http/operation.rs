@@ -1,0 +1,126 @@
+//! The table of operations. Routing, permissions and the OpenAPI document all work from it.
+
+use axum::http::Method;
+
+/// One method on one path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Operation {
+    ListBinaries,
+    GetBinary,
+    UploadBinary,
+    DeleteBinary,
+    ListContexts,
+    ResetContexts,
+    GetContext,
+    CreateContext,
+    DeleteContext,
+    GetContextConfig,
+    GetContextLog,
+    ListNamedObjects,
+    DropNamedObject,
+    ListJobs,
+    SubmitJob,
+    GetJob,
+    KillJob,
+    GetJobConfig,
+    GetJobLog,
+    ListData,
+    ResetData,
+    GetData,
+    UploadData,
+    DeleteData,
+    Events,
+    Health,
+    Live,
+    Ready,
+    Metricz,
+    OpenApi,
+    GetCluster,
+    Leave,
+}
+
+/// Every operation with its method and path. The methods of a path are in the order in which a 405
+/// response lists them.
+#[rustfmt::skip]
+pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
+    (Operation::ListBinaries, Method::GET, "/binaries"),
+    (Operation::GetBinary, Method::GET, "/binaries/{name}"),
+    (Operation::UploadBinary, Method::POST, "/binaries/{name}"),
+    (Operation::DeleteBinary, Method::DELETE, "/binaries/{name}"),
+    (Operation::ListContexts, Method::GET, "/contexts"),
+    (Operation::ResetContexts, Method::PUT, "/contexts"),
+    (Operation::GetContext, Method::GET, "/contexts/{name}"),
+    (Operation::CreateContext, Method::POST, "/contexts/{name}"),
+    (Operation::DeleteContext, Method::DELETE, "/contexts/{name}"),
+    (Operation::GetContextConfig, Method::GET, "/contexts/{name}/config"),
+    (Operation::GetContextLog, Method::GET, "/contexts/{name}/log"),
+    (Operation::ListNamedObjects, Method::GET, "/contexts/{name}/objects"),
+    (Operation::DropNamedObject, Method::DELETE, "/contexts/{name}/objects/{object}"),
+    (Operation::ListJobs, Method::GET, "/jobs"),
+    (Operation::SubmitJob, Method::POST, "/jobs"),
+    (Operation::GetJob, Method::GET, "/jobs/{id}"),
+    (Operation::KillJob, Method::DELETE, "/jobs/{id}"),
+    (Operation::GetJobConfig, Method::GET, "/jobs/{id}/config"),
+    (Operation::GetJobLog, Method::GET, "/jobs/{id}/log"),
+    (Operation::ListData, Method::GET, "/data"),
+    (Operation::ResetData, Method::PUT, "/data"),
+    (Operation::GetData, Method::GET, "/data/{name}"),
+    (Operation::UploadData, Method::POST, "/data/{name}"),
+    (Operation::DeleteData, Method::DELETE, "/data/{name}"),
+    (Operation::Events, Method::GET, "/events"),
+    (Operation::Health, Method::GET, "/healthz"),
+    (Operation::Live, Method::GET, "/livez"),
+    (Operation::Ready, Method::GET, "/readyz"),
+    (Operation::Metricz, Method::GET, "/metricz"),
+    (Operation::OpenApi, Method::GET, "/openapi.json"),
+    (Operation::GetCluster, Method::GET, "/cluster"),
+    (Operation::Leave, Method::POST, "/cluster/leave"),
+];
+
+/// The operations of a path, given as its decoded segments.
+pub(crate) fn at(segments: &[String]) -> impl Iterator<Item = (Operation, &'static Method)> {
+    // As in spark-jobserver, anything may follow `/healthz`.
+    let segments = match segments {
+        [first, ..] if first == "healthz" => &segments[..1],
+        _ => segments,
+    };
+    OPERATIONS
+        .iter()
+        .filter(move |(_, _, path)| matches(path, segments))
+        .map(|(operation, method, _)| (*operation, method))
+}
+
+fn matches(path: &str, segments: &[String]) -> bool {
+    let mut given = segments.iter();
+    let mut parts = path.split('/').skip(1);
+    let fits = |part: &str| {
+        given
+            .next()
+            .is_some_and(|segment| part.starts_with('{') || part == segment)
+    };
+    parts.all(fits) && given.next().is_none()
+}
+
+impl Operation {
+    /// Probes and descriptions of the server answer at once, also while the server joins.
+    pub(crate) const fn needs_cluster(self) -> bool {
+        !matches!(
+            self,
+            Self::Health
+                | Self::Live
+                | Self::Ready
+                | Self::Metricz
+                | Self::OpenApi
+                | Self::GetCluster
+                | Self::Leave
+        )
+    }
+
+    /// Whether a successful response is JSON.
+    pub(crate) const fn returns_json(self) -> bool {
+        !matches!(
+            self,
+            Self::GetContextLog | Self::GetJobLog | Self::GetData | Self::Events | Self::Metricz
+        )
+    }
+}

@@ -1,0 +1,1 @@
+//! The command line, the Python clients and the OpenAPI document.

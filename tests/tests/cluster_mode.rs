@@ -1,0 +1,1 @@
+//! Spark's cluster deploy mode on a standalone master.

@@ -1,0 +1,1 @@
+//! Data files and remote class paths.

@@ -1,0 +1,1 @@
+//! Placement, configured contexts, reset and time limits of contexts.

@@ -1,0 +1,1 @@
+//! Binaries in S3 and PostgreSQL.

@@ -1,0 +1,1 @@
+//! Restart policies and forced deletion.
