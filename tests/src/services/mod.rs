@@ -1,6 +1,7 @@
 //! Real servers for tests and for `cargo xtask services`: fetched once, started on free loopback
 //! ports, ended by their own pids.
 
+pub mod conda;
 pub mod debian;
 pub mod haproxy;
 pub mod hdfs;

@@ -1,0 +1,73 @@
+//! Programs of conda-forge, installed once by `micromamba` under `target/services/conda`.
+//!
+//! They serve where Debian has no package. No other channel is used.
+
+use crate::program::target;
+use crate::running::run;
+use crate::{Outcome, trouble};
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Marks an environment whose installation finished.
+const INSTALLED: &str = ".installed";
+
+/// The program `name` of a package, such as `etcd` or `kubernetes-server=1.34`. Installs the
+/// package if necessary, and reports that through `say`.
+///
+/// # Errors
+/// `micromamba` is not in `PATH`, the installation fails, or the package has no such program.
+pub fn program(package: &str, name: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+    let program = environment(package, say)?.join("bin").join(name);
+    if program.is_file() {
+        return Ok(program);
+    }
+    Err(trouble(format!(
+        "the package {package} of conda-forge has no {}",
+        program.display()
+    )))
+}
+
+/// Whether a test can use this program. If not, prints that the test is skipped, and why.
+#[must_use]
+pub fn has(package: &str, name: &str) -> bool {
+    let found = program(package, name, &mut |_| ());
+    if let Err(error) = &found {
+        eprintln!("SKIPPED: {error}");
+    }
+    found.is_ok()
+}
+
+/// The environment that holds this package and its dependencies.
+fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+    let root = target().join("services/conda");
+    let prefix = root.join(package.replace('=', "-"));
+    let is_installed = || prefix.join(INSTALLED).is_file();
+    if is_installed() {
+        return Ok(prefix);
+    }
+    // An environment holds its own path, so it cannot be built elsewhere and renamed. Tests that
+    // run at the same time take turns instead.
+    fs::create_dir_all(&root)?;
+    let lock = File::create(root.join(".lock"))?;
+    lock.lock()?;
+    if is_installed() {
+        return Ok(prefix);
+    }
+    run(Command::new("micromamba").arg("--version")).map_err(|error| {
+        trouble(format!(
+            "{package} comes from conda-forge: {error}; remedy: put `micromamba` in PATH"
+        ))
+    })?;
+    say(&format!("installing {package} from conda-forge"));
+    if prefix.exists() {
+        fs::remove_dir_all(&prefix)?;
+    }
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--quiet", "--override-channels"]);
+    create.args(["--channel", "conda-forge", "--prefix"]);
+    create.arg(&prefix).arg(package);
+    run(create.env("MAMBA_ROOT_PREFIX", root.join(".cache")))?;
+    fs::write(prefix.join(INSTALLED), "")?;
+    Ok(prefix)
+}
