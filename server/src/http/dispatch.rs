@@ -1,5 +1,6 @@
 //! What every request passes through, and the handler of each operation.
 
+use super::access::Caller;
 use super::operation::{self, Operation};
 use super::reply::{self, Failure, Outcome};
 use super::request::{Asked, Params, check_escapes, segments};
@@ -113,6 +114,7 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         uri: parts.uri,
         query,
         headers: parts.headers,
+        caller: Caller::default(),
     };
     let mut response = match Box::pin(route(app, &asked, body, peer)).await {
         Ok(response) => response,

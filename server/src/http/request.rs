@@ -1,5 +1,6 @@
 //! A request as the handlers see it: path and query decoded once, parameters typed.
 
+use super::access::Caller;
 use super::reply::{self, Failure};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
@@ -17,6 +18,9 @@ pub(crate) struct Asked {
     pub(crate) query: Params,
     /// The headers.
     pub(crate) headers: HeaderMap,
+    /// Who sent it.
+    #[allow(dead_code, reason = "handlers begin to use it with logins")]
+    pub(crate) caller: Caller,
 }
 
 /// Query parameters in order.

@@ -1,4 +1,8 @@
 //! Who may do what.
 
+mod caller;
+
+pub(crate) use caller::Caller;
+
 #[derive(Default)]
 pub(crate) struct Access {}
