@@ -1,7 +1,10 @@
 //! The configuration of a process, and the check of its inequalities.
 
+mod units;
+
 use crate::identity::Address;
 use std::time::Duration;
+pub use units::{duration, size};
 
 /// Every time and bound that a decision uses.
 #[derive(Clone, Debug, PartialEq, Eq)]

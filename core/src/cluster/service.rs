@@ -4,6 +4,7 @@ use super::pending::{Operations, Pending};
 use super::protocol::Protocol;
 use super::singleton::candidates::is_alive;
 use crate::config::{Limits, Times};
+use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::input::Input;
 use crate::output::{ClusterEvent, Output};
@@ -279,6 +280,11 @@ impl<T> Handle<'_, T> {
     pub(crate) fn is_alive(&self, member: &Identity) -> bool {
         let is_reachable = self.protocol.topology.connectivity.is_reachable(member);
         member == self.me() || (is_reachable && self.is_connected(member))
+    }
+
+    /// Whether a member is known to drain before it leaves.
+    pub(crate) fn is_leaving(&self, member: &Identity) -> bool {
+        self.protocol.peers().membership.status(member) >= Some(Status::Leaving)
     }
 
     /// Whether what this node observes reaches the current holder (E8). Without the store, the holder

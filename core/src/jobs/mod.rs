@@ -4,11 +4,13 @@
 //! The holder of the singleton also runs the supervisor, which decides about contexts. A [`driver`] is a
 //! process of its own: it owns one context and runs its jobs.
 
+mod agent;
 mod contacts;
 pub mod driver;
 mod gateway;
 mod purpose;
 pub mod server;
+mod settings;
 mod supervisor;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! One job server: a cluster node whose service is the gateway and the supervisor.
 
+use super::agent::Agent;
 use super::contacts::{Contacts, Heartbeat};
 use super::gateway::Gateway;
 use super::purpose::{NodeHandle, Purpose};
@@ -57,6 +58,7 @@ impl ServerProcess {
 pub(crate) struct JobService {
     gateway: Gateway,
     supervisor: Supervisor,
+    agent: Agent,
     pub(crate) drivers: Contacts,
 }
 
@@ -88,6 +90,11 @@ impl JobService {
             }
             Message::CallHint { call } => {
                 self.supervisor.hinted(node, &call);
+                false
+            }
+            Message::Placement(placement) if node.members().contains(&from) => {
+                self.supervisor.responded(node, &from, &placement);
+                self.agent.requested(node, from, *placement);
                 false
             }
             // The others are for drivers, or the cluster's own.
@@ -164,7 +171,10 @@ impl Service for JobService {
         match input {
             Input::Message { from, message } => return self.message(node, from, message),
             Input::Command(command) => self.command(node, command),
-            Input::EffectReport(report) => self.supervisor.reported(node, &report),
+            Input::EffectReport(report) => {
+                self.agent.reported(node, &report);
+                self.supervisor.reported(node, &report);
+            }
             _ => {}
         }
         false

@@ -11,6 +11,7 @@ pub mod job;
 pub mod layout;
 pub mod long_lived;
 pub mod orphans;
+mod placement;
 pub mod singleton;
 
 #[doc(hidden)]

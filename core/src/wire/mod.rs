@@ -5,7 +5,7 @@ pub mod codec;
 use crate::gossip::Gossip;
 use crate::identity::{CallId, ContextId, Identity, Incarnation, JobId};
 use crate::records::cluster::Generation;
-use crate::records::context::IntentNumber;
+use crate::records::context::{ContextRecord, IntentNumber, Owner};
 use crate::records::singleton::Epoch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -94,6 +94,45 @@ pub enum Message {
     DriverSeen {
         /// Which incarnation of a driver.
         driver: Incarnation,
+    },
+    /// Between the holder and a server on whose host it places drivers (E10). Servers of release 0.1
+    /// skip it.
+    Placement(Box<Placement>),
+}
+
+/// A request of the holder to act on the receiver's host, or the response to one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Placement {
+    /// Launch the driver of this context, whose intent names the receiver.
+    Launch(Box<ContextRecord>),
+    /// The response to [`Self::Launch`].
+    Launched {
+        /// The context.
+        context: ContextId,
+        /// The intent of the launch.
+        intent: IntentNumber,
+        /// Why no driver was started.
+        error: Option<String>,
+    },
+    /// Look for proof that this driver is dead. With an intent, kill it first.
+    Verify {
+        /// The context.
+        context: ContextId,
+        /// Its driver.
+        owner: Owner,
+        /// The recorded intent that allows a kill.
+        kill: Option<IntentNumber>,
+    },
+    /// The response to [`Self::Verify`], sent only if there is proof.
+    Dead {
+        /// The context.
+        context: ContextId,
+        /// Its driver.
+        driver: Incarnation,
+        /// The end of the driver's and the engine's output.
+        last_output: String,
     },
 }
 

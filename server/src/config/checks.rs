@@ -234,14 +234,18 @@ pub(super) fn features(context: &mut Context<'_>) {
     if !["supervisor", ""].contains(&values.text(key).as_str()) {
         context.note(key, "ignored: only servers count for keep-oldest");
     }
-    if !values
-        .json("spark.contexts")
-        .as_object()
-        .is_none_or(serde_json::Map::is_empty)
-    {
-        context.note(
-            "spark.contexts",
-            "contexts from the configuration are not started yet",
-        );
+    let contexts = values.json("spark.contexts");
+    for (name, settings) in contexts.as_object().into_iter().flatten() {
+        if !name.starts_with(char::is_alphabetic) {
+            context.note(
+                "spark.contexts",
+                &format!("`{name}` is not started: a context's name must start with a letter"),
+            );
+        } else if !settings.is_object() {
+            context.note(
+                "spark.contexts",
+                &format!("`{name}` is not started: write its settings in braces, as {name} {{ }}"),
+            );
+        }
     }
 }

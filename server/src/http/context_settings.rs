@@ -87,6 +87,13 @@ impl Layer {
         Ok(layer)
     }
 
+    /// The settings of a context under `spark.contexts`.
+    pub(super) fn of_configured(settings: &Value) -> Self {
+        let mut layer = Self::default();
+        layer.add_all(settings, &mut Vec::new());
+        layer
+    }
+
     /// The query parameters for which `is_setting` holds.
     ///
     /// # Errors
@@ -201,7 +208,7 @@ impl Layer {
                 ));
             }
         }
-        Ok(())
+        super::context_lifecycle::check(self)
     }
 }
 

@@ -11,8 +11,10 @@ mod binaries;
 mod body;
 mod cache;
 mod cluster;
+mod configured_contexts;
 mod context_class_path;
 mod context_config;
+mod context_lifecycle;
 mod context_reset;
 mod context_settings;
 mod contexts;
@@ -75,6 +77,8 @@ pub struct Http {
 #[derive(Default)]
 pub(crate) struct Services {
     pub(crate) access: access::Access,
+    /// `spark.contexts`: the settings of each context by its name.
+    pub(crate) configured: std::collections::BTreeMap<String, serde_json::Value>,
     pub(crate) data: data::DataFiles,
     pub(crate) meters: metricz::Meters,
     pub(crate) observer: observe::Observer,
@@ -124,5 +128,6 @@ pub(crate) fn router_with(http: Http, services: Services) -> Router {
         started: Instant::now(),
         has_joined: AtomicBool::new(false),
     });
+    configured_contexts::start(&app);
     Router::new().fallback(dispatch::answer).with_state(app)
 }

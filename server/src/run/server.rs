@@ -51,6 +51,7 @@ impl Site<'_> {
             access: super::access::start(self)?,
             data: super::data::start(self)?,
             observer: super::observe::start(self)?,
+            configured: self.settings.contexts.clone(),
             ..Services::default()
         })
     }
@@ -284,7 +285,7 @@ fn http_settings(settings: &Settings, data_dir: &Path) -> Result<HttpSettings, F
     Ok(http)
 }
 
-/// A context that says nothing else gets the server's engine.
+/// A context that says nothing else gets the server's engine, and its driver is placed by load.
 fn context_defaults(settings: &Settings) -> Value {
     let mut defaults = settings.context_defaults.clone();
     if let Some(tree) = defaults.as_object_mut() {
@@ -292,6 +293,7 @@ fn context_defaults(settings: &Settings) -> Value {
         if let Some(own) = own.as_object_mut() {
             own.entry("engine")
                 .or_insert_with(|| json!(settings.engine));
+            own.entry("placement").or_insert_with(|| json!("spread"));
         }
     }
     defaults

@@ -70,6 +70,7 @@ pub(crate) const fn message(message: &Message) -> &'static str {
         Message::DriverBeat { .. } => "driver-beat",
         Message::DriverHeard { .. } => "driver-heard",
         Message::DriverSeen { .. } => "driver-seen",
+        Message::Placement(_) => "placement",
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::ending::{Reason, stops_on_job_error};
 use super::env::{Env, look};
+use super::expiry::Expiry;
 use super::life::{Life, Written};
 use super::listing::Scope;
 use super::slots::Jobs;
@@ -76,6 +77,7 @@ pub(super) struct Attempt {
     reads_from: u64,
     relist_at: Time,
     idle_asked: bool,
+    expiry: Expiry,
 }
 
 impl Attempt {
@@ -100,6 +102,7 @@ impl Attempt {
             reads_from: env.records.mark(),
             relist_at: env.now.after(RELIST),
             idle_asked: false,
+            expiry: Expiry::new(env),
         };
         let listing = env.listing.mark();
         match context {
@@ -254,7 +257,8 @@ impl Attempt {
             self.jobs.decide(self.engine, self.reason.as_ref(), env);
         }
         self.conclude(env);
-        let takes_jobs = self.engine.is_ready() && self.reason.is_none();
+        let takes_jobs =
+            self.engine.is_ready() && self.reason.is_none() && !self.expiry.is_due(env.now);
         let queue = takes_jobs.then_some(self.jobs.queue);
         self.life.pump(self.fence, queue, &mut self.jobs.room, env);
         if !is_settled {
@@ -281,6 +285,13 @@ impl Attempt {
             } else if !std::mem::replace(&mut self.idle_asked, true) {
                 env.listing.mark();
             }
+        }
+        let is_idle = self.engine.is_ready() && self.jobs.table.is_empty();
+        if self
+            .expiry
+            .has_expired(is_idle, self.life.offers_credits(), env)
+        {
+            self.stop(Reason::Expired, env);
         }
         if let Engine::Stopping { since } = self.engine
             && env.now >= since.after(STOP_BOUND)
@@ -380,7 +391,11 @@ impl Attempt {
             Some(self.alone_at(heard, env)),
             Some(self.relist_at),
             self.life.due(),
-            self.idle_at(env),
+            self.idle_at(env)
+                .into_iter()
+                .chain(self.expiry.due())
+                .filter(|at| *at > env.now)
+                .min(),
             stop,
         ]
     }

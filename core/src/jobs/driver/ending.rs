@@ -16,6 +16,8 @@ pub(super) enum Reason {
     Asked,
     /// Ad-hoc: its job is over, or none came.
     AdhocDone,
+    /// It reached its idle timeout or its maximum age.
+    Expired,
     /// A job failed, and `stop-context-on-job-error` is set.
     JobFailed(JobError),
     /// The driver's host told it to leave.
@@ -28,7 +30,7 @@ impl Reason {
     /// What `life` says at the end.
     pub(super) fn phase(&self) -> DriverPhase {
         let error = match self {
-            Self::Asked | Self::AdhocDone => None,
+            Self::Asked | Self::AdhocDone | Self::Expired => None,
             Self::JobFailed(error) | Self::Terminated(error) | Self::EngineDied(error) => {
                 Some(cut(error.clone()))
             }
@@ -51,7 +53,7 @@ impl Reason {
     /// The error of a job that ran.
     pub(super) fn job_error(&self, env: &Env) -> JobError {
         match self {
-            Self::Asked | Self::AdhocDone | Self::JobFailed(_) => {
+            Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => {
                 let name = env.context_name();
                 JobError::new("", format!("Context ({name}) for this job was terminated"))
             }
@@ -62,7 +64,7 @@ impl Reason {
     /// Whether a rule of the context ended it, and not an accident.
     pub(super) const fn is_meant(&self) -> bool {
         match self {
-            Self::Asked | Self::AdhocDone | Self::JobFailed(_) => true,
+            Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => true,
             Self::Terminated(_) | Self::EngineDied(_) => false,
         }
     }

@@ -72,6 +72,12 @@ impl Life {
         self.stamped
     }
 
+    /// Whether the stored record may still allow servers to queue jobs by themselves.
+    pub(super) fn offers_credits(&self) -> bool {
+        let mut writes = self.write.iter().chain(&self.doubt);
+        self.record.room > 0 || writes.any(|write| write.record.room > 0)
+    }
+
     /// When the next stamp is due; `None` while an answer is awaited.
     pub(super) fn due(&self) -> Option<Time> {
         (self.write.is_none() && self.await_read.is_none()).then_some(self.stamp_at)

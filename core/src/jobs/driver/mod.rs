@@ -15,6 +15,7 @@ mod attempt;
 mod contact;
 mod ending;
 mod env;
+mod expiry;
 mod finish;
 mod life;
 mod listing;
@@ -189,7 +190,8 @@ impl DriverProcess {
             | Message::Gossip { .. }
             | Message::CallHint { .. }
             | Message::DriverBeat { .. }
-            | Message::DriverSeen { .. } => {}
+            | Message::DriverSeen { .. }
+            | Message::Placement(_) => {}
         }
     }
 

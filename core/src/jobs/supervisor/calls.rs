@@ -116,7 +116,7 @@ impl Supervisor {
                     let outcome = CallOutcome::TooMany { limit };
                     return self.settles(transaction, &layout, call, outcome);
                 }
-                let transaction = create(node, transaction, &layout, call);
+                let transaction = create(self, node, transaction, &layout, call);
                 Some(Decision::Changes(transaction))
             }
             (CallOperation::DeleteContext { name }, None) => {
@@ -283,6 +283,7 @@ fn accepted(call: &CallRecord, context: ContextId, until: crate::time::Stamp) ->
 /// Accepts a creation: the context with its launch intent, its name, and empty records for owner
 /// and life, all in the transaction that accepts the call (C2).
 fn create(
+    supervisor: &mut Supervisor,
     node: &NodeHandle<'_>,
     transaction: Transaction,
     layout: &Layout,
@@ -299,21 +300,14 @@ fn create(
     let id = context_of(&call.value.id);
     let now = node.store_time();
     let number = IntentNumber(1);
-    let kind = IntentKind::Launch {
-        launcher: node.me().clone(),
-    };
-    let record = ContextRecord {
+    let mut record = ContextRecord {
         id: id.clone(),
         name: name.clone(),
         settings: settings.clone(),
         adhoc: *adhoc,
         user: call.value.user.clone(),
         state: ContextState::Started,
-        intent: Some(Intent {
-            number,
-            since: now,
-            kind,
-        }),
+        intent: None,
         ending: None,
         started: now,
         ended: None,
@@ -324,6 +318,7 @@ fn create(
         key: call.value.key.clone().filter(|_| *adhoc),
         rest: Default::default(),
     };
+    supervisor.place(node, &mut record, number);
     let owner = OwnerRecord {
         intent: number,
         owner: None,

@@ -114,11 +114,7 @@ impl Supervisor {
             (&records.owner.value.given_up, local.kill_at)
         {
             local.kill_at = Some(node.now());
-            node.emit(Output::Effect(Effect::Kill {
-                context: id.clone(),
-                intent: *intent,
-                owner: owner.clone(),
-            }));
+            self.reach(node, id, owner, Some(*intent));
         }
     }
 
@@ -180,11 +176,11 @@ impl Supervisor {
             }
             self.verify(node, id, None, verify_at);
             self.wake(late);
-        } else if node.is_alive(launcher) && node.now() < since.after(VERIFY_EVERY) {
-            self.wake(since.after(VERIFY_EVERY));
+        } else if let Some(until) = self.delegate(node, records, launcher) {
+            self.wake(until);
         } else {
             // E2: an intent that no driver took may be superseded; the late driver comes too late.
-            // Its server is gone, or lost the singleton before it launched.
+            // Its server is gone, did not launch, or lost the singleton before it launched.
             self.supersede(node, id, records);
         }
     }
@@ -195,13 +191,7 @@ impl Supervisor {
         };
         let number = next_intent(&records.context.value, &records.owner.value);
         let mut context = records.context.value.clone();
-        context.intent = Some(Intent {
-            number,
-            since: node.store_time(),
-            kind: IntentKind::Launch {
-                launcher: node.me().clone(),
-            },
-        });
+        self.place(node, &mut context, number);
         let mut owner = records.owner.value.clone();
         owner.intent = number;
         let transaction = transaction
@@ -293,8 +283,12 @@ impl Supervisor {
         let due = verify_at.unwrap_or(first);
         if node.now() >= due {
             self.local(id).verify_at = Some(node.now().after(VERIFY_EVERY));
-            let context = id.clone();
-            node.emit(Output::Effect(Effect::Verify { context, owner }));
+            if let Some(owner) = &owner {
+                self.reach(node, id, owner, None);
+            } else {
+                let context = id.clone();
+                node.emit(Output::Effect(Effect::Verify { context, owner }));
+            }
         } else {
             self.local(id).verify_at = Some(due);
         }
@@ -435,12 +429,7 @@ impl Supervisor {
         planted!(KillsForEver => let due = first);
         if node.now() >= due {
             self.local(id).kill_at = Some(node.now().after(VERIFY_EVERY));
-            let (context, owner) = (id.clone(), owner.clone());
-            node.emit(Output::Effect(Effect::Kill {
-                context,
-                intent,
-                owner,
-            }));
+            self.reach(node, id, owner, Some(intent));
         }
         let next = self.local(id).kill_at.unwrap_or(due);
         self.wake(next);

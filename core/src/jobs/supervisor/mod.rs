@@ -10,6 +10,7 @@ mod calls;
 mod cleanup;
 mod contexts;
 mod ending;
+mod placement;
 mod progress;
 mod view;
 
@@ -71,6 +72,7 @@ pub(crate) struct Supervisor {
     has_changes: bool,
     due: Option<Time>,
     cleanup: cleanup::Cleanup,
+    placer: placement::Placer,
     /// What cannot be read.
     warned: Once<String, 1_000>,
 }

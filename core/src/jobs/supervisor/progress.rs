@@ -1,6 +1,7 @@
 //! What the holder keeps in memory about a context. A new holder starts without it and loses nothing.
 
 use super::ending::Ending;
+use super::placement::Delegation;
 use crate::identity::Incarnation;
 use crate::output::ClusterEvent;
 use crate::records::context::IntentNumber;
@@ -19,6 +20,9 @@ pub(super) struct Progress {
     /// The version of `life` that was seen last, and since when (E8).
     pub(super) life: Option<(Version, Time)>,
     pub(super) launched: Option<IntentNumber>,
+    /// The launch that this holder recorded itself.
+    pub(super) placed: Option<IntentNumber>,
+    pub(super) delegation: Option<Delegation>,
     pub(super) verify_at: Option<Time>,
     pub(super) kill_at: Option<Time>,
     /// Proof of the attempt's death, or the failure of its launch: why it is over.

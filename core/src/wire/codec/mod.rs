@@ -94,6 +94,8 @@ const JOB_HINT: u32 = 8;
 const DRIVER_BEAT: u32 = 9;
 const DRIVER_HEARD: u32 = 10;
 const DRIVER_SEEN: u32 = 11;
+/// Its body is JSON, like the records that it carries.
+const PLACEMENT: u32 = 12;
 
 /// The bytes of a message. Peers take them if its texts and lists are within the bounds of this
 /// module, which who makes the message has to see to.
@@ -152,6 +154,7 @@ pub fn encode_message(message: &Message) -> Vec<u8> {
         .encode_to_vec(),
         Message::DriverHeard { sequence, servers } => encode_driver_heard(*sequence, servers),
         Message::DriverSeen { driver } => frames::DriverSeen { driver: driver.0 }.encode_to_vec(),
+        Message::Placement(placement) => serde_json::to_vec(placement).unwrap_or_default(),
     };
     let kind = kind_of(message);
     frames::Envelope { kind, body }.encode_to_vec()
@@ -170,6 +173,7 @@ const fn kind_of(message: &Message) -> u32 {
         Message::DriverBeat { .. } => DRIVER_BEAT,
         Message::DriverHeard { .. } => DRIVER_HEARD,
         Message::DriverSeen { .. } => DRIVER_SEEN,
+        Message::Placement(_) => PLACEMENT,
     }
 }
 
@@ -304,6 +308,12 @@ fn decode_work(kind: u32, body: &[u8]) -> Result<Message, WireError> {
             let driver = Incarnation(frame.driver);
             Ok(Message::DriverSeen { driver })
         }
+        PLACEMENT => serde_json::from_slice(body)
+            .map(Message::Placement)
+            .map_err(|error| WireError::Malformed {
+                field: "placement",
+                reason: error.to_string(),
+            }),
         kind => Err(WireError::UnknownKind(kind)),
     }
 }

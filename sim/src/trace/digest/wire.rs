@@ -89,6 +89,7 @@ impl Digest for Message {
                 many(hash, servers.iter());
             }
             Self::DriverSeen { driver } => hash.pair(4, driver.0),
+            Self::Placement(placement) => format!("{placement:?}").as_str().digest(hash),
             Self::Contact { seeds } => {
                 hash.word(5);
                 seeds.as_str().digest(hash);

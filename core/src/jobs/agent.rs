@@ -1,0 +1,127 @@
+//! Acts on this server's host for the singleton holder: launches, checks and kills drivers (rule E10).
+//!
+//! A request of a former holder does no harm. A launch names a recorded intent, and a driver that comes
+//! too late exits (E2). A kill names one process (E5).
+
+use super::purpose::NodeHandle;
+use crate::identity::{ContextId, Identity, Incarnation};
+use crate::input::{EffectReport, Verdict};
+use crate::output::{Effect, Output};
+use crate::records::context::{ContextRecord, IntentKind, IntentNumber};
+use crate::wire::{Message, Placement};
+use std::collections::BTreeMap;
+
+/// Reports can get lost; beyond so many open requests all are forgotten. The holder asks again.
+const REQUESTS_MAX: usize = 4_096;
+
+/// Who waits for the reports of which effects.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Agent {
+    requests: BTreeMap<(ContextId, Subject), Identity>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Launch(IntentNumber),
+    Driver(Incarnation),
+}
+
+impl Agent {
+    /// Carries out a request; responses are not for the agent.
+    pub(super) fn requested(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        by: Identity,
+        request: Placement,
+    ) {
+        if self.requests.len() >= REQUESTS_MAX {
+            self.requests.clear();
+        }
+        match request {
+            Placement::Launch(context) => self.launch(node, by, context),
+            Placement::Verify {
+                context,
+                owner,
+                kill,
+            } => {
+                let subject = Subject::Driver(owner.driver);
+                self.requests.insert((context.clone(), subject), by);
+                node.emit(Output::Effect(match kill {
+                    Some(intent) => Effect::Kill {
+                        context,
+                        intent,
+                        owner,
+                    },
+                    None => Effect::Verify {
+                        context,
+                        owner: Some(owner),
+                    },
+                }));
+            }
+            Placement::Launched { .. } | Placement::Dead { .. } => {}
+        }
+    }
+
+    fn launch(&mut self, node: &mut NodeHandle<'_>, by: Identity, context: Box<ContextRecord>) {
+        let mine = IntentKind::Launch {
+            launcher: node.me().clone(),
+        };
+        let Some(intent) = context.intent.as_ref().filter(|intent| intent.kind == mine) else {
+            return;
+        };
+        let (id, intent) = (context.id.clone(), intent.number);
+        if node.is_leaving(node.me()) {
+            let error = Some("it is leaving the cluster".to_owned());
+            return respond(
+                node,
+                &by,
+                Placement::Launched {
+                    context: id,
+                    intent,
+                    error,
+                },
+            );
+        }
+        self.requests.insert((id, Subject::Launch(intent)), by);
+        node.emit(Output::Effect(Effect::Launch { context, intent }));
+    }
+
+    /// Passes on a report that another server waits for.
+    pub(super) fn reported(&mut self, node: &mut NodeHandle<'_>, report: &EffectReport) {
+        let (key, response) = match report {
+            EffectReport::Launched {
+                context,
+                intent,
+                error,
+            } => (
+                (context.clone(), Subject::Launch(*intent)),
+                Some(Placement::Launched {
+                    context: context.clone(),
+                    intent: *intent,
+                    error: error.as_ref().map(|error| error.message.clone()),
+                }),
+            ),
+            EffectReport::Verified {
+                context,
+                driver: Some(driver),
+                verdict,
+                last_output,
+            } => (
+                (context.clone(), Subject::Driver(*driver)),
+                (*verdict == Verdict::Dead).then(|| Placement::Dead {
+                    context: context.clone(),
+                    driver: *driver,
+                    last_output: last_output.clone(),
+                }),
+            ),
+            _ => return,
+        };
+        if let (Some(to), Some(response)) = (self.requests.remove(&key), response) {
+            respond(node, &to, response);
+        }
+    }
+}
+
+fn respond(node: &mut NodeHandle<'_>, to: &Identity, response: Placement) {
+    node.send(to, Message::Placement(Box::new(response)));
+}
