@@ -8,6 +8,7 @@ use crate::records::context::{ContextRecord, IntentNumber, Owner};
 use crate::records::job::{JobRecord, JobRefusal};
 use crate::records::singleton::Epoch;
 use crate::store::transaction::{Query, Transaction};
+use crate::time::Time;
 use crate::wire::{Beat, Message};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -128,6 +129,12 @@ pub enum Effect {
     KillJob {
         /// The id of the job to kill.
         job: JobId,
+    },
+    /// Driver: have the keeper kill the engine at this time, unless a later one is named first. The
+    /// first lease precedes `StartEngine`. Nothing is reported (E7).
+    Lease {
+        /// By the driver's clock.
+        until: Time,
     },
 }
 

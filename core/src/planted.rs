@@ -302,6 +302,14 @@ mod catalogue {
         SilenceIsNotFound "silence-is-not-found" ["no_lost_call"],
         /// The death of an engine does not end the jobs that it was validating (J5).
         ValidatedForEver "validated-for-ever" ["converges", "no_lost_call"],
+        /// The keeper is not told when the lease expires, so a paused driver's engine runs on (E4).
+        KeeperWithoutLease "keeper-without-lease" ["no_double_run"],
+        /// The holder takes a context over after half of its lease, and without the margin (E7).
+        LeaseCutShort "lease-cut-short" ["rightful_endings", "no_double_run"],
+        /// A job starts before the number of its attempt is stored (J6).
+        StartsUnnumbered "starts-unnumbered" ["no_double_run"],
+        /// A context is restarted beyond the limit of its policy (E12).
+        RestartsForEver "restarts-for-ever" ["policy_compliance"],
     }
 
     thread_local! {

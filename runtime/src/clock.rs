@@ -1,6 +1,6 @@
 //! The clock of a process: nanoseconds since about its start, suspend included.
 
-use crate::platform::boot_nanos;
+use crate::platform::{Alarm, boot_nanos};
 use doyen_core::time::Time;
 
 /// All clocks of one machine begin at an even second of its own, so they read the multiples of every
@@ -32,9 +32,21 @@ impl Clock {
     }
 
     /// What `CLOCK_BOOTTIME` reads when this clock reads `time`.
-    pub(crate) const fn boot_nanos(&self, time: Time) -> u64 {
+    #[must_use]
+    pub const fn boot_nanos(&self, time: Time) -> u64 {
         self.start.saturating_add(time.as_nanos())
     }
+}
+
+/// What `CLOCK_BOOTTIME` reads now. All processes of a machine share it.
+#[must_use]
+pub fn boot_time_nanos() -> u64 {
+    boot_nanos()
+}
+
+/// Returns when `CLOCK_BOOTTIME` reads `at`; at once after a suspend that went past it.
+pub async fn sleep_until_boot_nanos(at: u64) {
+    Alarm::new().ring(at).await;
 }
 
 #[cfg(test)]

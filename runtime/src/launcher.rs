@@ -1,5 +1,6 @@
 //! The seam for effects outside the cluster: driver processes, engines.
 
+use crate::clock::Clock;
 use async_trait::async_trait;
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
@@ -11,4 +12,7 @@ use tokio::sync::mpsc;
 pub trait Launcher: Send + Sync + 'static {
     /// Begins an effect; returns at once. What becomes of it is sent to `reports`.
     async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>);
+
+    /// Receives the clock that the times in effects refer to, before the first effect.
+    fn set_clock(&self, _clock: Clock) {}
 }

@@ -28,6 +28,15 @@ abstract class Trial extends api.SparkJob {
     Good(config)
 }
 
+/** Waits in its first attempt. */
+object Restarts extends Trial {
+  def runJob(sc: SparkContext, runtime: JobEnvironment, config: Config): Any = {
+    val attempt = sc.getLocalProperty("doyen.job.attempt")
+    while (attempt == "1") Thread.sleep(100)
+    Map("attempt" -> attempt, "supervise" -> sc.getConf.getBoolean("spark.driver.supervise", false))
+  }
+}
+
 case class Point(x: Int, label: String)
 
 object Results extends Trial {

@@ -144,6 +144,18 @@ pub struct CallRecord {
     pub rest: Rest,
 }
 
+impl CallRecord {
+    /// The route of a deletion that does not wait for the driver (E13). A holder of an older release
+    /// takes it for an ordinary one.
+    pub const FORCED_DELETE: &str = "DELETE /contexts?force=true";
+
+    /// Whether it is a deletion that does not wait for the driver.
+    #[must_use]
+    pub fn is_forced(&self) -> bool {
+        self.route == Self::FORCED_DELETE
+    }
+}
+
 impl Versioned<CallRecord> {
     /// How long it is from this time of the store to the call's deadline; `None` when it is past
     /// (C4).

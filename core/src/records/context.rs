@@ -16,7 +16,7 @@ pub enum ContextState {
     Running,
     /// Told to stop.
     Stopping,
-    /// Its driver was lost and another one is started (restart policies come later).
+    /// Its attempt has ended, and its restart policy starts another one (E12).
     Restarting,
     /// Stopped as asked.
     Finished,
@@ -114,8 +114,8 @@ pub struct ContextRecord {
     pub started: Stamp,
     /// When it became final.
     pub ended: Option<Stamp>,
-    /// Of a final context: the attempt that was ended by time. Whoever serves on its host kills what is
-    /// left of it.
+    /// Of a final or restarted context: the last attempt that was ended by time or by force. A server on
+    /// its host kills what is left of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_up: Option<GivenUp>,
     /// Why it failed.

@@ -1,7 +1,7 @@
 //! Which drivers that stand on a host were given up: what a server there may kill (rule E8). Pure.
 //!
-//! The holder can kill on its own host only (E5). What a store gives may be old, but a final context never
-//! changes again: what its record says of its attempt holds whenever it was read. Anything else, also that there
+//! The holder can kill on its own host only (E5). What a store gives may be old, but an attempt that was given
+//! up never owns its context again: what a record says of it holds whenever it was read. Anything else, also that there
 //! is no record, proves nothing.
 
 use crate::identity::ContextId;
@@ -10,14 +10,15 @@ use crate::records::layout::Layout;
 use crate::store::decode;
 use crate::store::transaction::{Query, Snapshot};
 
-/// Contexts that one query asks for: a final one has 256 KiB at most (W6).
+/// Contexts that one query asks for: two records of 256 KiB each at most (W6).
 const CONTEXTS_AT_ONCE: usize = 40;
 
 /// Queries for the contexts whose drivers stand, each to be shown to [`given_up`].
 #[must_use]
 pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
     let some = standing.chunks(CONTEXTS_AT_ONCE);
-    some.map(|some| Query::keys(some.iter().map(|context| layout.ended(context))))
+    let keys = |context| [layout.context(context), layout.ended(context)];
+    some.map(|some| Query::keys(some.iter().flat_map(keys)))
         .collect()
 }
 
@@ -25,9 +26,10 @@ pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
 #[must_use]
 pub fn given_up(found: &Snapshot) -> Vec<(ContextId, GivenUp)> {
     let named = found.records.iter().filter_map(|(key, stored)| {
-        let context = decode::<ContextRecord>(key, "a final context", stored).ok()?;
+        let context = decode::<ContextRecord>(key, "a context", stored).ok()?;
         let context = context.value;
-        let given_up = context.given_up.filter(|_| context.state.is_final())?;
+        let is_past = context.state.is_final() || context.attempt() > 1;
+        let given_up = context.given_up.filter(|_| is_past)?;
         Some((context.id, given_up))
     });
     named.collect()
@@ -44,6 +46,6 @@ mod tests {
         let standing: Vec<_> = (0..100).map(|n| ContextId::new(n.to_string())).collect();
         let queries = queries(&layout, &standing);
         let sizes: Vec<usize> = queries.iter().map(|query| query.keys.len()).collect();
-        assert_eq!(sizes, [40, 40, 20]);
+        assert_eq!(sizes, [80, 80, 40]);
     }
 }

@@ -12,6 +12,7 @@ pub mod layout;
 pub mod long_lived;
 pub mod orphans;
 mod placement;
+pub mod restart;
 pub mod singleton;
 
 #[doc(hidden)]

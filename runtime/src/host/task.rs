@@ -112,6 +112,7 @@ impl<D: Decider> Task<D> {
         let mut feeders = JoinSet::new();
         feeders.spawn(watch_store(parts.metadata.clone(), changes_in));
         feeders.spawn(ask_store_id(parts.metadata.clone(), store_id_in));
+        parts.launcher.set_clock(mechanism.clock);
         feeders.spawn(launch(parts.launcher, effects_out, reports_in));
         let now = mechanism.clock.now();
         let (view, view_out) = watch::channel(Arc::new(process.view(now)));

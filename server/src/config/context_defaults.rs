@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 pub(super) const PYTHON: &str = "spark.context-settings.python.executable";
 const NAMED_OBJECT_TIMEOUT: &str = "spark.jobserver.named-object-creation-timeout";
+const SUPERVISE: &str = "spark.driver.supervise";
 /// Settings whose built-in default must not override what Spark's own files say.
 const BUILT_IN: [&str; 3] = ["num-cpu-cores", "memory-per-node", "python.executable"];
 /// Drivers have a working folder of their own, so these are made absolute.
@@ -24,6 +25,12 @@ pub(super) fn of(values: &Values) -> Value {
         if let Some(value) = values.maybe_text(key) {
             add(&mut map, key, json!(value));
         }
+    }
+    if values.text("spark.submit.deployMode") == "cluster" {
+        add(&mut map, "spark.submit.deployMode", json!("cluster"));
+    }
+    if is_set(SUPERVISE) {
+        add(&mut map, SUPERVISE, json!(values.switch(SUPERVISE)));
     }
     if is_set(NAMED_OBJECT_TIMEOUT) {
         let timeout = format!("{} ms", values.time(NAMED_OBJECT_TIMEOUT).as_millis());

@@ -11,7 +11,6 @@ use std::path::Path;
 /// Defaults of spark-jobserver 0.11 for keys that have none in the table of keys.
 const SPARK_JOBSERVER: &str = r#"
 spark.webUrlPort = 8080
-spark.driver.supervise = false
 spark.jobserver {
   context-per-jvm = false
   cache-on-upload = true

@@ -26,10 +26,11 @@ use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord};
+use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -53,6 +54,9 @@ struct Shared {
     jobs: Mutex<BTreeMap<JobId, watch::Sender<bool>>>,
     /// Results that wait for the store (J4).
     spooled: watch::Sender<usize>,
+    clock: OnceLock<Clock>,
+    /// When the lease expires, by `CLOCK_BOOTTIME` (E7).
+    lease: watch::Sender<Option<u64>>,
 }
 
 struct Engine {
@@ -86,6 +90,8 @@ impl DriverLauncher {
                 engine: watch::Sender::new(None),
                 jobs: Mutex::default(),
                 spooled: watch::Sender::new(0),
+                clock: OnceLock::new(),
+                lease: watch::Sender::new(None),
             }),
         })
     }
@@ -93,11 +99,23 @@ impl DriverLauncher {
 
 #[async_trait]
 impl Launcher for DriverLauncher {
+    fn set_clock(&self, clock: Clock) {
+        let _ = self.shared.clock.set(clock);
+    }
+
     async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
         let shared = Arc::clone(&self.shared);
         match effect {
             Effect::StartEngine { context } => {
                 tokio::spawn(async move { shared.run_engine(*context, reports).await });
+            }
+            Effect::Lease { until } => {
+                // Without the clock the lease counts as expired.
+                let until = shared
+                    .clock
+                    .get()
+                    .map_or(0, |clock| clock.boot_nanos(until));
+                shared.lease.send_replace(Some(until));
             }
             Effect::StopEngine => {
                 shared.stop.send_replace(true);
@@ -173,6 +191,7 @@ impl Shared {
         reports: &mpsc::Sender<EffectReport>,
     ) -> (bool, Option<JobError>) {
         let keeper = Arc::clone(&base.keeper);
+        keeper.follow_lease(self.lease.subscribe()).await;
         let mut stop = self.stop.subscribe();
         let spark = tokio::select! {
             biased;

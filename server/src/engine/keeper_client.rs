@@ -119,6 +119,21 @@ impl Keeper {
         }
     }
 
+    /// Tells the keeper the lease, if there is one, and from then on each renewal (E7).
+    pub(super) async fn follow_lease(self: &Arc<Self>, mut lease: watch::Receiver<Option<u64>>) {
+        let Some(until_boot_nanos) = *lease.borrow_and_update() else {
+            return;
+        };
+        self.send(Command::Lease { until_boot_nanos }).await;
+        let keeper = Arc::clone(self);
+        tokio::spawn(async move {
+            while lease.changed().await.is_ok() {
+                let until_boot_nanos = lease.borrow_and_update().unwrap_or_default();
+                keeper.send(Command::Lease { until_boot_nanos }).await;
+            }
+        });
+    }
+
     /// Kills what carries this mark and has lost its parent.
     pub(super) async fn kill_orphans(&self, child: String) {
         let rung = Rung::Kill;

@@ -183,6 +183,7 @@ impl Launcher for ServerLauncher {
             Effect::DeleteObjects { .. }
             | Effect::StartEngine { .. }
             | Effect::StopEngine
+            | Effect::Lease { .. }
             | Effect::StartJob { .. }
             | Effect::KillJob { .. } => {
                 tracing::error!("an effect that is not the launcher's came to it: {effect:?}");

@@ -123,6 +123,8 @@ async fn validate(
 fn base_spec(base: &EngineBase, job: &JobRecord, files: &JobFiles, program: &Path) -> ChildSpec {
     let mut environment = base.environment.clone();
     environment.insert("DOYEN_JOB".into(), job.id.to_string());
+    let attempt = job.attempt().unwrap_or(1);
+    environment.insert("DOYEN_JOB_ATTEMPT".into(), attempt.to_string());
     environment.insert("DOYEN_CONTEXT".into(), job.context_name.clone());
     ChildSpec {
         child: String::new(),

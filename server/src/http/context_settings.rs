@@ -1,6 +1,8 @@
 //! Settings of a context: body block, then query parameters, then the server's defaults. The first
 //! that has a setting wins, in whichever spelling.
 
+mod restart;
+
 use super::App;
 use super::context_class_path::class_path;
 use super::reply::{self, Failure};
@@ -8,6 +10,7 @@ use super::request::Params;
 use crate::spark_settings::{DEFAULTED, WARNINGS, spark_key};
 use axum::http::StatusCode;
 use doyen_core::config::switch;
+use doyen_core::records::restart::RestartPolicy;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
@@ -123,6 +126,10 @@ impl Layer {
         self.values.get(path).map(|(_, value)| value)
     }
 
+    fn paths(&self) -> impl Iterator<Item = &str> {
+        self.values.keys().map(String::as_str)
+    }
+
     fn set(&mut self, path: &str, value: Value) -> Option<Value> {
         let keys = path.split('.').map(str::to_owned).collect();
         let earlier = self.values.insert(path.to_owned(), (keys, value));
@@ -236,6 +243,12 @@ pub(crate) async fn settled(app: &App, body: Layer, query: Layer) -> Result<Sett
     let asked = body.over(query);
     let mut settings = merged(&asked, &app.settings.context_defaults);
     settings.check().map_err(|text| refused(&text))?;
+    let policy = restart::resolve(&asked, &settings).map_err(|text| refused(&text))?;
+    if let Some(policy) = policy {
+        let key = RestartPolicy::SETTING.to_owned();
+        let value = (vec![key.clone()], serde_json::json!(policy));
+        settings.values.insert(key, value);
+    }
     if settings.get("doyen.engine") != Some(&Value::from("process")) {
         let path = class_path(app, &settings, &asked).await?;
         if !path.is_empty() {

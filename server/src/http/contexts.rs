@@ -14,7 +14,7 @@ use axum::response::Response;
 use doyen_core::identity::{CallId, ContextId};
 use doyen_core::input::NewCall;
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome};
+use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord};
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
 };
@@ -43,6 +43,15 @@ struct ContextReport<'a> {
     /// Why it ended, if nobody asked for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<JobError>,
+    /// The server that launched its driver.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    server: Option<String>,
+    /// Only with a restart policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempt: Option<u32>,
+    /// Why the previous attempt ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restart_cause: Option<String>,
 }
 
 /// `GET /contexts`: names of those that run, stop or restart, newest start first.
@@ -69,6 +78,11 @@ pub(crate) async fn get(app: &App, name: &str) -> Outcome {
         return Ok(unknown(name));
     };
     let live = !context.state.is_final();
+    let server = context.server().map(str::to_owned);
+    let attempt = context.restart_policy().map(|_| context.attempt());
+    let restart_cause = Some(context.restarts().cause).filter(|cause| !cause.is_empty());
+    // During a restart the status may still be that of the previous driver.
+    let life = life.filter(|_| context.state != ContextState::Restarting);
     let said = life.and_then(|life| match life.phase {
         DriverPhase::Ready {
             application_id,
@@ -89,6 +103,9 @@ pub(crate) async fn get(app: &App, name: &str) -> Outcome {
         application_id,
         url,
         error: context.error,
+        server,
+        attempt,
+        restart_cause,
     };
     Ok(reply::json(StatusCode::OK, &report))
 }
@@ -200,15 +217,14 @@ fn init_error(error: &JobError) -> Response {
 
 /// `DELETE /contexts/<name>`: stop it.
 pub(crate) async fn delete(app: &App, name: &str, asked: &Asked) -> Outcome {
-    // An ordinary stop ends the driver, and with it its application: more is not to be had by force.
-    let is_standalone = app.settings.spark_master.starts_with("spark://");
-    if asked.query.boolean("force")? == Some(true) && !is_standalone {
-        return not_forced(app, name).await;
-    }
+    let route = match asked.query.boolean("force")? {
+        Some(true) => CallRecord::FORCED_DELETE,
+        Some(false) | None => "DELETE /contexts",
+    };
     let call = NewCall {
         id: CallId::new(uuid::Uuid::now_v7().to_string()),
         user: USER.to_owned(),
-        route: String::from("DELETE /contexts"),
+        route: route.to_owned(),
         key: None,
         operation: CallOperation::DeleteContext {
             name: name.to_owned(),
@@ -229,24 +245,6 @@ pub(crate) async fn delete(app: &App, name: &str, asked: &Asked) -> Outcome {
         ),
         other => unsettled(app, name, other),
     })
-}
-
-/// Only the application of a standalone master is stopped by force.
-async fn not_forced(app: &App, name: &str) -> Outcome {
-    let hold = app.settings.gateway_hold;
-    let found = app.patiently(hold, || find(app, name)).await?;
-    if found.is_none_or(|(context, _)| context.state.is_final()) {
-        return Ok(context_not_found(name));
-    }
-    let error = JobError::new(
-        "java.lang.UnsupportedOperationException",
-        "Tried to do a standalone mode only action for other mode",
-    );
-    Ok(reply::exception(
-        StatusCode::INTERNAL_SERVER_ERROR,
-        "CONTEXT DELETE ERROR",
-        &error,
-    ))
 }
 
 /// 202 with an empty body and the absolute URI to ask again.

@@ -37,6 +37,9 @@ pub(crate) struct JobReport {
     context_id: String,
     duration: String,
     status: &'static str,
+    /// Only in a context with a restart policy, once the job has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempt: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<JobError>,
 }
@@ -55,6 +58,7 @@ impl JobReport {
             context_id: job.context.to_string(),
             duration: duration(job.started, job.ended),
             status: job.status(),
+            attempt: job.attempt(),
             result: error_of(job),
         }
     }

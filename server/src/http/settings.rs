@@ -38,7 +38,7 @@ pub struct HttpSettings {
     pub retention: Duration,
     /// The defaults of every context (`spark.context-settings`).
     pub context_defaults: Value,
-    /// The Spark master (`spark.master`): forced stops exist for `spark://` only.
+    /// The Spark master (`spark.master`).
     pub spark_master: String,
     /// Reads posted configurations.
     pub parse_body: ParseBody,

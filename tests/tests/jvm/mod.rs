@@ -10,5 +10,6 @@ mod jobs;
 mod linkage;
 mod python;
 mod reload;
+mod restart;
 mod settings;
 mod support;

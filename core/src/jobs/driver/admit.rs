@@ -5,6 +5,7 @@ use super::ending::Reason;
 use super::env::{Env, look};
 use super::listing::{Rest, Scope};
 use super::queue::{Queue, queue_of};
+use super::restart::first_stage;
 use super::slots::{Job, Jobs, Outcome, Stage, WAITING_MAX};
 use crate::identity::JobId;
 use crate::output::{Effect, Output};
@@ -105,12 +106,7 @@ impl Jobs {
             return true;
         }
         let stage = match found.value.state {
-            JobState::Submitted => Stage::Waiting,
-            // An earlier attempt ran it, and whoever ended that attempt did not get to the end.
-            JobState::Running => {
-                let error = unexpected(env, None);
-                Stage::Ending(Outcome::failed(error, env.stamp()))
-            }
+            JobState::Submitted | JobState::Running => first_stage(&found.value, env),
             JobState::Refused { .. } | JobState::Finished | JobState::Error | JobState::Killed => {
                 return true;
             }
@@ -143,7 +139,7 @@ impl Jobs {
             return;
         }
         match &job.stage {
-            Stage::Waiting => {
+            Stage::Waiting | Stage::Numbering => {
                 self.table.remove(id);
             }
             Stage::Refusing(_) => self.settle(id),
@@ -181,27 +177,28 @@ impl Jobs {
         let mut queue = Queue::default();
         let queued = self.table.values().filter(|job| job.is_queued());
         queued.for_each(|job| queue.add(&job.record));
+        let hands_over = reason.is_some_and(|reason| reason.is_restartable(env));
         for (id, job) in &mut self.table {
             let (is_killed, has_slot) = (job.record.kill, engaged < slots);
             planted!(KillForgotten => let is_killed = false);
             planted!(SlotTooMany => let has_slot = engaged <= slots);
             match job.stage {
-                Stage::Waiting if is_killed => {
+                Stage::Waiting | Stage::Numbering if is_killed => {
                     let outcome = Outcome::killed(id, "not started", env.stamp());
                     job.stage = Stage::Ending(outcome);
                 }
+                Stage::Waiting | Stage::Numbering if reason.is_some() => {
+                    let refusal = reason.filter(|_| !hands_over).map(Reason::refusal);
+                    job.stage = refusal.map_or(Stage::Waiting, Stage::Refusing);
+                }
+                Stage::Numbering if job.is_numbered() && !blocked => job.start(env),
                 Stage::Waiting => {
-                    if let Some(reason) = reason {
-                        job.stage = Stage::Refusing(reason.refusal());
-                    } else if engine.is_ready() && !blocked && has_slot {
+                    if engine.is_ready() && !blocked && has_slot {
                         if job.is_queued() {
                             queue.remove(&job.record);
                         }
-                        job.stage = Stage::Started;
-                        planted!(KillForgotten => job.kill_sent |= job.record.kill);
+                        job.take_slot(env);
                         (engaged, busy) = (engaged.saturating_add(1), busy.saturating_add(1));
-                        let job = Box::new(job.record.clone());
-                        env.outbox.push(Output::Effect(Effect::StartJob { job }));
                     } else if engine.is_ready() && !blocked && busy >= slots && !job.is_queued() {
                         if queue.has_place(&job.record, env) {
                             queue.add(&job.record);
@@ -218,7 +215,7 @@ impl Jobs {
                         env.outbox.push(Output::Effect(Effect::KillJob { job }));
                     }
                 }
-                Stage::Refusing(_) | Stage::Ending(_) => {}
+                Stage::Numbering | Stage::Refusing(_) | Stage::Ending(_) => {}
             }
         }
         self.queue = queue;
@@ -228,6 +225,27 @@ impl Jobs {
                 env.listing.mark();
             }
         }
+    }
+}
+
+impl Job {
+    /// Under a restart policy the number of an attempt is stored before it starts, so that no two
+    /// attempts have the same one (J6).
+    fn take_slot(&mut self, env: &mut Env) {
+        let is_numbered_first = env.policy.is_some();
+        planted!(StartsUnnumbered => let is_numbered_first = false);
+        if is_numbered_first {
+            self.stage = Stage::Numbering;
+        } else {
+            self.start(env);
+        }
+    }
+
+    fn start(&mut self, env: &mut Env) {
+        self.stage = Stage::Started;
+        planted!(KillForgotten => self.kill_sent |= self.record.kill);
+        let job = Box::new(self.record.clone());
+        env.outbox.push(Output::Effect(Effect::StartJob { job }));
     }
 }
 

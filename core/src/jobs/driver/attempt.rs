@@ -20,7 +20,7 @@ use std::time::Duration;
 /// How often everything is read again, in case that an event was lost (B1).
 const RELIST: Duration = Duration::from_secs(10);
 /// How long the engine may take to end; then the driver exits, and the keeper ends the engine (E4).
-const STOP_BOUND: Duration = Duration::from_secs(60);
+pub(super) const STOP_BOUND: Duration = Duration::from_secs(60);
 
 /// The engine as the driver knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +72,10 @@ pub(super) struct Attempt {
     pub(super) reason: Option<Reason>,
     pub(super) stop_on_error: bool,
     pub(super) life: Life,
+    /// When the context was taken.
+    pub(super) began: Time,
+    /// The expiry of the lease that the keeper knows.
+    pub(super) lease_told: Option<Time>,
     fence: Version,
     /// The first read that was sent after the context was taken.
     reads_from: u64,
@@ -98,6 +102,8 @@ impl Attempt {
             reason: None,
             stop_on_error,
             life,
+            began: env.now,
+            lease_told: None,
             fence,
             reads_from: env.records.mark(),
             relist_at: env.now.after(RELIST),
@@ -105,8 +111,9 @@ impl Attempt {
             expiry: Expiry::new(env),
         };
         let listing = env.listing.mark();
+        let has_lease = attempt.keep_lease(env).is_none();
         match context {
-            Some(context) if !is_stopping(&context) => {
+            Some(context) if has_lease && !is_stopping(&context) => {
                 let context = Box::new(context);
                 env.outbox
                     .push(Output::Effect(Effect::StartEngine { context }));
@@ -244,6 +251,9 @@ impl Attempt {
                 "neither the store nor a server has confirmed this driver for {last} s"
             )));
         }
+        if let Some(why) = self.keep_lease(env) {
+            return Some(Fate::Lost(why));
+        }
         if env.now >= self.relist_at {
             self.relist_at = env.now.after(RELIST);
             env.records.mark();
@@ -251,6 +261,7 @@ impl Attempt {
         }
         let before = self.engine;
         self.look_for_reasons(env);
+        self.time_out_restart(env);
         // Thousands of jobs may wait, and several events tell of each new one.
         let is_settled = is_quiet && before == self.engine;
         if !is_settled {
@@ -327,7 +338,12 @@ impl Attempt {
                 .is_some_and(|one| one.number >= listing);
             let stored = self.jobs.table.is_empty();
             planted!(EndsBeforeStored => let stored = true);
-            if listed && stored && !self.life.says_ended() {
+            let hands_over = reason.is_restartable(env);
+            let is_done = (listed && stored) || (hands_over && self.jobs.are_handed_over());
+            if is_done && !self.life.says_ended() {
+                if !hands_over {
+                    self.life.decline_restart();
+                }
                 self.life.say(reason.phase());
             }
         }

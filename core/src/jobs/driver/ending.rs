@@ -97,7 +97,11 @@ pub(super) fn stops_on_job_error(settings: &str) -> Result<bool, serde_json::Err
 impl Jobs {
     /// The engine is gone: every job that it had is over.
     pub(super) fn end_all(&mut self, reason: &Reason, env: &Env) {
+        let hands_over = reason.is_restartable(env);
         for job in self.table.values_mut() {
+            if hands_over && job.interrupt() {
+                continue;
+            }
             match job.stage {
                 Stage::Started if reason.is_meant() => {
                     job.stage = Stage::Refusing(reason.refusal());
@@ -106,7 +110,11 @@ impl Jobs {
                     planted!(ValidatedForEver if job.stage == Stage::Started => continue);
                     job.stage = Stage::Ending(Outcome::failed(reason.job_error(env), env.stamp()));
                 }
-                Stage::Waiting | Stage::Refusing(_) | Stage::Ending(_) | Stage::Vanished => {}
+                Stage::Waiting
+                | Stage::Numbering
+                | Stage::Refusing(_)
+                | Stage::Ending(_)
+                | Stage::Vanished => {}
             }
         }
         self.table.retain(|_, job| job.stage != Stage::Vanished);

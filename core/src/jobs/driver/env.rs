@@ -10,6 +10,7 @@ use crate::outbox::Outbox;
 use crate::output::ClusterEvent;
 use crate::records::context::ContextRecord;
 use crate::records::layout::{Layout, cluster_key};
+use crate::records::restart::RestartPolicy;
 use crate::store::content::Record;
 use crate::store::key::Key;
 use crate::store::transaction::Snapshot;
@@ -43,6 +44,8 @@ pub(super) struct Env {
     pub(super) servers: usize,
     /// The context as it was read last.
     pub(super) read: Option<Versioned<ContextRecord>>,
+    /// The context's restart policy.
+    pub(super) policy: Option<RestartPolicy>,
     /// Damaged records.
     warned: Once<Key, 1_000>,
 }
@@ -100,6 +103,7 @@ impl Env {
             listing: Listing::default(),
             servers: 1,
             read: None,
+            policy: None,
             warned: Once::default(),
         }
     }

@@ -28,6 +28,11 @@ impl Jobs {
                     queued.record.queued = true;
                     put(&queued, JobState::Submitted, fence, env)
                 }
+                Step::Number => {
+                    let mut numbered = job.clone();
+                    numbered.record.set_attempt(job.attempt);
+                    put(&numbered, job.record.state.clone(), fence, env)
+                }
                 Step::Run => put(job, JobState::Running, fence, env),
                 Step::Refuse => refuse(job, fence, env),
                 Step::End => end(id, job, fence, env),
@@ -88,9 +93,11 @@ impl Jobs {
 
     fn carried_out(&mut self, id: &JobId, write: JobWrite) {
         match (write.step, self.table.get_mut(id)) {
-            (Step::Queue | Step::Run, Some(job)) => {
+            (Step::Queue | Step::Number | Step::Run, Some(job)) => {
                 if write.step == Step::Queue {
                     job.record.queued = true;
+                } else if write.step == Step::Number {
+                    job.record.set_attempt(job.attempt);
                 } else {
                     job.record.state = JobState::Running;
                 }
@@ -99,7 +106,7 @@ impl Jobs {
                 (job.failures, job.refusals) = (0, 0);
             }
             (Step::Refuse | Step::End, _) => self.settle(id),
-            (Step::Queue | Step::Run, None) => {}
+            (Step::Queue | Step::Number | Step::Run, None) => {}
         }
     }
 }
@@ -131,7 +138,9 @@ fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
     let outcome = match &job.stage {
         Stage::Ending(outcome) => outcome.clone(),
         Stage::Refusing(refusal) => Outcome::failed(job.record.refused(refusal), env.stamp()),
-        Stage::Waiting | Stage::Started | Stage::Running | Stage::Vanished => unfit(id, env),
+        Stage::Waiting | Stage::Numbering | Stage::Started | Stage::Running | Stage::Vanished => {
+            unfit(id, env)
+        }
     };
     let mut record = ended(job, outcome);
     let transaction = moved(&record, job, fence, env);

@@ -1,13 +1,19 @@
-//! The driver's signs of life: `life/<context>`, written under its fence (rule E8).
+//! The driver's signs of life: `life/<context>`, written under its fence. Each write also renews
+//! the lease of a context with a restart policy (rules E7, E8).
 
 use super::env::Env;
 use super::queue::{Queue, QueueCredits};
 use crate::input::Ticket;
 use crate::planted::planted;
 use crate::records::context::{DriverPhase, LifeRecord};
+use crate::records::restart::Lease;
 use crate::store::transaction::{CommitOutcome, TransactionId, Version};
 use crate::store::{Versioned, encode};
 use crate::time::Time;
+use std::time::Duration;
+
+/// How often a lease is renewed within its duration.
+const RENEWALS_PER_LEASE: u32 = 4;
 
 /// A write of the record whose outcome is awaited or in doubt.
 #[derive(Clone, Debug)]
@@ -39,6 +45,7 @@ pub(super) struct Life {
     refusals: u32,
     stamped: Time,
     stamp_at: Time,
+    lease: Option<Lease>,
 }
 
 impl Life {
@@ -46,6 +53,7 @@ impl Life {
     pub(super) fn taken(record: LifeRecord, version: Version, sent: Time, env: &Env) -> Self {
         Self {
             wanted: record.phase.clone(),
+            lease: record.lease(),
             record,
             version,
             write: None,
@@ -53,7 +61,7 @@ impl Life {
             await_read: None,
             refusals: 0,
             stamped: sent,
-            stamp_at: sent.after(env.config.times().driver_stamp),
+            stamp_at: sent.after(write_interval(env)),
         }
     }
 
@@ -76,6 +84,18 @@ impl Life {
     pub(super) fn offers_credits(&self) -> bool {
         let mut writes = self.write.iter().chain(&self.doubt);
         self.record.room > 0 || writes.any(|write| write.record.room > 0)
+    }
+
+    /// When the lease expires, counted from the sending of the last committed write (E7).
+    pub(super) fn expiry(&self) -> Option<Time> {
+        self.lease.map(|lease| self.stamped.after(lease.duration()))
+    }
+
+    /// Says from now on that no attempt is to follow this one.
+    pub(super) const fn decline_restart(&mut self) {
+        if let Some(lease) = &mut self.lease {
+            lease.declines_restart = true;
+        }
     }
 
     /// When the next stamp is due; `None` while an answer is awaited.
@@ -106,6 +126,9 @@ impl Life {
         record.phase = self.wanted.clone();
         record.count = record.count.saturating_add(1);
         record.room = places;
+        if let Some(lease) = &self.lease {
+            record.set_lease(lease);
+        }
         room.offered(places, env);
         let transaction = env
             .outbox
@@ -182,7 +205,7 @@ impl Life {
 
     fn adopt(&mut self, write: Write, version: Version, env: &Env) -> Written {
         self.stamped = self.stamped.max(write.sent);
-        let next = write.sent.after(env.config.times().driver_stamp);
+        let next = write.sent.after(write_interval(env));
         planted!(StampNotRearmed => let next = self.stamp_at);
         self.stamp_at = next;
         self.record = write.record;
@@ -195,4 +218,10 @@ impl Life {
             Written::Other
         }
     }
+}
+
+fn write_interval(env: &Env) -> Duration {
+    let interval = env.config.times().driver_stamp;
+    let renewal = env.policy.map(|policy| policy.lease() / RENEWALS_PER_LEASE);
+    renewal.map_or(interval, |renewal| renewal.min(interval))
 }

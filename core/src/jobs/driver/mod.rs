@@ -23,6 +23,7 @@ mod queue;
 mod reader;
 mod reads;
 mod report;
+mod restart;
 mod slots;
 mod take;
 #[cfg(test)]
@@ -149,13 +150,17 @@ impl DriverProcess {
     pub fn poll_timeout(&self) -> Option<Time> {
         let heard = self.contact.confirmed();
         let common = [self.env.store.retry_at(), self.contact.due()];
+        let restart = match &self.phase {
+            Phase::Owning(attempt) => [attempt.life.expiry(), attempt.restart_deadline(&self.env)],
+            Phase::Taking(_) | Phase::Fenced { .. } | Phase::Stopped => [None; 2],
+        };
         let own: [Option<Time>; 5] = match &self.phase {
             Phase::Stopped => return None,
             Phase::Taking(_) => [Some(self.take_until()), None, None, None, None],
             Phase::Owning(attempt) => attempt.timers(heard, &self.env),
             Phase::Fenced { until, .. } => [Some(*until), None, None, None, None],
         };
-        let all = common.into_iter().chain(own).flatten();
+        let all = common.into_iter().chain(own).chain(restart).flatten();
         all.filter(|at| *at > self.env.now).min()
     }
 

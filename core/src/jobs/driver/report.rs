@@ -3,6 +3,7 @@
 use super::attempt::{Attempt, Engine};
 use super::ending::{Reason, stopped_by};
 use super::env::Env;
+use super::restart::ENGINE_ENDED;
 use super::slots::{Outcome, Stage, cut};
 use crate::identity::JobId;
 use crate::input::EffectReport;
@@ -32,6 +33,9 @@ impl Attempt {
             EffectReport::JobFailed { job, error } => self.failed(&job, error, env),
             EffectReport::JobKilled { job, rung } => {
                 let asked = self.jobs.table.get(&job).is_some_and(|one| one.kill_sent);
+                if !asked && self.interrupt(&job, env) {
+                    return;
+                }
                 let outcome = match &self.reason {
                     // The end of the engine killed it, nobody asked for this job's death.
                     Some(reason) if !asked => Outcome::failed(reason.job_error(env), env.stamp()),
@@ -68,7 +72,8 @@ impl Attempt {
                 self.jobs.settle(id);
                 return;
             }
-            Some(Stage::Waiting | Stage::Refusing(_) | Stage::Ending(_)) | None => return,
+            Some(Stage::Waiting | Stage::Numbering | Stage::Refusing(_) | Stage::Ending(_))
+            | None => return,
         }
         if let JobRefusal::ValidationFailed { error } = &refusal
             && self.stop_on_error
@@ -84,6 +89,13 @@ impl Attempt {
     fn failed(&mut self, id: &JobId, error: JobError, env: &mut Env) {
         let has = |job: &super::slots::Job| job.is_busy();
         if !self.jobs.table.get(id).is_some_and(has) {
+            return;
+        }
+        if env.policy.is_some() && error.error_class == ENGINE_ENDED {
+            // An engine reports the jobs that its death took along before it reports that death.
+            self.stop(Reason::EngineDied(error.clone()), env);
+        }
+        if self.interrupt(id, env) {
             return;
         }
         let stopping = matches!(self.engine, Engine::Stopping { .. });
@@ -107,7 +119,7 @@ impl Attempt {
             Stage::Started | Stage::Running => job.stage = Stage::Ending(outcome),
             // There is no record to write to.
             Stage::Vanished => self.jobs.settle(id),
-            Stage::Waiting | Stage::Refusing(_) | Stage::Ending(_) => {}
+            Stage::Waiting | Stage::Numbering | Stage::Refusing(_) | Stage::Ending(_) => {}
         }
     }
 }

@@ -3,6 +3,7 @@
 //! | stage | the engine | the record should become |
 //! | --- | --- | --- |
 //! | `Waiting` | does not know it | as it is, or `queued` |
+//! | `Numbering` | does not know it, but it has a slot | numbered with its attempt (J6) |
 //! | `Started` | loads and validates it | – |
 //! | `Running` | runs it | `Running` |
 //! | `Refusing` | is done with it, or never had it | `Refused`, in place (J3) |
@@ -10,6 +11,7 @@
 //! | `Vanished` | is told to kill it | gone already |
 
 use super::queue::{Queue, QueueCredits};
+use super::restart::attempts_of;
 use crate::identity::JobId;
 use crate::input::Ticket;
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
@@ -87,6 +89,7 @@ pub(super) fn cut(mut error: JobError) -> JobError {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Stage {
     Waiting,
+    Numbering,
     Started,
     Running,
     Refusing(JobRefusal),
@@ -98,6 +101,7 @@ pub(super) enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Queue,
+    Number,
     Run,
     Refuse,
     End,
@@ -121,6 +125,10 @@ pub(super) struct Job {
     pub(super) stage: Stage,
     /// The engine said that it runs, to this driver or to an earlier one.
     pub(super) ran: bool,
+    /// An earlier attempt may have run it: it waits for a slot like a queued job, and is never refused.
+    pub(super) resumes: bool,
+    /// The number of the attempt that this driver makes of it.
+    pub(super) attempt: u32,
     pub(super) kill_sent: bool,
     /// It may wait for a slot.
     pub(super) queues: bool,
@@ -138,8 +146,11 @@ pub(super) struct Job {
 
 impl Job {
     pub(super) fn new(record: JobRecord, version: Version, stage: Stage) -> Self {
+        let attempts = attempts_of(&record);
         Self {
-            ran: record.state == JobState::Running,
+            ran: attempts > 0,
+            resumes: attempts > 0,
+            attempt: attempts.saturating_add(1),
             record,
             version,
             stage,
@@ -160,10 +171,11 @@ impl Job {
         }
         match &self.stage {
             Stage::Waiting => (self.queues && !self.record.queued).then_some(Step::Queue),
+            Stage::Numbering => (!self.is_numbered()).then_some(Step::Number),
             Stage::Started | Stage::Vanished => None,
             Stage::Running => (self.record.state == JobState::Submitted).then_some(Step::Run),
             // Its client was told that it will run.
-            Stage::Refusing(_) if self.record.queued => Some(Step::End),
+            Stage::Refusing(_) if self.record.queued || self.resumes => Some(Step::End),
             Stage::Refusing(_) => Some(Step::Refuse),
             Stage::Ending(_) => Some(Step::End),
         }
@@ -171,7 +183,7 @@ impl Job {
 
     /// Whether it waits for a slot, and may.
     pub(super) fn is_queued(&self) -> bool {
-        self.stage == Stage::Waiting && (self.queues || self.record.queued)
+        self.stage == Stage::Waiting && (self.queues || self.record.queued || self.resumes)
     }
 
     /// Whether the engine has it.
@@ -204,14 +216,16 @@ pub(super) struct Jobs {
 }
 
 impl Jobs {
-    /// Jobs that the engine has.
+    /// Jobs that the engine has, or is about to get.
     pub(super) fn busy(&self) -> usize {
-        self.table.values().filter(|job| job.is_busy()).count()
+        let is_busy = |job: &&Job| job.is_busy() || job.stage == Stage::Numbering;
+        self.table.values().filter(is_busy).count()
     }
 
     /// Jobs that hold a slot: those, and those whose end is not stored yet.
     pub(super) fn engaged(&self) -> usize {
-        let holds = |job: &&Job| job.is_busy() || matches!(job.stage, Stage::Ending(_));
+        let holds =
+            |job: &&Job| job.is_busy() || matches!(job.stage, Stage::Numbering | Stage::Ending(_));
         self.table.values().filter(holds).count()
     }
 

@@ -15,6 +15,7 @@ use crate::planted::planted;
 use crate::records::context::{
     ContextRecord, ContextState, DriverPhase, IntentKind, LifeRecord, Owner, OwnerRecord,
 };
+use crate::records::restart::Lease;
 use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Snapshot, Version};
 use crate::store::{RecordError, Versioned, encode};
@@ -121,6 +122,7 @@ pub(super) struct Taking {
     write: Option<Write>,
     refusals: u32,
     sent: Time,
+    first_sent: Option<Time>,
 }
 
 /// The taking transaction under way.
@@ -149,10 +151,13 @@ impl Taking {
         if self.write.is_some() {
             return Taken::NotYet;
         }
+        env.policy = env.context().and_then(ContextRecord::restart_policy);
         match decide(&env.launch, &env.keys, found) {
             Ok(Decision::Lost(why)) => Taken::Lost(why),
             Ok(Decision::Mine(fence, life)) => {
-                let life = Life::taken(life.value, life.version, self.sent, env);
+                // Any of the tries may be the one that was committed (E7).
+                let first = self.first_sent.filter(|_| env.policy.is_some());
+                let life = Life::taken(life.value, life.version, first.unwrap_or(self.sent), env);
                 Taken::Mine(fence, Box::new(life))
             }
             Ok(Decision::Take {
@@ -189,13 +194,16 @@ impl Taking {
             }),
             ..owner.value
         };
-        let record = LifeRecord {
+        let mut record = LifeRecord {
             driver: Some(driver),
             phase: DriverPhase::Starting,
             count: life.value.count.saturating_add(1),
             room: 0,
             rest: life.value.rest,
         };
+        if let Some(policy) = &env.policy {
+            record.set_lease(&Lease::new(driver, policy));
+        }
         let transaction = env
             .outbox
             .transaction()
@@ -204,6 +212,7 @@ impl Taking {
             .put(keys.life.clone(), encode(&record), life.version);
         let ticket = env.outbox.commit(transaction);
         self.sent = env.now;
+        self.first_sent.get_or_insert(env.now);
         self.write = Some(Write {
             ticket,
             owner: owner.version.next(),

@@ -200,7 +200,9 @@ impl Supervisor {
         if self.locals.get(&context).is_some_and(|local| local.busy) {
             return None;
         }
-        if known.value.state == ContextState::Stopping || known.value.ending.is_some() {
+        let is_stopping = known.value.state == ContextState::Stopping;
+        let escalates = call.value.is_forced() && !self.is_forced(&context);
+        if (is_stopping && !escalates) || known.value.ending.is_some() {
             let transaction = transaction.check(layout.context(&context), known.version);
             let outcome = CallOutcome::StopInProgress { context };
             return self.settles(transaction, layout, call, outcome);
@@ -227,6 +229,12 @@ impl Supervisor {
                 call.version,
             );
         Some(Decision::Changes(transaction))
+    }
+
+    /// Whether a forced deletion of this context was accepted (E13).
+    pub(super) fn is_forced(&self, context: &ContextId) -> bool {
+        let calls = self.accepted_calls(context);
+        calls.iter().any(|call| call.value.is_forced())
     }
 
     /// The accepted calls of a context.

@@ -7,9 +7,12 @@
 //! | taken | ready | STARTED → RUNNING, settles the creation |
 //! | taken | ended | ends the attempt |
 //! | taken | nothing, and nobody hears it | verifies; ends the attempt by proof or by time |
+//! | taken | no renewal of its lease | ends the attempt after the lease and its margin |
+//! | ended, to restart | – | see `restart` |
 //! | ended | – | ends its jobs, then the context: see `ending` |
 
 use super::calls::{ended_with, next_intent};
+use super::restart::note_ready;
 use super::{Contacts, Progress, Supervisor, SupervisorOp, VERIFY_EVERY};
 use crate::identity::{ContextId, Identity};
 use crate::jobs::purpose::{NodeHandle, Purpose};
@@ -21,6 +24,7 @@ use crate::records::context::{
     OwnerRecord,
 };
 use crate::records::job::JobError;
+use crate::records::restart::Lease;
 use crate::store::transaction::Transaction;
 use crate::store::{Versioned, encode};
 use crate::time::Time;
@@ -43,6 +47,18 @@ impl ContextRecords {
             }
             IntentKind::Launch { .. } | IntentKind::Stop => None,
         }
+    }
+
+    /// What the owner has said of itself. A read of several records may show the status of its
+    /// predecessor.
+    fn status(&self) -> Option<&LifeRecord> {
+        let owner = self.owner.value.owner.as_ref()?;
+        Some(&self.life.value).filter(|life| life.driver == Some(owner.driver))
+    }
+
+    /// The owner's lease, if it holds one (E7).
+    pub(super) fn lease(&self) -> Option<Lease> {
+        self.status()?.lease()
     }
 
     /// The same, with a note for whoever holds the singleton that the processes of this owner may live on.
@@ -96,6 +112,10 @@ impl Supervisor {
             (None, None) if records.context.value.ending.is_some() => {
                 self.kill_given_up(node, id, &records);
                 self.go_on_ending(node, id, &records);
+            }
+            (None, None) if records.context.value.state == ContextState::Restarting => {
+                self.kill_given_up(node, id, &records);
+                self.relaunch(node, id, &records);
             }
             (None, None) => self.end_attempt(node, id, &records, ContextState::Finished, None),
         }
@@ -185,7 +205,12 @@ impl Supervisor {
         }
     }
 
-    fn supersede(&mut self, node: &mut NodeHandle<'_>, id: &ContextId, records: &ContextRecords) {
+    pub(super) fn supersede(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        id: &ContextId,
+        records: &ContextRecords,
+    ) {
         let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) else {
             return;
         };
@@ -214,7 +239,14 @@ impl Supervisor {
     ) {
         let local = self.local(id).clone();
         let stopping = records.context.value.state == ContextState::Stopping;
-        match &records.life.value.phase {
+        let is_starting = matches!(
+            records.context.value.state,
+            ContextState::Started | ContextState::Restarting
+        );
+        match records
+            .status()
+            .map_or(&DriverPhase::Silent, |life| &life.phase)
+        {
             DriverPhase::Ended { orderly, error } => {
                 let asked = stopping || *orderly;
                 let (state, error) = ended_as(&records.context.value, asked, error.clone());
@@ -224,7 +256,7 @@ impl Supervisor {
             DriverPhase::Ready {
                 application_id,
                 url,
-            } if records.context.value.state == ContextState::Started => {
+            } if is_starting => {
                 self.ready(node, id, records, application_id.clone(), url.clone());
                 return;
             }
@@ -235,20 +267,18 @@ impl Supervisor {
             self.end_attempt(node, id, records, state, error);
             return;
         }
+        if stopping && self.is_forced(id) {
+            // E13: the driver is fenced now, and killed when it can be reached.
+            let (state, error) = ended_as(&records.context.value, true, None);
+            let records = records.clone().given_up(owner.clone());
+            self.end_attempt(node, id, &records, state, error);
+            return;
+        }
         let heard = drivers.get(owner.driver);
         let linked = heard.is_some_and(|contact| contact.linked);
-        // E8: from the last heartbeat, from when `life` was seen to change, or from the take-over.
-        let known = local
-            .life
-            .map_or(local.since, |(_, at)| at.max(local.since));
-        planted!(LifeNotCounted => let known = local.since);
-        let last = heard.map_or(known, |contact| contact.heard.max(known));
-        let lost = last.after(node.times().driver_lost_after);
+        let (lost, why) = loss_of(node, records, &local, heard.map(|contact| contact.heard));
         if node.now() >= lost {
-            let error = JobError::new(
-                "java.lang.RuntimeException",
-                "Context's driver sent no heartbeat for driver-lost-after",
-            );
+            let error = JobError::new("java.lang.RuntimeException", why);
             let records = records.clone().given_up(owner.clone());
             self.end_attempt(node, id, &records, ContextState::Killed, Some(error));
             return;
@@ -282,7 +312,7 @@ impl Supervisor {
         };
         let due = verify_at.unwrap_or(first);
         if node.now() >= due {
-            self.local(id).verify_at = Some(node.now().after(VERIFY_EVERY));
+            self.local(id).verify_at = Some(node.now().after(self.verify_interval(id)));
             if let Some(owner) = &owner {
                 self.reach(node, id, owner, None);
             } else {
@@ -310,6 +340,7 @@ impl Supervisor {
             return;
         };
         let mut context = records.context.value.clone();
+        note_ready(&mut context, node.store_time());
         context.state = ContextState::Running;
         context.intent = None;
         context.application_id = application_id;
@@ -446,6 +477,35 @@ impl Supervisor {
         let op = SupervisorOp::Context(self.epoch, id.clone());
         node.commit(transaction, Purpose::Supervisor(op));
     }
+}
+
+/// When a driver is declared lost unless it gives another sign, and the reason for users.
+fn loss_of(
+    node: &NodeHandle<'_>,
+    records: &ContextRecords,
+    local: &Progress,
+    heard: Option<Time>,
+) -> (Time, &'static str) {
+    // From when `life` was seen to change, or from the take-over.
+    let known = local
+        .life
+        .map_or(local.since, |(_, at)| at.max(local.since));
+    planted!(LifeNotCounted => let known = local.since);
+    if let Some(lease) = records.lease() {
+        // E7: heartbeats do not renew a lease.
+        let wait = lease.duration().saturating_add(Lease::MARGIN);
+        planted!(LeaseCutShort => let wait = lease.duration() / 2);
+        return (
+            known.after(wait),
+            "Context's driver did not renew its lease",
+        );
+    }
+    // E8: or from the last heartbeat.
+    let last = heard.map_or(known, |heard| heard.max(known));
+    (
+        last.after(node.times().driver_lost_after),
+        "Context's driver sent no heartbeat for driver-lost-after",
+    )
 }
 
 /// How a context ends whose attempt is over.

@@ -3,6 +3,7 @@
 
 use super::calls::ended_with;
 use super::contexts::ContextRecords;
+use super::restart::conclude_attempt;
 use super::{Supervisor, SupervisorOp};
 use crate::identity::{CallId, ContextId};
 use crate::jobs::purpose::{NodeHandle, Purpose};
@@ -35,7 +36,8 @@ pub(super) struct Ending {
 
 impl Supervisor {
     /// J5: the owner is cleared and its intent number raised, guarded by the life that was seen, so
-    /// that nothing of this attempt is accepted any more.
+    /// that nothing of this attempt is accepted any more. The context ends in `state`, unless its
+    /// policy restarts it (E12).
     pub(super) fn end_attempt(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -47,9 +49,6 @@ impl Supervisor {
         let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) else {
             return;
         };
-        let why = error
-            .as_ref()
-            .map_or_else(|| state.name().to_owned(), |e| e.message.clone());
         let driver = records.owner.value.owner.as_ref().map(|owner| owner.driver);
         let orderly = state == ContextState::Finished;
         let mut owner = records.owner.value.clone();
@@ -57,9 +56,7 @@ impl Supervisor {
         planted!(IntentNotRaised => owner.intent = records.owner.value.intent);
         owner.owner = None;
         let mut context = records.context.value.clone();
-        context.ending = Some(state);
-        context.error = error.or(context.error);
-        context.intent = None;
+        let why = conclude_attempt(&mut context, records, state, error, node.store_time());
         let transaction = transaction.check(layout.life(id), records.life.version);
         planted!(EndsLivingAttempt => let transaction = transaction.unguarded(&layout.life(id)));
         let transaction = transaction

@@ -12,6 +12,7 @@ mod contexts;
 mod ending;
 mod placement;
 mod progress;
+mod restart;
 mod view;
 
 use crate::cluster::Pending;
@@ -175,7 +176,8 @@ impl Supervisor {
                 ..
             }
             | EffectReport::Verified { context, .. } => {
-                self.local(context).verify_at = Some(node.now().after(VERIFY_EVERY));
+                let next = node.now().after(self.verify_interval(context));
+                self.local(context).verify_at = Some(next);
             }
             EffectReport::EngineReady { .. }
             | EffectReport::EngineEnded { .. }

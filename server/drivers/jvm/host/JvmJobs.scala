@@ -88,6 +88,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
         case prefix => s"$prefix."
       }
       shared.join(job.id)
+      shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
       ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
       shared.jobJars.use(job, uploads, Some(ownCode), line => System.err.println(s"doyen: $line"))
       thread.setContextClassLoader(shared.jars.view)

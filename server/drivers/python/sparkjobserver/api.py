@@ -40,10 +40,12 @@ def build_problems(problems):
 class JobEnvironment(object):
     """What a job knows of its place."""
 
-    def __init__(self, job_id, named_objects, context_config):
+    def __init__(self, job_id, named_objects, context_config, attempt=1):
         self.jobId = job_id
         self.namedObjects = named_objects
         self.contextConfig = context_config
+        # Above 1 if a restart of the context interrupted this job, and it runs again.
+        self.attempt = attempt
 
 
 class NamedObject(object):

@@ -80,7 +80,8 @@ def _run(task, request, attachment, events):
     data = _validate(job, session, _tree_of_file(task["config"]))
     events.send("running")
     settings = ConfigTree(json.loads(request["context_config"]))
-    environment = JobEnvironment(task["job"], NamedDataFrames(entry, session), settings)
+    named = NamedDataFrames(entry, session)
+    environment = JobEnvironment(task["job"], named, settings, int(task["attempt"]))
     _keep(job.run_job(session, environment, data), task)
 
 

@@ -3,7 +3,7 @@
 use super::super::key::Effect::{None as NoEffect, NotYet};
 use super::super::key::KeyDoc;
 use super::super::key::Kind::{
-    Addresses, Choice, Class, Duration, Name, Object, Path, Port, Text, Whole,
+    Addresses, Choice, Class, Duration, Name, Object, Path, Port, Switch, Text, Whole,
 };
 use super::{key, other};
 
@@ -23,7 +23,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "spark.submit.deployMode",
         Choice(&["client", "cluster"]),
         "client",
-        "Only client is supported: drivers run on the hosts of the servers.",
+        "Where drivers run, unless a context sets its own: client on the servers' hosts, cluster where the cluster manager places them.",
     ),
     key(
         "spark.master-provider",
@@ -31,9 +31,11 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "",
         "A SparkMasterProvider object on the contexts' class path, which chooses the master.",
     ),
-    other(
+    key(
         "spark.driver.supervise",
-        NoEffect("a driver that dies is not restarted: create its context again"),
+        Switch,
+        "false",
+        "Gives contexts the restart policy on-failure, unless they select another.",
     ),
     key(
         "spark.home",

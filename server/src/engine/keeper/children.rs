@@ -64,6 +64,8 @@ impl Children {
                     tracing::warn!("{child} does not read its input; a text is dropped");
                 }
             }
+            // The keeper counts it itself.
+            Command::Lease { .. } => {}
             Command::CloseInput { child } => {
                 if let Some((_, child)) = self.named(&child) {
                     child.input = None;

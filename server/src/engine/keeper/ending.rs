@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long children may take to end in order.
-const GRACE: Duration = Duration::from_millis(1_500);
+pub(super) const GRACE: Duration = Duration::from_millis(1_500);
 /// How often the process table is looked at meanwhile.
 const LOOK: Duration = Duration::from_millis(25);
 /// What SIGKILL does not end in so long sits in the kernel (a dead disk); it is looked at less often.
@@ -14,11 +14,13 @@ const STUBBORN_AFTER: Duration = Duration::from_secs(10);
 
 /// SIGTERM, a grace, then SIGKILL until no descendant is left. Returns only then: the lock, which
 /// this process holds, must not come free before.
-pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal) {
+pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal, grace: Duration) {
     let begun = Instant::now();
-    signal_all(Signal::TERM);
+    if !grace.is_zero() {
+        signal_all(Signal::TERM);
+    }
     while reap_all() {
-        if begun.elapsed() > GRACE {
+        if begun.elapsed() >= grace {
             // Again and again: a fork that was not yet in the table is met in the next round.
             signal_all(Signal::KILL);
         }

@@ -3,19 +3,23 @@
 //! Standard input is a socket pair to the driver, standard output the driver's lock (E3), standard
 //! error the driver's log. The keeper is a subreaper: what a child leaves behind is adopted by it.
 //! When the socket closes (the driver is gone, however) it kills everything and ends after its last
-//! descendant. It has no cgroup yet: descent and process groups are what it kills by.
+//! descendant. It does the same, without a grace period, when the driver's lease expires (E7).
+//! It has no cgroup yet: descent and process groups are what it kills by.
 
 mod children;
 mod ending;
+mod lease;
 pub(super) mod log;
 pub mod protocol;
 mod streams;
 
 use children::Children;
+use lease::Lease;
 use protocol::{Command, LINE_BYTES_MAX, Report};
 use std::io;
 use std::os::fd::AsFd;
 use std::process::ExitCode;
+use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
@@ -56,9 +60,24 @@ async fn serve() -> io::Result<()> {
     let writer = tokio::spawn(write_reports(write, queue));
     let lines = FramedRead::new(read, LinesCodec::new_with_max_length(LINE_BYTES_MAX));
     let mut children = Children::new(lock, reports);
-    follow(lines, &mut children, &mut ended, &mut terminated).await;
+    let lease = Lease::default();
+    // Beside `follow`, which waits while a paused driver does not read its reports.
+    tokio::select! {
+        biased;
+        () = lease.expired() => {}
+        () = follow(lines, &mut children, &lease, &mut ended, &mut terminated) => {}
+    }
+    let is_expired = lease.is_expired();
+    let grace = if is_expired {
+        Duration::ZERO
+    } else {
+        ending::GRACE
+    };
     children.close_inputs();
-    ending::end_everything(&mut ended).await;
+    ending::end_everything(&mut ended, grace).await;
+    if is_expired {
+        tracing::warn!("the driver's lease expired: killed its engine and jobs");
+    }
     drop(children);
     writer.abort();
     Ok(())
@@ -68,6 +87,7 @@ async fn serve() -> io::Result<()> {
 async fn follow(
     mut lines: FramedRead<tokio::net::unix::OwnedReadHalf, LinesCodec>,
     children: &mut Children,
+    lease: &Lease,
     ended: &mut Signal,
     terminated: &mut Signal,
 ) {
@@ -77,6 +97,8 @@ async fn follow(
             _ = terminated.recv() => return,
             line = lines.next() => match line {
                 Some(Ok(line)) => match serde_json::from_str::<Command>(&line) {
+                    Ok(_) if lease.is_expired() => return,
+                    Ok(Command::Lease { until_boot_nanos }) => lease.renew(until_boot_nanos),
                     Ok(command) => children.carry_out(command).await,
                     Err(e) => tracing::error!("a command cannot be read: {e}"),
                 },

@@ -39,6 +39,11 @@ pub enum Command {
         /// Which signal: SIGTERM or SIGKILL.
         rung: Rung,
     },
+    /// Kill all children and end at this time, unless a later lease comes first (E7).
+    Lease {
+        /// A time of `CLOCK_BOOTTIME`.
+        until_boot_nanos: u64,
+    },
 }
 
 /// How a child is ended.

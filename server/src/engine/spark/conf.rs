@@ -29,6 +29,8 @@ impl SparkConf {
         let mut found = Vec::new();
         for (spelling, value) in settings.flattened() {
             match spark_key(&spelling) {
+                // It selects a restart policy. Spark would restart the driver a second time.
+                Some(SparkKey { key, .. }) if key == "spark.driver.supervise" => {}
                 Some(SparkKey { key, .. }) if defaulted.contains(&spelling) => {
                     conf.defaults.insert(key, value);
                 }

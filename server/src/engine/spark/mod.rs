@@ -155,6 +155,7 @@ impl SparkEngine {
         let task = json!({
             "command": "run",
             "job": job.id,
+            "attempt": job.attempt().unwrap_or(1).to_string(),
             "main_class": job.main_class,
             "jars": entries(&class_path.jars),
             "packages": entries(&class_path.packages),

@@ -308,23 +308,8 @@ async fn responses_to_deleting_a_context() {
 }
 
 #[tokio::test]
-async fn a_forced_stop_is_refused_outside_standalone_mode() {
+async fn a_forced_stop_is_passed_on_under_every_master() {
     let world = World::new();
-    let line = "DELETE /contexts/etl?force=true";
-    world
-        .send(line, &[], "")
-        .await
-        .is("unknown", 404, &plain("context etl not found"));
-    world.put_context(&context("etl", ContextState::Running));
-    world.send(line, &[], "").await.is(
-        "4.4 force",
-        500,
-        &shape(
-            "CONTEXT DELETE ERROR",
-            "java.lang.UnsupportedOperationException",
-            "Tried to do a standalone mode only action for other mode",
-        ),
-    );
     world
         .send("DELETE /contexts/etl?force=maybe", &[], "")
         .await
@@ -333,10 +318,12 @@ async fn a_forced_stop_is_refused_outside_standalone_mode() {
             400,
             "The query parameter 'force' was malformed:\n'maybe' is not a valid Boolean value",
         );
-    let standalone = World::with(|settings| settings.spark_master = "spark://h:7077".into());
     let stopped = Answer::Call(CallOutcome::ContextStopped { context: id() });
-    let seen = standalone.will_answer(stopped).send(line, &[], "").await;
+    let line = "DELETE /contexts/etl?force=true";
+    let seen = world.will_answer(stopped).send(line, &[], "").await;
     assert_eq!(seen.status, 200, "{}", seen.body);
+    let calls = world.gateway.calls.lock().unwrap();
+    assert_eq!(calls[0].route, "DELETE /contexts?force=true");
 }
 
 #[tokio::test]

@@ -1,0 +1,126 @@
+//! A driver's part of a restart policy: it keeps its lease, and leaves interrupted jobs to the
+//! next attempt (rules E7, J6).
+
+use super::admit::unexpected;
+use super::attempt::{Attempt, Engine, STOP_BOUND};
+use super::ending::Reason;
+use super::env::Env;
+use super::slots::{Job, Jobs, Outcome, Stage};
+use crate::identity::JobId;
+use crate::output::{Effect, Output};
+use crate::planted::planted;
+use crate::records::context::ContextState;
+use crate::records::job::{JobError, JobRecord, JobState};
+use crate::records::restart::RestartWhen;
+use crate::time::Time;
+
+/// The class of the error with which an engine reports a job that its own death took along.
+pub(super) const ENGINE_ENDED: &str = "doyen.EngineEnded";
+
+impl Reason {
+    /// Whether another attempt may follow an end for this reason.
+    pub(super) fn is_restartable(&self, env: &Env) -> bool {
+        let Some(policy) = env.policy else {
+            return false;
+        };
+        match self {
+            Self::Terminated(_) | Self::EngineDied(_) => true,
+            // An ad-hoc context has had its one job.
+            Self::JobFailed(_) => {
+                policy.when == RestartWhen::Always && env.context().is_some_and(|one| !one.adhoc)
+            }
+            Self::Asked | Self::AdhocDone | Self::Expired => false,
+        }
+    }
+}
+
+impl Attempt {
+    /// Whether this attempt is ending, and leaves its jobs to the next one.
+    pub(super) fn hands_over(&self, env: &Env) -> bool {
+        let reason = self.reason.as_ref();
+        reason.is_some_and(|reason| reason.is_restartable(env))
+    }
+
+    /// Tells the keeper of a renewed lease. Returns why this driver must exit without another
+    /// write, if it must.
+    pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
+        let until = self.life.expiry()?;
+        if env.now >= until {
+            let seconds = env.policy?.lease().as_secs();
+            return Some(format!(
+                "the lease of {seconds} s could not be renewed in the store"
+            ));
+        }
+        planted!(KeeperWithoutLease => let until = Time::from_nanos(u64::MAX));
+        if self.lease_told.replace(until) != Some(until) {
+            env.outbox.push(Output::Effect(Effect::Lease { until }));
+        }
+        // To say that it has ended would start the next attempt beside this engine.
+        let is_stuck = matches!(self.engine, Engine::Stopping { since }
+            if env.now >= since.after(STOP_BOUND));
+        (is_stuck && self.hands_over(env))
+            .then(|| "the engine does not end: the keeper will end it".to_owned())
+    }
+
+    /// When the engine of a restart has had its time to start. The holder times only the first
+    /// start, for which a client waits.
+    pub(super) fn restart_deadline(&self, env: &Env) -> Option<Time> {
+        let restarts = env.context()?.state == ContextState::Restarting;
+        (restarts && self.engine == Engine::Starting)
+            .then(|| self.began.after(env.config.times().context_init))
+    }
+
+    /// Ends an attempt whose restart takes too long.
+    pub(super) fn time_out_restart(&mut self, env: &mut Env) {
+        if self.restart_deadline(env).is_some_and(|at| env.now >= at) {
+            let text = "Context failed to initialize within context-init-timeout";
+            let error = JobError::new("java.lang.RuntimeException", text);
+            self.stop(Reason::Terminated(error), env);
+        }
+    }
+
+    /// The end of the engine took a job along. True if the job is left to the next attempt.
+    pub(super) fn interrupt(&mut self, id: &JobId, env: &Env) -> bool {
+        self.hands_over(env) && self.jobs.table.get_mut(id).is_some_and(Job::interrupt)
+    }
+}
+
+impl Job {
+    /// Lets a job that the engine had wait for the next attempt, unless it is synchronous.
+    pub(super) fn interrupt(&mut self) -> bool {
+        let resumes = matches!(self.stage, Stage::Started | Stage::Running) && !self.record.sync;
+        if resumes {
+            self.stage = Stage::Waiting;
+            self.resumes = true;
+        }
+        resumes
+    }
+
+    /// Whether the store has the number of the attempt that is about to start.
+    pub(super) fn is_numbered(&self) -> bool {
+        self.write.is_none() && self.record.attempt() == Some(self.attempt)
+    }
+}
+
+impl Jobs {
+    /// Whether nothing is left to store: all jobs wait for the next attempt.
+    pub(super) fn are_handed_over(&self) -> bool {
+        let waits = |job: &Job| job.stage == Stage::Waiting && job.write.is_none();
+        self.table.values().all(waits)
+    }
+}
+
+/// How many attempts of a job may have begun.
+pub(super) fn attempts_of(job: &JobRecord) -> u32 {
+    let ran = u32::from(job.state == JobState::Running);
+    job.attempt().unwrap_or(ran)
+}
+
+/// What becomes of a job that is not over and that this driver sees for the first time.
+pub(super) fn first_stage(job: &JobRecord, env: &Env) -> Stage {
+    if attempts_of(job) == 0 || (env.policy.is_some() && !job.sync) {
+        Stage::Waiting
+    } else {
+        Stage::Ending(Outcome::failed(unexpected(env, None), env.stamp()))
+    }
+}

@@ -1,0 +1,172 @@
+//! Whether and when a context starts again after its attempt has ended (rule E12).
+//!
+//! | the context's record | the holder |
+//! |---|---|
+//! | `RUNNING` or `RESTARTING`, and the attempt ends | clears the owner; `RESTARTING`, or gives up |
+//! | `RESTARTING`, no intent | waits for the back-off, then records a launch |
+//! | `RESTARTING`, a launch | as for a new context; `RUNNING` once the driver is ready |
+
+use super::Supervisor;
+use super::contexts::ContextRecords;
+use crate::identity::ContextId;
+use crate::jobs::purpose::NodeHandle;
+use crate::planted::planted;
+use crate::records::context::{ContextRecord, ContextState};
+use crate::records::job::JobError;
+use crate::records::restart::{RestartPolicy, Restarts};
+use crate::time::Stamp;
+use std::time::Duration;
+
+/// How much of the reason for a restart a context's record keeps.
+const CAUSE_BYTES_MAX: usize = 1_024;
+
+/// A restart waits for the proof of death, so a driver with a lease is checked this often.
+const LEASED_VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What follows the end of an attempt.
+#[derive(Debug, PartialEq, Eq)]
+enum Sequel {
+    Restart(Restarts),
+    /// The policy's limit is reached, after so many consecutive restarts.
+    GiveUp(u32),
+}
+
+/// Records in `context` what follows an attempt that ends in `state`: a restart, or the context's
+/// end. Returns the reason for the log.
+pub(super) fn conclude_attempt(
+    context: &mut ContextRecord,
+    records: &ContextRecords,
+    state: ContextState,
+    error: Option<JobError>,
+    now: Stamp,
+) -> String {
+    let why = error
+        .as_ref()
+        .map_or_else(|| state.name().to_owned(), |error| error.message.clone());
+    context.intent = None;
+    let Some(policy) = applicable_policy(records, state) else {
+        context.ending = Some(state);
+        context.error = error.or(context.error.take());
+        return why;
+    };
+    match sequel(&policy, &context.restarts(), &why, now) {
+        Sequel::Restart(restarts) => {
+            context.state = ContextState::Restarting;
+            context.set_restarts(&restarts);
+            context.given_up.clone_from(&records.owner.value.given_up);
+            (context.application_id, context.url) = (None, None);
+            let (attempt, delay) = (context.attempt(), policy.backoff(restarts.consecutive));
+            format!("{why}; attempt {attempt} starts in {delay:?}")
+        }
+        Sequel::GiveUp(restarts) => {
+            let message = format!(
+                "Context failed after {restarts} consecutive restarts \
+                 (doyen.restart.max-restarts): {why}"
+            );
+            context.ending = Some(ContextState::Error);
+            context.error = Some(JobError {
+                message: message.clone(),
+                ..error.unwrap_or_default()
+            });
+            message
+        }
+    }
+}
+
+/// The policy, if it covers this end. A first start that fails is answered to its client instead.
+fn applicable_policy(records: &ContextRecords, end: ContextState) -> Option<RestartPolicy> {
+    let context = &records.context.value;
+    let has_run = matches!(
+        context.state,
+        ContextState::Running | ContextState::Restarting
+    );
+    let declined = records.lease().is_some_and(|lease| lease.declines_restart);
+    if !has_run || declined || end == ContextState::Finished {
+        return None;
+    }
+    context.restart_policy()
+}
+
+fn sequel(policy: &RestartPolicy, past: &Restarts, why: &str, now: Stamp) -> Sequel {
+    let reset_after = Duration::from_millis(policy.reset_after_ms);
+    let was_stable = past.ready.is_some_and(|at| now >= at.after(reset_after));
+    let consecutive = if was_stable { 0 } else { past.consecutive };
+    let is_spent = policy.max_restarts.is_some_and(|max| consecutive >= max);
+    planted!(RestartsForEver => let is_spent = false);
+    if is_spent {
+        return Sequel::GiveUp(consecutive);
+    }
+    let cause = why.get(..why.floor_char_boundary(CAUSE_BYTES_MAX));
+    Sequel::Restart(Restarts {
+        total: past.total.saturating_add(1),
+        consecutive: consecutive.saturating_add(1),
+        cause: cause.unwrap_or_default().to_owned(),
+        ready: None,
+    })
+}
+
+/// Notes that the driver of a restarting context is ready.
+pub(super) fn note_ready(context: &mut ContextRecord, now: Stamp) {
+    if context.state == ContextState::Restarting {
+        let mut restarts = context.restarts();
+        restarts.ready = Some(now);
+        context.set_restarts(&restarts);
+    }
+}
+
+impl Supervisor {
+    /// How often a driver without a connection is checked.
+    pub(super) fn verify_interval(&self, id: &ContextId) -> Duration {
+        let lease = self.view.lives.get(id).and_then(|life| life.value.lease());
+        lease.map_or(super::VERIFY_EVERY, |_| LEASED_VERIFY_INTERVAL)
+    }
+
+    /// Launches the next attempt once the back-off is over. A new holder waits it out anew.
+    pub(super) fn relaunch(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        id: &ContextId,
+        records: &ContextRecords,
+    ) {
+        let context = &records.context.value;
+        let backoff = |policy: RestartPolicy| policy.backoff(context.restarts().consecutive);
+        let delay = context.restart_policy().map_or(Duration::ZERO, backoff);
+        let due = self.local(id).since.after(delay);
+        if node.now() < due {
+            self.wake(due);
+        } else {
+            self.supersede(node, id, records);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::restart::RestartWhen;
+
+    #[test]
+    fn only_restarts_without_a_stable_attempt_between_them_count_against_the_limit() {
+        let policy = RestartPolicy {
+            max_restarts: Some(2),
+            reset_after_ms: 1_000,
+            ..RestartPolicy::new(RestartWhen::OnFailure)
+        };
+        let after = |consecutive, ready: Option<u64>| {
+            let past = Restarts {
+                total: 7,
+                consecutive,
+                cause: String::new(),
+                ready: ready.map(Stamp),
+            };
+            match sequel(&policy, &past, "died", Stamp(5_000)) {
+                Sequel::Restart(next) => Ok((next.total, next.consecutive)),
+                Sequel::GiveUp(restarts) => Err(restarts),
+            }
+        };
+        assert_eq!(after(1, None), Ok((8, 2)));
+        assert_eq!(after(2, None), Err(2));
+        assert_eq!(after(2, Some(4_001)), Err(2));
+        assert_eq!(after(2, Some(4_000)), Ok((8, 1)));
+    }
+}

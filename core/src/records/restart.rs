@@ -1,0 +1,252 @@
+//! Restart policies, leases and attempt numbers (rules E7, E12, J6).
+//!
+//! All of it is stored in the `rest` of released records, and only for contexts with a policy. A
+//! release that knows nothing of restarts keeps these fields and ends such a context like any other.
+
+use crate::identity::Incarnation;
+use crate::records::Rest;
+use crate::records::context::{ContextRecord, LifeRecord};
+use crate::records::job::JobRecord;
+use crate::time::Stamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::time::Duration;
+
+const RESTARTS: &str = "restarts";
+const LEASE: &str = "lease";
+const ATTEMPT: &str = "attempt";
+
+/// After which ends a context is started again. A context that was deleted never is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RestartWhen {
+    /// When its driver or its engine dies or is lost.
+    OnFailure,
+    /// Also when `stop-context-on-job-error` ends it.
+    Always,
+}
+
+/// How a context is restarted. A context without a policy is never restarted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RestartPolicy {
+    /// After which ends.
+    pub when: RestartWhen,
+    /// The limit of consecutive restarts; `None` for no limit.
+    pub max_restarts: Option<u32>,
+    /// The delay before the second consecutive restart. It doubles with each further one.
+    pub backoff_ms: u64,
+    /// The limit of that delay.
+    pub max_backoff_ms: u64,
+    /// An attempt that was ready for this long starts the count of consecutive restarts anew.
+    pub reset_after_ms: u64,
+    /// How long an engine may run after its driver sent its last stored renewal (E7).
+    pub lease_ms: u64,
+}
+
+impl RestartPolicy {
+    /// The top-level key of a context's settings that holds its policy. The server that takes the
+    /// request resolves it from the user's spellings.
+    pub const SETTING: &str = "doyen.restart-policy";
+    /// The shortest lease.
+    pub const LEASE_MIN: Duration = Duration::from_secs(10);
+    /// The longest lease: [`Lease::MARGIN`] covers the drift of two clocks over this time.
+    pub const LEASE_MAX: Duration = Duration::from_secs(3_600);
+
+    /// A policy with the default limits and times.
+    #[must_use]
+    pub const fn new(when: RestartWhen) -> Self {
+        Self {
+            when,
+            max_restarts: Some(10),
+            backoff_ms: 1_000,
+            max_backoff_ms: 60_000,
+            reset_after_ms: 600_000,
+            lease_ms: 60_000,
+        }
+    }
+
+    /// The policy in a context's settings.
+    #[must_use]
+    pub fn of(settings: &str) -> Option<Self> {
+        // Most contexts have none, and settings may be large.
+        if !settings.contains(Self::SETTING) {
+            return None;
+        }
+        field(&serde_json::from_str(settings).ok()?, Self::SETTING)
+    }
+
+    /// The duration of the lease, within its limits.
+    #[must_use]
+    pub fn lease(&self) -> Duration {
+        Duration::from_millis(self.lease_ms).clamp(Self::LEASE_MIN, Self::LEASE_MAX)
+    }
+
+    /// The delay before the `consecutive`-th restart in a row. The first one has none.
+    #[must_use]
+    pub fn backoff(&self, consecutive: u32) -> Duration {
+        let Some(doublings) = consecutive.checked_sub(2) else {
+            return Duration::ZERO;
+        };
+        let factor = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX);
+        let millis = self.backoff_ms.saturating_mul(factor);
+        Duration::from_millis(millis.min(self.max_backoff_ms))
+    }
+}
+
+/// What a context's record says about its restarts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Restarts {
+    /// How often it was restarted.
+    pub total: u32,
+    /// How many of those count against the policy's limit.
+    pub consecutive: u32,
+    /// Why the previous attempt ended.
+    pub cause: String,
+    /// When the current attempt became ready, if it has.
+    pub ready: Option<Stamp>,
+}
+
+/// A driver's promise that its engine ends unless it writes `life` again in time (E7).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Lease {
+    /// Who promises. A driver of an older release copies its predecessor's lease without keeping it.
+    pub driver: Incarnation,
+    /// How long each write lasts.
+    pub duration_ms: u64,
+    /// The driver gives up the context for good: the policy does not cover the reason of its end.
+    #[serde(default)]
+    pub declines_restart: bool,
+}
+
+impl Lease {
+    /// What the holder adds for the drift of clocks and for the kill of the engine.
+    pub const MARGIN: Duration = Duration::from_secs(10);
+
+    pub(crate) fn new(driver: Incarnation, policy: &RestartPolicy) -> Self {
+        Self {
+            driver,
+            duration_ms: u64::try_from(policy.lease().as_millis()).unwrap_or(u64::MAX),
+            declines_restart: false,
+        }
+    }
+
+    /// How long each write lasts.
+    #[must_use]
+    pub const fn duration(&self) -> Duration {
+        Duration::from_millis(self.duration_ms)
+    }
+}
+
+impl ContextRecord {
+    /// Its restart policy, if it has one.
+    #[must_use]
+    pub fn restart_policy(&self) -> Option<RestartPolicy> {
+        RestartPolicy::of(&self.settings)
+    }
+
+    /// Its restarts so far.
+    #[must_use]
+    pub fn restarts(&self) -> Restarts {
+        field(&self.rest, RESTARTS).unwrap_or_default()
+    }
+
+    /// The number of its current or last attempt, from 1.
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.restarts().total.saturating_add(1)
+    }
+
+    pub(crate) fn set_restarts(&mut self, restarts: &Restarts) {
+        set_field(&mut self.rest, RESTARTS, restarts);
+    }
+}
+
+impl LifeRecord {
+    /// The lease of the driver that wrote this record, if it holds one.
+    #[must_use]
+    pub fn lease(&self) -> Option<Lease> {
+        field(&self.rest, LEASE).filter(|lease: &Lease| Some(lease.driver) == self.driver)
+    }
+
+    pub(crate) fn set_lease(&mut self, lease: &Lease) {
+        set_field(&mut self.rest, LEASE, lease);
+    }
+}
+
+impl JobRecord {
+    /// The number of its current or last attempt, from 1. `None` before its first start, and in a
+    /// context without a restart policy.
+    #[must_use]
+    pub fn attempt(&self) -> Option<u32> {
+        field(&self.rest, ATTEMPT)
+    }
+
+    pub(crate) fn set_attempt(&mut self, attempt: u32) {
+        set_field(&mut self.rest, ATTEMPT, &attempt);
+    }
+}
+
+fn field<T: DeserializeOwned>(rest: &Rest, name: &str) -> Option<T> {
+    T::deserialize(rest.get(name)?).ok()
+}
+
+/// Members that a newer release added to an object stay (W7).
+fn set_field(rest: &mut Rest, name: &str, value: &impl Serialize) {
+    // Plain structures with text keys, for which serde_json cannot fail.
+    let value = serde_json::to_value(value).unwrap_or_default();
+    match (rest.get_mut(name), value) {
+        (Some(Value::Object(old)), Value::Object(new)) => old.extend(new),
+        (_, value) => {
+            rest.insert(name.to_owned(), value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::context::DriverPhase;
+
+    #[test]
+    fn the_first_restart_is_immediate_and_later_delays_double_up_to_their_limit() {
+        let policy = RestartPolicy::new(RestartWhen::OnFailure);
+        let delays = [1, 2, 3, 4, 7, 8, 66, u32::MAX].map(|nth| policy.backoff(nth).as_secs());
+        assert_eq!(delays, [0, 1, 2, 4, 32, 60, 60, 60]);
+    }
+
+    #[test]
+    fn a_policy_is_read_from_its_own_key_only() {
+        let policy = RestartPolicy::new(RestartWhen::Always);
+        let settings = serde_json::json!({ RestartPolicy::SETTING: policy }).to_string();
+        assert_eq!(RestartPolicy::of(&settings), Some(policy));
+        for other in [
+            r#"{"spark.driver.supervise":true}"#,
+            r#"{"doyen.restart-policy":"always"}"#,
+            r#"{"note":"doyen.restart-policy"}"#,
+        ] {
+            assert_eq!(RestartPolicy::of(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_lease_binds_only_the_driver_that_declared_it() {
+        let lease = Lease::new(Incarnation(1), &RestartPolicy::new(RestartWhen::Always));
+        let mut life = LifeRecord {
+            driver: Some(Incarnation(1)),
+            phase: DriverPhase::Starting,
+            count: 1,
+            room: 0,
+            rest: Rest::new(),
+        };
+        life.set_lease(&lease);
+        assert_eq!(life.lease(), Some(lease));
+        life.driver = Some(Incarnation(2));
+        assert_eq!(life.lease(), None);
+    }
+}
