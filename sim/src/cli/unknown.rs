@@ -16,7 +16,9 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         look(format!("servers[{index}]."), &server.rest);
     }
     for (index, ask) in schedule.workload.iter().enumerate() {
-        look(format!("workload[{index}]."), &ask.rest);
+        let mut rest = ask.rest.clone();
+        rest.retain(|key, _| !ask.option_names().contains(&key));
+        look(format!("workload[{index}]."), &rest);
     }
     for (index, fault) in schedule.faults.iter().enumerate() {
         look(format!("faults[{index}]."), &fault.rest);

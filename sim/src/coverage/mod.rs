@@ -1,6 +1,7 @@
 //! Coverage points: situations that a run can reach, and how often it did. A suite that never
 //! reaches one does not test it.
 
+mod restarts;
 mod tracker;
 
 pub use tracker::Tracker;
@@ -102,6 +103,11 @@ coverage_points! {
     OrphanFound "orphan-found" "An engine outlived its driver for a while.",
     Killed "killed" "A process of an attempt was killed for an intent.",
     MovedWhilePaused "moved-while-paused" "The singleton was taken from a paused holder.",
+    ContextRestarted "context-restarted" "A context ran again after a restart.",
+    RestartsSpent "restarts-spent" "A context failed at the limit of its restart policy.",
+    LeaseExpired "lease-expired" "An attempt was ended because its lease had expired.",
+    JobRestarted "job-restarted" "A job finished in a later attempt than its first.",
+    DeletionForced "deletion-forced" "A context was deleted by force.",
 }
 
 /// How often each coverage point was reached, in one run or many.

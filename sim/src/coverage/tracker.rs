@@ -1,5 +1,6 @@
 //! Recognises coverage points in the observations of a run.
 
+use super::restarts::restart_point;
 use super::{Counters, CoveragePoint};
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
@@ -206,6 +207,9 @@ impl Tracker {
         }
         for change in &facts.changes {
             self.changed(change, written, facts);
+            if let Some(point) = restart_point(change, facts) {
+                self.counters.note(point);
+            }
         }
     }
 
@@ -290,6 +294,11 @@ impl Tracker {
                     self.owners.insert(owner.driver);
                 }
                 let free = step.was().is_some_and(|one| one.owner.is_none());
+                let is_relaunch = |change: &Change| {
+                    matches!(change, Change::Context(_, step)
+                        if step.was().is_some_and(|old| old.state == ContextState::Restarting && old.intent.is_none()))
+                };
+                let free = free && !facts.changes.iter().any(is_relaunch);
                 if free && new.is_some_and(|one| one.owner.is_none()) {
                     self.counters.note(CoveragePoint::LaunchSuperseded);
                 }

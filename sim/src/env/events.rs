@@ -94,6 +94,8 @@ pub(crate) enum EngineStep {
     Gone(JobId, bool),
     /// The keeper has ended everything of a dead driver.
     Swept,
+    /// The lease that lasts until this time of the driver's clock may have expired.
+    LeaseDue(Time),
 }
 
 impl<E: BackendEvent> Event<E> {

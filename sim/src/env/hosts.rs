@@ -79,6 +79,10 @@ pub struct DriverAttempt {
     pub(crate) without_lock: bool,
     /// Its child outlives it until the keeper's bound.
     pub(crate) orphans: bool,
+    /// When its keeper kills the engine, by the driver's clock.
+    pub(crate) lease: Option<Time>,
+    /// Until when it waits for a lock that its predecessor holds.
+    pub(crate) waits_for_lock_until: Time,
     /// Its children do not heed SIGTERM.
     pub(crate) ignores_term: bool,
 }
@@ -170,6 +174,8 @@ impl Hosts {
             engine: None,
             without_lock: false,
             orphans: false,
+            lease: None,
+            waits_for_lock_until: now,
             ignores_term: false,
         });
         id
@@ -188,6 +194,11 @@ impl Hosts {
             self.forget_pid(id);
         }
         free
+    }
+
+    /// Whether a driver would have to wait for its lock.
+    pub(crate) fn is_locked_out(&self, id: AttemptId) -> bool {
+        !self[id].without_lock && self.is_locked(self[id].host, &self[id].context)
     }
 
     fn is_locked(&self, host: HostId, context: &ContextId) -> bool {

@@ -8,6 +8,7 @@ use super::hosts::{AttemptId, EngineChild, RunningJob};
 use crate::trace::seen::{Deed, NodeId, Sink};
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -74,10 +75,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(self.now.after(after), event);
     }
 
-    pub(crate) fn start_engine(&mut self, node: NodeId) {
+    pub(crate) fn start_engine(&mut self, node: NodeId, context: &ContextRecord) {
         let Some(id) = self.nodes[node].attempt else {
             return;
         };
+        if context.restart_policy().is_some() && !self.has_lease(id) {
+            return self.report_keeper_gone(id);
+        }
         let attempt = &mut self.hosts[id];
         attempt.engine = Some(EngineChild {
             is_ready: false,
@@ -167,6 +171,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Something happens in an engine, whatever its driver does meanwhile.
     pub(crate) fn engine_step(&mut self, id: AttemptId, step: EngineStep) {
+        if let EngineStep::LeaseDue(until) = step {
+            return self.check_lease(id, until);
+        }
         let Some(engine) = &mut self.hosts[id].engine else {
             return;
         };
@@ -203,6 +210,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 }
             }
             EngineStep::Swept => self.sweep(id),
+            EngineStep::LeaseDue(_) => {}
         }
     }
 
@@ -315,6 +323,25 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let report = EffectReport::EngineEnded {
             orderly: false,
             error: Some(error()),
+        };
+        self.report_to_driver(id, Duration::from_micros(500), report);
+    }
+
+    /// The keeper kills the engine and its jobs, and ends without a report of them (E7).
+    pub(super) fn lease_expires(&mut self, id: AttemptId) {
+        if self.hosts[id].engine.is_some() {
+            for job in self.jobs_of(id) {
+                self.job_gone(id, &job);
+            }
+            self.engine_gone(id);
+            self.report_keeper_gone(id);
+        }
+    }
+
+    fn report_keeper_gone(&mut self, id: AttemptId) {
+        let report = EffectReport::EngineEnded {
+            orderly: false,
+            error: Some(JobError::new("doyen.EngineEnded", "the keeper died")),
         };
         self.report_to_driver(id, Duration::from_micros(500), report);
     }

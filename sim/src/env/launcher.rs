@@ -22,6 +22,8 @@ use std::time::Duration;
 const TERMINATE_WITHIN: Duration = Duration::from_secs(2);
 /// How long the keeper may take to end what it started, once its driver is gone (E4).
 const KEEPER_WITHIN: Duration = Duration::from_secs(5);
+/// How long a driver waits for its lock.
+const LOCK_WITHIN: Duration = Duration::from_secs(10);
 const KILL_POLL: Duration = Duration::from_millis(50);
 
 /// A kill under way.
@@ -58,7 +60,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             } => self.begin_kill(id, context, intent, owner, response),
             // The binary store is not simulated.
             Effect::DeleteObjects { .. } => {}
-            Effect::StartEngine { .. } => self.start_engine(id),
+            Effect::StartEngine { context } => self.start_engine(id, &context),
+            Effect::Lease { until } => self.renew_lease(id, until),
             Effect::StopEngine => self.stop_engine(id),
             Effect::StartJob { job } => self.start_job(id, &job),
             Effect::KillJob { job } => self.kill_job(id, job),
@@ -167,6 +170,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let attempt = self.hosts.start(self.now, new);
         self.hosts[attempt].orphans = orphans;
+        // A first driver that finds the lock held is a double, which gains nothing by waiting.
+        if context.attempt() > 1 {
+            self.hosts[attempt].waits_for_lock_until = self.now.after(takes + LOCK_WITHIN);
+        }
         let event = Event::DriverStarts(attempt);
         self.queue.push(self.now.after(takes), event);
         attempt
@@ -174,6 +181,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A launched driver starts running, if it gets its lock (rule E2).
     pub(crate) fn driver_starts(&mut self, id: AttemptId) {
+        if self.now < self.hosts[id].waits_for_lock_until && self.hosts.is_locked_out(id) {
+            let again = self.now.after(KILL_POLL);
+            return self.queue.push(again, Event::DriverStarts(id));
+        }
         let Some(launch) = self.hosts[id].launch.take() else {
             return;
         };

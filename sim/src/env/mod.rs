@@ -13,7 +13,7 @@
 //! | `faults`, `targets` | what each fault kind does, and to which nodes |
 //! | [`paths`] | partitions, and slow or lossy links |
 //! | [`store`] | the metadata store: latency, lost responses, watches |
-//! | [`hosts`], `launcher`, [`job_processes`] | machines, and the drivers and jobs on them |
+//! | [`hosts`], `launcher`, [`job_processes`], `leases` | machines, and the drivers and jobs on them |
 //! | `clients` | the requests and reads of the workload |
 //! | [`random`], [`clock`] | random streams, and the clock of each process |
 
@@ -25,6 +25,7 @@ mod faults;
 pub mod hosts;
 pub mod job_processes;
 mod launcher;
+mod leases;
 pub(crate) mod lifecycle;
 pub(crate) mod node;
 pub(crate) mod outputs;

@@ -160,6 +160,7 @@ oracles! {
     requests::idempotency::Idempotency = "keys",
     drivers::no_stale_effect::NoStaleEffect,
     drivers::no_double_run::NoDoubleRun,
+    drivers::policy_compliance::PolicyCompliance,
     store::valid_timestamps::ValidTimestamps = "clocks",
     requests::job_admission::JobAdmission = "slots",
     requests::no_lost_request::NoLostRequest = "no_lost_call",

@@ -263,6 +263,9 @@ fn workload(schedule: &Schedule, names: &Names<'_>) -> Checked {
 
 fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
     let at = |key: &str| Path::element("workload", index, key);
+    if let Err((option, expected)) = ask.context_settings().and_then(|_| ask.is_forced()) {
+        return wrong(at(option), expected);
+    }
     if ask.at > end {
         return wrong(
             at("at"),

@@ -1,9 +1,10 @@
 //! How long a cluster may take to come together after the last fault: derived from its settings,
 //! term by term, so that the bound is neither too short for what is legal nor without end.
 
-use super::model::{At, FaultKind, Request, Schedule};
+use super::model::{Ask, At, FaultKind, Request, Schedule};
 use super::settings;
 use doyen_core::config::{Config, Times};
+use doyen_core::records::restart::Lease;
 use std::time::Duration;
 
 /// For what no setting bounds: gossip, reads, starts of processes, delays of the network.
@@ -60,7 +61,11 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
         ("driver-lost-after", t.driver_lost_after),
         ("slack", SLACK),
     ];
-    all.map(|(name, lasts)| Term { name, lasts }).to_vec()
+    let policies = schedule.workload.iter().map(Ask::restart_policy);
+    let lease = policies.flatten().flatten().map(|one| one.lease()).max();
+    let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
+    let all = all.into_iter().chain(lease);
+    all.map(|(name, lasts)| Term { name, lasts }).collect()
 }
 
 /// When a run of this schedule ends at the latest.

@@ -12,6 +12,7 @@ pub mod format;
 pub mod generate;
 pub mod model;
 pub(crate) mod names;
+pub(crate) mod options;
 mod path;
 pub mod settings;
 mod tagged;

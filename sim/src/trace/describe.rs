@@ -209,6 +209,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
         Effect::Kill { context, .. } => format!("kill the driver of context {context}"),
         Effect::DeleteObjects { names } => format!("delete {} stored objects", names.len()),
         Effect::StartEngine { context } => format!("start the engine of context {}", context.id),
+        Effect::Lease { until } => format!("let its engine run until {until}"),
         Effect::StopEngine => "stop its engine".to_owned(),
         Effect::StartJob { job } => format!("start job {}", job.id),
         Effect::KillJob { job } => format!("kill job {job}"),

@@ -15,7 +15,7 @@ use crate::trace::seen::{NodeId, Seen, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{Command, Input, NewAdhoc, NewCall, NewJob, RequestId, RequestKey};
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome};
+use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord};
 use doyen_core::records::job::Payload;
 use doyen_core::time::Time;
 use known_jobs::KnownJobs;
@@ -109,15 +109,20 @@ fn uuid_v7(millis: u64, random: &mut Random) -> String {
 }
 
 /// The context that a job of this id gets for itself (server/src/http/submit.rs).
-fn own_context(job: &str) -> NewAdhoc {
+fn own_context(job: &str, ask: &Ask) -> NewAdhoc {
     // As fresh as the job's id, and another one.
     let (rest, last) = job.split_at(job.len().saturating_sub(1));
     let other = if last == "0" { "1" } else { "0" };
     NewAdhoc {
         call: CallId::new(format!("{rest}{other}")),
-        settings: "{}".to_owned(),
+        settings: settings_of(ask),
         wait: CREATION_TIMEOUT,
     }
+}
+
+/// A schedule with invalid options is refused before it runs.
+fn settings_of(ask: &Ask) -> String {
+    ask.context_settings().unwrap_or_else(|_| "{}".to_owned())
 }
 
 /// The name of the context that a job runs in.
@@ -163,7 +168,7 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
         Request::CreateContext { context } => {
             let operation = CallOperation::CreateContext {
                 name: context.clone(),
-                settings: "{}".to_owned(),
+                settings: settings_of(ask),
                 adhoc: false,
             };
             call("POST /contexts", context, operation, CREATION_TIMEOUT)
@@ -171,7 +176,11 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
         Request::DeleteContext { context } => {
             let name = context.clone();
             let operation = CallOperation::DeleteContext { name };
-            call("DELETE /contexts", context, operation, DELETION_TIMEOUT)
+            let route = match ask.is_forced() {
+                Ok(true) => CallRecord::FORCED_DELETE,
+                Ok(false) | Err(_) => "DELETE /contexts",
+            };
+            call(route, context, operation, DELETION_TIMEOUT)
         }
         Request::Submit {
             context,
@@ -189,7 +198,7 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
             };
             let content = format!("{context}\u{0}{class}\u{0}{sync}\u{0}{job}");
             let key = ask.key.as_ref();
-            let adhoc = adhoc.then(|| own_context(id));
+            let adhoc = adhoc.then(|| own_context(id, ask));
             let job = Box::new(NewJob {
                 id: JobId::new(id),
                 context_name: name_of(context, adhoc.as_ref()),

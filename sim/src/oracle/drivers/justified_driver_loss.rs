@@ -5,6 +5,8 @@
 //! | the driver recorded in `life` that it ended | nothing |
 //! | its processes were verified dead (E3, E6) | nothing |
 //! | no member known to the holder heard from it for `driver-lost-after` (E8) | accurate clocks |
+//! | instead, if it holds a lease: `life` did not change for the lease and its margin (E7) | accurate clocks |
+//! | its context is deleted by force (E13) | nothing |
 //! | no driver took the context: the launch failed, a stop came, or `driver-take` passed | accurate clocks |
 //!
 //! The engine of a driver that is declared lost has ended, or ends with the attempt (E8). That
@@ -21,9 +23,11 @@ use doyen_core::identity::{ContextId, Identity, Incarnation, Role};
 use doyen_core::input::{EffectReport, Input, Verdict};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::process::ClusterView;
+use doyen_core::records::call::CallState;
 use doyen_core::records::context::{
     ContextState, DriverPhase, IntentKind, IntentNumber, OwnerRecord,
 };
+use doyen_core::records::restart::Lease;
 use doyen_core::records::transaction::{Operation, Transaction, TransactionId};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
@@ -225,6 +229,21 @@ impl JustifiedDriverLoss {
             one.value.driver == Some(driver) && matches!(one.value.phase, DriverPhase::Ended { .. })
         });
         let proved = self.proved.contains(&(holder, id.clone(), Some(driver)));
+        if is_deleted_by_force(id, facts) {
+            return Ok(());
+        }
+        if let Some((lease, renewed)) = life.and_then(|one| Some((one.value.lease()?, one.at))) {
+            let (age, due) = (at.since(renewed), lease.duration() + Lease::MARGIN);
+            ensure!(
+                NAME,
+                at,
+                said || proved || age >= percent(due, 95) || !facts.true_times(),
+                "within its lease",
+                "the attempt of {driver} in context {id} was ended {age:.3?} after it renewed its \
+                 lease, which with its margin lasts {due:?}"
+            );
+            return Ok(());
+        }
         let bound = percent(facts.times.driver_lost_after, 95);
         let lost = silent >= bound || !facts.true_times();
         ensure!(
@@ -329,6 +348,13 @@ impl JustifiedDriverLoss {
         );
         Ok(())
     }
+}
+
+fn is_deleted_by_force(id: &ContextId, facts: &Facts) -> bool {
+    facts.records.calls.values().any(|call| {
+        call.value.is_forced()
+            && matches!(&call.value.progress, CallState::Accepted { context, .. } if context == id)
+    })
 }
 
 /// Whether most servers have not reached the store recently.

@@ -7,3 +7,4 @@ pub(super) mod justified_driver_loss;
 pub(super) mod launch_recovery;
 pub(super) mod no_double_run;
 pub(super) mod no_stale_effect;
+pub(super) mod policy_compliance;

@@ -2,22 +2,32 @@
 //! code runs at most once.
 //!
 //! A job that ran is never recorded by its driver as not run, since its client would submit it
-//! again. A job that did not start is never recorded as run.
+//! again. A job that did not start is never recorded as run, unless an attempt of it was numbered.
 //!
-//! Assumes nothing. Rules E2, E8, J5.
+//! With a policy, an asynchronous job may run again, each time under another number, but not after it
+//! has finished. Two engines of one context never run at once.
+//!
+//! The last two checks assume accurate clocks, and excuse a machine while it is suspended. The others
+//! assume nothing. Rules E2, E4, E7, E8, J5, J6.
 
 use crate::oracle::support::facts::Facts;
-use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
+use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, Seen};
+use crate::schedule::model::FaultKind;
+use crate::trace::seen::{Deed, NodeId, Seen};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
+use doyen_core::output::{Effect, Output};
+use doyen_core::records::job::JobState;
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 const NAME: &str = "no_double_run";
+/// How long a keeper may take to kill its engine after a suspend.
+const RESUMED: Duration = Duration::from_secs(1);
 
 /// The oracle `no_double_run`.
 #[derive(Debug, Default)]
@@ -26,6 +36,30 @@ pub(crate) struct NoDoubleRun {
     jobs: BTreeMap<JobId, Incarnation>,
     /// Jobs that were reported to their driver as running.
     ran: BTreeSet<JobId>,
+    /// Contexts with a restart policy.
+    restartable: BTreeSet<ContextId>,
+    /// The engines that run now.
+    running: BTreeMap<Incarnation, ContextId>,
+    /// The attempt number that a driver gave a job which may run again.
+    attempts: BTreeMap<(JobId, Incarnation), Option<u32>>,
+    /// The numbers under which jobs have run.
+    numbers: BTreeSet<(JobId, Option<u32>)>,
+}
+
+/// Whether all clocks run true, and no machine is suspended or has just resumed.
+fn are_leases_sound(at: Time, facts: &Facts) -> bool {
+    let distorts = |fault: &FaultKind| {
+        matches!(
+            fault,
+            FaultKind::ClockDrift { .. }
+                | FaultKind::ClockFreeze { .. }
+                | FaultKind::ClockStep {
+                    suspended: false,
+                    ..
+                }
+        )
+    };
+    facts.envelope.free_of(at, RESUMED, envelope::CLOCK) && !facts.faults.iter().any(distorts)
 }
 
 impl Oracle for NoDoubleRun {
@@ -34,7 +68,7 @@ impl Oracle for NoDoubleRun {
     }
 
     fn listens(&self) -> u32 {
-        kinds::DEED | kinds::REPORT | kinds::STORE
+        kinds::DEED | kinds::REPORT | kinds::STORE | kinds::EFFECT | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -47,43 +81,118 @@ impl Oracle for NoDoubleRun {
                 self.ran.insert(job.clone());
                 return Ok(());
             }
+            Seen::Output {
+                node,
+                output: Output::Effect(effect),
+            } => {
+                self.ordered(*node, effect, facts);
+                return Ok(());
+            }
+            Seen::Views { .. } => return self.one_engine_each(at, facts),
             Seen::Store(written) => return self.ended(at, written.by, facts),
             _ => return Ok(()),
         };
         match deed {
-            Deed::EngineStarted { context, driver } => {
-                let earlier = self.engines.insert(context.clone(), *driver);
-                ensure!(
-                    NAME,
-                    at,
-                    earlier.is_none(),
-                    "engine",
-                    "{driver} started an engine for context {context}, which {} had already done",
-                    earlier.unwrap_or(*driver)
-                );
-            }
-            Deed::JobStarted { job, driver } => {
-                let earlier = self.jobs.insert(job.clone(), *driver);
-                ensure!(
-                    NAME,
-                    at,
-                    earlier.is_none(),
-                    "job",
-                    "{driver} started job {job}, which {} had already started",
-                    earlier.unwrap_or(*driver)
-                );
+            Deed::EngineStarted { context, driver } => self.engine(at, context, *driver, facts),
+            Deed::JobStarted { job, driver } => self.job(at, job, *driver, facts),
+            Deed::EngineEnded { driver, .. } => {
+                self.running.remove(driver);
+                Ok(())
             }
             Deed::DriverStarted { .. }
-            | Deed::EngineEnded { .. }
             | Deed::JobEnded { .. }
             | Deed::Killed { .. }
-            | Deed::Verified { .. } => {}
+            | Deed::Verified { .. } => Ok(()),
         }
-        Ok(())
     }
 }
 
 impl NoDoubleRun {
+    fn ordered(&mut self, node: NodeId, effect: &Effect, facts: &Facts) {
+        match (effect, facts.last_at_node(node)) {
+            (Effect::StartEngine { context }, _) if context.restart_policy().is_some() => {
+                self.restartable.insert(context.id.clone());
+            }
+            (Effect::StartJob { job }, Some(life))
+                if !job.sync && self.restartable.contains(&job.context) =>
+            {
+                let run = (job.id.clone(), life.identity.incarnation);
+                self.attempts.insert(run, job.attempt());
+            }
+            _ => {}
+        }
+    }
+
+    fn engine(
+        &mut self,
+        at: Time,
+        context: &ContextId,
+        driver: Incarnation,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let earlier = self.engines.insert(context.clone(), driver);
+        ensure!(
+            NAME,
+            at,
+            earlier.is_none() || self.restartable.contains(context),
+            "engine",
+            "{driver} started an engine for context {context}, which {} had already done",
+            earlier.unwrap_or(driver)
+        );
+        self.running.insert(driver, context.clone());
+        self.one_engine_each(at, facts)
+    }
+
+    fn one_engine_each(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+        if self.restartable.is_empty() || !are_leases_sound(at, facts) {
+            return Ok(());
+        }
+        let mut contexts = BTreeMap::new();
+        for (driver, context) in &self.running {
+            let other = contexts.insert(context, *driver);
+            ensure!(
+                NAME,
+                at,
+                other.is_none(),
+                "overlap",
+                "the engines of {driver} and {} both run for context {context}",
+                other.unwrap_or(*driver)
+            );
+        }
+        Ok(())
+    }
+
+    fn job(
+        &mut self,
+        at: Time,
+        job: &JobId,
+        driver: Incarnation,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let attempt = self.attempts.get(&(job.clone(), driver)).copied();
+        let is_new = attempt.is_some_and(|number| self.numbers.insert((job.clone(), number)));
+        let Some(earlier) = self.jobs.insert(job.clone(), driver) else {
+            return Ok(());
+        };
+        ensure!(
+            NAME,
+            at,
+            is_new,
+            "job",
+            "{driver} started job {job}, which {earlier} had already started"
+        );
+        let done = facts.records.done.get(job);
+        let finished = done.is_some_and(|done| done.value.state == JobState::Finished);
+        ensure!(
+            NAME,
+            at,
+            !finished || !are_leases_sound(at, facts),
+            "finished",
+            "{driver} started job {job} again after it had finished"
+        );
+        Ok(())
+    }
+
     fn ended(&self, at: Time, by: &Identity, facts: &Facts) -> Result<(), Violation> {
         let is_driver = || {
             let life = facts.life(by.incarnation);
@@ -96,7 +205,10 @@ impl NoDoubleRun {
             ensure!(
                 NAME,
                 at,
-                self.jobs.contains_key(id) || step.now().is_none_or(|job| job.never_ran),
+                self.jobs.contains_key(id)
+                    || step
+                        .now()
+                        .is_none_or(|job| job.never_ran || job.attempt().is_some()),
                 "never began",
                 "{by} recorded that job {id} ran, though it never started"
             );

@@ -132,7 +132,12 @@ impl NoStaleEffect {
                         "that intent is not recorded"
                     }
                 );
-                self.had_its_time(at, life, context, *intent, facts)?;
+                let record = facts.records.owners.get(context);
+                let current = record.and_then(|record| record.value.owner.as_ref());
+                // A predecessor of the owner was declared lost.
+                if current.is_none_or(|current| current.driver == owner.driver) {
+                    self.had_its_time(at, life, context, *intent, facts)?;
+                }
             }
             Effect::StartJob { job } => self.starts_job(at, life, job, facts)?,
             Effect::StartEngine { context } => {
@@ -147,7 +152,10 @@ impl NoStaleEffect {
                 );
             }
             Effect::KillJob { job } => kills(at, life, job, facts)?,
-            Effect::Verify { .. } | Effect::DeleteObjects { .. } | Effect::StopEngine => {}
+            Effect::Verify { .. }
+            | Effect::DeleteObjects { .. }
+            | Effect::StopEngine
+            | Effect::Lease { .. } => {}
         }
         Ok(())
     }

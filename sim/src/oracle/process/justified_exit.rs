@@ -6,7 +6,7 @@
 //! | cluster changed | never: the record is neither deleted nor changed (F7) | nothing |
 //! | left | it was asked to leave (S3) | nothing |
 //! | reincarnated | it had not read that it is a member (F2) | nothing |
-//! | driver fenced | it lost the context, did not take it in time, or was isolated for 4/5 of `driver-lost-after` (W1, E2, E8) | accurate clocks |
+//! | driver fenced | it lost the context, did not take it in time, was isolated for 4/5 of `driver-lost-after`, or its lease expired (W1, E2, E7, E8) | accurate clocks |
 //! | driver done | its final status is stored, or its context has ended | nothing |
 
 use crate::oracle::support::facts::{Facts, Process, percent};
@@ -52,6 +52,8 @@ pub(crate) struct JustifiedExit {
     /// For drivers that are stopping their engine, the longest isolation then or since. A late
     /// acknowledgement does not undo the decision to stop.
     ending: BTreeMap<Incarnation, Duration>,
+    /// When each driver's lease expires, by its own clock.
+    leases: BTreeMap<NodeId, Time>,
 }
 
 impl Oracle for JustifiedExit {
@@ -73,6 +75,12 @@ impl Oracle for JustifiedExit {
         match seen {
             Seen::Input { node, clock, input } => self.told(*node, *clock, input, facts),
             Seen::Store(_) => self.store(facts),
+            Seen::Output {
+                node,
+                output: Output::Effect(Effect::Lease { until }),
+            } => {
+                self.leases.insert(*node, *until);
+            }
             Seen::Output {
                 node,
                 output: Output::Event(ClusterEvent::Listed { .. }),
@@ -278,6 +286,10 @@ impl JustifiedExit {
                 "{} gave up after {waited:.3?} on a context that it could still take: {what}",
                 life.name
             );
+            return Ok(());
+        }
+        let lease = self.leases.get(&life.node);
+        if facts.restart_policy(&launched.context).is_some() && lease <= Some(&life.clock) {
             return Ok(());
         }
         let alone = self.alone(life, life.clock);

@@ -32,7 +32,9 @@ pub(crate) struct JobAdmission {
     kills: BTreeSet<RequestId>,
     /// Jobs that a driver has started, whatever their records say so far.
     started: BTreeSet<JobId>,
-    /// Those of them that the engine refused.
+    /// Jobs that a driver is about to start.
+    numbered: BTreeSet<JobId>,
+    /// Jobs that the engine refused.
     invalid: BTreeSet<JobId>,
     /// Commits in flight that store a job's result.
     ends: BTreeMap<(NodeId, Ticket), JobId>,
@@ -122,6 +124,17 @@ impl JobAdmission {
         let ends = |one: &&Operation| {
             matches!(one, Operation::Create { .. }) && kind(one.key()) == Kind::Done
         };
+        for operation in &transaction.operations {
+            // A job has its slot from when its driver numbers it (J6).
+            if let Operation::Put { key, value, .. } = operation
+                && kind(key) == Kind::Job
+                && value
+                    .read::<JobRecord>()
+                    .is_ok_and(|job| job.attempt().is_some())
+            {
+                self.numbered.insert(JobId::new(key.name()));
+            }
+        }
         if let Some(done) = transaction.operations.iter().find(ends) {
             let job = JobId::new(done.key().name());
             self.ends.insert((node, ticket), job);
@@ -233,6 +246,7 @@ impl JobAdmission {
     fn queued(&self, at: Time, written: &JobRecord, facts: &Facts) -> Result<(), Violation> {
         let waits = |job: &JobRecord| {
             let waits = job.queued && job.state == JobState::Submitted && !job.kill;
+            let waits = waits && !self.numbered.contains(&job.id);
             waits && !self.started.contains(&job.id) && !self.by_servers.contains(&job.id)
         };
         if !waits(written) {

@@ -35,7 +35,7 @@ const STORED: Duration = Duration::from_secs(15);
 pub(crate) struct NoLostJob {
     acknowledged: BTreeSet<JobId>,
     open: BTreeSet<JobId>,
-    reports: BTreeMap<JobId, Report>,
+    reports: BTreeMap<(JobId, NodeId), Report>,
     /// Jobs that were refused and removed.
     withdrawn: BTreeSet<(ContextId, JobId)>,
     /// Drivers whose engine has ended, or that were asked to stop.
@@ -44,7 +44,7 @@ pub(crate) struct NoLostJob {
     unsure: Option<JobId>,
 }
 
-/// The first result that an engine reported for a job.
+/// The first result that one engine reported for a job.
 #[derive(Debug)]
 struct Report {
     node: NodeId,
@@ -52,6 +52,8 @@ struct Report {
     result: Option<Payload>,
     /// The engine was still running.
     running: bool,
+    /// It came with the engine's end, so the job may pass to the next attempt instead (J6).
+    may_resume: bool,
 }
 
 impl Oracle for NoLostJob {
@@ -74,7 +76,7 @@ impl Oracle for NoLostJob {
                 input: Input::EffectReport(report),
                 ..
             } => {
-                self.reported(at, *node, report);
+                self.reported(at, *node, report, facts);
                 Ok(())
             }
             Seen::Input {
@@ -86,7 +88,8 @@ impl Oracle for NoLostJob {
                 Ok(())
             }
             Seen::Store(written) => {
-                let role = facts.life(written.by.incarnation).map(|life| life.role);
+                let writer = facts.life(written.by.incarnation);
+                let driver = writer.filter(|life| life.role == Role::Driver);
                 for change in &facts.changes {
                     match change {
                         Change::Job(id, step) => self.lives(at, id, step, written.by, facts)?,
@@ -96,7 +99,7 @@ impl Oracle for NoLostJob {
                         Change::Done(id, step) => {
                             if let Some(record) = step.now() {
                                 self.open.remove(id);
-                                self.ended(at, id, record, role == Some(Role::Driver))?;
+                                self.ended(at, id, record, driver.map(|life| life.node))?;
                             }
                         }
                         _ => {}
@@ -227,8 +230,9 @@ impl NoLostJob {
             let record = facts.records.jobs.get(id);
             record.is_some_and(|job| job.value.context == *context)
         };
-        let mut known = self.reports.iter().filter(|(_, one)| one.node == life.node);
-        let left = known.find(|(id, _)| is_open(id));
+        let is_due = |report: &Report| report.node == life.node && !report.may_resume;
+        let mut known = self.reports.iter().filter(|(_, report)| is_due(report));
+        let left = known.find(|((id, _), _)| is_open(id));
         ensure!(
             NAME,
             at,
@@ -236,12 +240,12 @@ impl NoLostJob {
             "left behind",
             "{} recorded its own end before the result of job {} (rule J4)",
             life.name,
-            or_none(left.map(|(job, _)| job))
+            or_none(left.map(|((job, _), _)| job))
         );
         Ok(())
     }
 
-    fn reported(&mut self, at: Time, node: NodeId, report: &EffectReport) {
+    fn reported(&mut self, at: Time, node: NodeId, report: &EffectReport, facts: &Facts) {
         let (job, result) = match report {
             EffectReport::JobFinished { job, result } => (job, Some(result.clone())),
             EffectReport::JobFailed { job, .. } | EffectReport::JobKilled { job, .. } => {
@@ -254,7 +258,15 @@ impl NoLostJob {
             _ => return,
         };
         let running = !self.ending.contains(&node);
-        self.reports.entry(job.clone()).or_insert(Report {
+        let is_interrupted = match report {
+            EffectReport::JobFailed { error, .. } => error.error_class == "doyen.EngineEnded",
+            other => matches!(other, EffectReport::JobKilled { .. }),
+        };
+        let record = facts.records.jobs.get(job).map(|job| &job.value);
+        let resumes =
+            record.is_some_and(|job| !job.sync && facts.restart_policy(&job.context).is_some());
+        self.reports.entry((job.clone(), node)).or_insert(Report {
+            may_resume: resumes && (is_interrupted || !running),
             node,
             at,
             result,
@@ -267,9 +279,10 @@ impl NoLostJob {
         at: Time,
         id: &JobId,
         record: &JobRecord,
-        by_driver: bool,
+        driver: Option<NodeId>,
     ) -> Result<(), Violation> {
-        let report = self.reports.remove(id);
+        let report = driver.and_then(|node| self.reports.remove(&(id.clone(), node)));
+        self.reports.retain(|(job, _), _| job != id);
         let result = report.as_ref().and_then(|one| one.result.as_ref());
         match record.state {
             JobState::Finished => ensure!(
@@ -298,7 +311,7 @@ impl NoLostJob {
                 ensure!(
                     NAME,
                     at,
-                    !(by_driver && finished) || large,
+                    !finished || large,
                     "wrong end",
                     "job {id} is stored as {}, though its engine reported that it finished",
                     record.state.name()
@@ -346,7 +359,7 @@ impl NoLostJob {
         if self.reports.is_empty() || !facts.calm_for(STORED) {
             return Ok(());
         }
-        for (id, report) in &self.reports {
+        for ((id, _), report) in self.reports.iter().filter(|(_, one)| !one.may_resume) {
             let lives = facts.at_node(report.node).is_some();
             let known = facts.records.jobs.contains_key(id);
             ensure!(

@@ -132,6 +132,8 @@ fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), V
     );
     for (id, job) in &records.jobs {
         let open = job.value.state == JobState::Submitted && !job.value.queued;
+        // One that an earlier attempt began waits for a slot like a queued one.
+        let open = open && job.value.attempt().is_none();
         let waits = open && age(job.since) > JOB_SOON;
         ensure!(
             NAME,
@@ -149,7 +151,7 @@ fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> Result<(), V
                 .owner
                 .as_ref()
                 .and_then(|one| facts.life(one.driver));
-            driver.is_some_and(|life| life.lives())
+            driver.is_some_and(|life| life.lives() && age(life.began) > KILL_SOON)
         });
         let waits = job.value.kill && !job.value.state.is_final() && age(job.at) > KILL_SOON;
         ensure!(

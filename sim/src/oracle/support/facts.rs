@@ -10,6 +10,7 @@ use doyen_core::input::{Command, Input};
 use doyen_core::output::{Output, StopReason};
 use doyen_core::records::cluster::Roster;
 use doyen_core::records::context::IntentNumber;
+use doyen_core::records::restart::RestartPolicy;
 use doyen_core::records::transaction::{CommitOutcome, ReadOutcome, Transaction};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
@@ -308,6 +309,11 @@ impl Facts {
         self.records.singleton.as_ref().map(|one| &one.value.holder)
     }
 
+    /// The restart policy of a context that has not ended.
+    pub(crate) fn restart_policy(&self, context: &ContextId) -> Option<RestartPolicy> {
+        self.records.contexts.get(context)?.value.restart_policy()
+    }
+
     /// Whether the last `span` was a quiet period.
     #[must_use]
     pub fn calm_for(&self, span: Duration) -> bool {
@@ -405,8 +411,8 @@ impl Facts {
             Deed::JobStarted { job, driver } => {
                 self.runs.insert(job.clone(), *driver);
             }
-            Deed::JobEnded { job, .. } => {
-                self.runs.remove(job);
+            Deed::JobEnded { job, driver } => {
+                self.runs.retain(|other, by| (other, &*by) != (job, driver));
             }
             Deed::EngineEnded { driver, .. } => self.runs.retain(|_, by| by != driver),
             Deed::EngineStarted { .. } | Deed::Verified { .. } => {}

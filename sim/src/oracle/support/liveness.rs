@@ -8,6 +8,7 @@ use crate::schedule::model::FaultKind;
 use crate::trace::seen::Phase;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::JobState;
+use doyen_core::records::restart::Lease;
 use doyen_core::time::Time;
 use std::time::Duration;
 
@@ -125,6 +126,12 @@ pub fn records_bound(facts: &Facts) -> Duration {
             .saturating_add(times.driver_take)
             .saturating_add(times.context_stop.saturating_mul(2));
     }
+    let policies = contexts.values().filter_map(|one| {
+        let policy = one.value.restart_policy()?;
+        let backoff = policy.backoff(one.value.restarts().consecutive.saturating_add(1));
+        Some(policy.lease() + Lease::MARGIN + backoff)
+    });
+    bound = bound.saturating_add(policies.max().unwrap_or_default());
     if unproved(facts) {
         bound = bound.saturating_add(times.driver_lost_after);
     }

@@ -2,6 +2,7 @@
 
 mod combinations;
 mod faults;
+mod options;
 pub mod profile;
 mod random_settings;
 mod stream;
@@ -73,6 +74,7 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let asks = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
     let mut workload = workload::draw(&cast, &contexts, asks, heal, stream);
     workload::spoil(&mut workload, seed);
+    options::draw(&mut workload, seed);
     let cast = known(cast, &workload);
     let starts = servers.iter().map(|server| server.start).collect();
     let edges = Edges::new(&common, &workload);

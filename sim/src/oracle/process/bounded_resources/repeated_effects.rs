@@ -72,7 +72,9 @@ impl RecentEffects {
             Effect::StopEngine => (EffectKey::StopEngine, OTHERS),
             Effect::StartJob { job } => (EffectKey::StartJob(job.id.clone()), OTHERS),
             Effect::KillJob { job } => (EffectKey::KillJob(job.clone()), OTHERS),
-            Effect::Verify { .. } | Effect::DeleteObjects { .. } => return Ok(()),
+            Effect::Verify { .. } | Effect::DeleteObjects { .. } | Effect::Lease { .. } => {
+                return Ok(());
+            }
         };
         let clock = life.clock;
         let lately = self.lately.entry(life.identity.incarnation).or_default();

@@ -133,7 +133,7 @@ fn records(shape: &Shape<'_>) -> Broken {
     let owner: Option<OwnerRecord> = shape.content(Kind::Owner);
     let context: Option<ContextRecord> = shape.content(Kind::Context);
     let ends = owner.is_some_and(|one| one.owner.is_none())
-        && context.is_some_and(|one| one.ending.is_some());
+        && context.is_some_and(|one| one.ending.is_some() || one.intent.is_none());
     (ends && !shape.guards(Kind::Life)).then_some((
         "life",
         "ended an attempt without guarding its `life` (rule E8)",

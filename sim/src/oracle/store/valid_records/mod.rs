@@ -298,7 +298,7 @@ fn context(
     step: &Transition<ContextRecord>,
     records: &Records,
 ) -> Result<(), BrokenRule> {
-    use ContextState::{Running, Started, Stopping};
+    use ContextState::{Restarting, Running, Started, Stopping};
     let (old, new) = (step.was(), step.now());
     if let Some(new) = new {
         need(new.id == *id && !new.state.is_final(), "context", || {
@@ -320,7 +320,7 @@ fn context(
             let moves = old.state == new.state
                 || matches!(
                     (old.state, new.state),
-                    (Started, Running | Stopping) | (Running, Stopping)
+                    (Started | Restarting, Running | Stopping) | (Running, Restarting | Stopping)
                 );
             need(
                 moves && (old.ending.is_none() || old.ending == new.ending),
@@ -516,6 +516,7 @@ fn job(id: &JobId, step: &Transition<JobRecord>, records: &Records) -> Result<()
                 ("config", old.config != new.config),
                 ("key", old.key != new.key),
                 ("started", old.started != new.started),
+                ("attempt", old.attempt() > new.attempt()),
                 ("kill", old.kill && !new.kill),
                 ("queued", old.queued && !(new.queued && new.is_listed())),
             ];

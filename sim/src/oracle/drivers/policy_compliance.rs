@@ -1,0 +1,214 @@
+//! `policy_compliance`: a context is restarted as its policy says, and a forced deletion does not
+//! wait for the driver.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | a context restarts only with a policy, and only after a fault | nothing |
+//! | it restarts no more often than its limit | the store's clock does not jump |
+//! | a launch waits for the back-off | accurate clocks |
+//! | a context that has run does not fail while it has restarts left | nothing |
+//! | no driver fails an asynchronous job for the end of an attempt that another may follow | nothing |
+//! | an accepted forced deletion ends with its context | nothing |
+//!
+//! Rules E12, E13, J6.
+
+use crate::oracle::support::facts::{Facts, percent};
+use crate::oracle::support::records::{Change, StoredRecord};
+use crate::oracle::support::report::ensure;
+use crate::oracle::support::{envelope, kinds};
+use crate::oracle::{Oracle, Violation};
+use crate::schedule::model::{Accident, FaultKind};
+use crate::trace::seen::Seen;
+use doyen_core::identity::{ContextId, Role};
+use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
+use doyen_core::records::context::{ContextRecord, ContextState, IntentKind};
+use doyen_core::records::job::JobRecord;
+use doyen_core::records::restart::RestartPolicy;
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const NAME: &str = "policy_compliance";
+
+/// The oracle `policy_compliance`.
+#[derive(Debug, Default)]
+pub(crate) struct PolicyCompliance {
+    /// How often each context was restarted.
+    restarts: BTreeMap<ContextId, u32>,
+}
+
+impl Oracle for PolicyCompliance {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        let Seen::Store(written) = seen else {
+            return Ok(());
+        };
+        for change in &facts.changes {
+            match change {
+                Change::Context(_, step) => {
+                    if let (Some(old), Some(new)) = (&step.before, step.now()) {
+                        self.context(at, old, new, facts)?;
+                    }
+                }
+                Change::Done(_, step) => {
+                    let by = facts.life(written.by.incarnation);
+                    let by_driver = by.is_some_and(|life| life.role == Role::Driver);
+                    if let Some(job) = step.now().filter(|_| by_driver) {
+                        job_ended(at, job, facts)?;
+                    }
+                }
+                Change::Call(_, step) if step.after.is_none() => {
+                    if let Some(call) = step.was() {
+                        call_settled(at, call, facts)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PolicyCompliance {
+    fn context(
+        &mut self,
+        at: Time,
+        before: &StoredRecord<ContextRecord>,
+        new: &ContextRecord,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let (old, id, policy) = (&before.value, &new.id, new.restart_policy());
+        if new.state == ContextState::Restarting
+            && (old.state != new.state || new.attempt() > old.attempt())
+        {
+            return self.restarted(at, new, policy, facts);
+        }
+        let Some(policy) = policy else { return Ok(()) };
+        let count = self.restarts.get(id).copied().unwrap_or_default();
+        let kind = new.intent.as_ref().map(|intent| &intent.kind);
+        if old.intent.is_none() && matches!(kind, Some(IntentKind::Launch { .. })) {
+            let (waited, due) = (at.since(before.at), policy.backoff(count));
+            ensure!(
+                NAME,
+                at,
+                waited >= percent(due, 95) || !facts.true_times() || may_reset(&policy, facts),
+                "back-off",
+                "restart {count} of context {id} began after {waited:.3?}; its back-off is {due:?}"
+            );
+        }
+        let has_run = matches!(old.state, ContextState::Running | ContextState::Restarting);
+        let fails = new.ending.is_some_and(|end| end != ContextState::Finished);
+        let lease = facts
+            .records
+            .lives
+            .get(id)
+            .and_then(|life| life.value.lease());
+        let declined = lease.is_some_and(|lease| lease.declines_restart);
+        let is_spent = policy.max_restarts.is_some_and(|max| count >= max);
+        ensure!(
+            NAME,
+            at,
+            !(has_run && fails) || declined || is_spent,
+            "not restarted",
+            "context {id} failed for good after {count} restarts, though its policy allows more"
+        );
+        Ok(())
+    }
+
+    fn restarted(
+        &mut self,
+        at: Time,
+        context: &ContextRecord,
+        policy: Option<RestartPolicy>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let id = &context.id;
+        let count = self.restarts.entry(id.clone()).or_default();
+        *count += 1;
+        let is_allowed = policy.is_some_and(|policy| {
+            policy.max_restarts.is_none_or(|max| *count <= max) || may_reset(&policy, facts)
+        });
+        ensure!(
+            NAME,
+            at,
+            is_allowed && context.attempt() == *count + 1,
+            "too many",
+            "context {id} began restart {count} as attempt {}, which its policy does not allow",
+            context.attempt()
+        );
+        let faults = envelope::ANY & !envelope::ORDERLY;
+        let leaves = |fault: &FaultKind| matches!(fault, FaultKind::Leave { .. });
+        let stops_on_error = context.settings.contains("stop-context-on-job-error");
+        ensure!(
+            NAME,
+            at,
+            !facts.envelope.free_of(at, at.since(Time::ZERO), faults)
+                || facts.faults.iter().any(leaves)
+                || stops_on_error,
+            "in calm",
+            "context {id} was restarted without any fault: {}",
+            context.restarts().cause
+        );
+        Ok(())
+    }
+}
+
+/// Whether an attempt may have seemed stable for long enough to start the count anew.
+fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
+    let jumps = |fault: &FaultKind| {
+        matches!(
+            fault,
+            FaultKind::StampStep { .. }
+                | FaultKind::ClockStep { .. }
+                | FaultKind::AtAct {
+                    what: Accident::StampLeaps,
+                    ..
+                }
+        )
+    };
+    facts.at.since(Time::ZERO) >= Duration::from_millis(policy.reset_after_ms)
+        || facts.faults.iter().any(jumps)
+}
+
+fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
+    let is_interrupted = job.error.as_ref().is_some_and(|error| {
+        error.error_class == "doyen.EngineEnded" || error.message.starts_with("Unexpected")
+    });
+    ensure!(
+        NAME,
+        at,
+        !is_interrupted || job.sync || facts.restart_policy(&job.context).is_none(),
+        "job not resumed",
+        "job {} failed with the attempt of its context, which has a restart policy",
+        job.id
+    );
+    Ok(())
+}
+
+fn call_settled(at: Time, call: &CallRecord, facts: &Facts) -> Result<(), Violation> {
+    let settled = facts.records.settled.get(&call.id);
+    let waited = settled.is_some_and(|settled| {
+        matches!(
+            settled.value.progress,
+            CallState::Settled {
+                outcome: CallOutcome::StopInProgress { .. }
+            }
+        )
+    });
+    ensure!(
+        NAME,
+        at,
+        !(call.is_forced() && call.progress != CallState::Open && waited),
+        "force waits",
+        "the forced deletion of context {} waited for its driver",
+        call.operation.context_name()
+    );
+    Ok(())
+}

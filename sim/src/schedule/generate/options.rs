@@ -1,0 +1,50 @@
+//! Draws the options of requests: restart policies, and deletions by force.
+
+use super::stream::Stream;
+use crate::schedule::model::{Ask, Request};
+use crate::schedule::options::{FORCE, LEASE, MAX_RESTARTS, RESTART};
+
+/// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
+/// that a request that is repeated under its key stays the same.
+pub(super) fn draw(workload: &mut [Ask], seed: u64) {
+    if !Stream::of(seed, "options").percent(40) {
+        return;
+    }
+    for ask in workload {
+        let stream = |kind: &str, name: &str| Stream::of(seed, &format!("{kind} {name}"));
+        match &ask.what {
+            Request::CreateContext { context: name }
+            | Request::Submit {
+                job: name,
+                adhoc: true,
+                ..
+            } => {
+                let mut stream = stream("policy", name);
+                if stream.percent(80) {
+                    give_policy(ask, &mut stream);
+                }
+            }
+            Request::DeleteContext { context } if stream("force", context).percent(40) => {
+                ask.rest.insert(FORCE.to_owned(), true.into());
+            }
+            _ => {}
+        }
+    }
+}
+
+fn give_policy(ask: &mut Ask, stream: &mut Stream) {
+    let when = if stream.percent(70) {
+        "on-failure"
+    } else {
+        "always"
+    };
+    ask.rest.insert(RESTART.to_owned(), when.into());
+    // Mostly a lease that the faults of a run can outlast.
+    if let Some(lease) = stream.weighted(&[("10s", 7), ("20s", 2), ("60s", 1)]) {
+        ask.rest.insert(LEASE.to_owned(), lease.into());
+    }
+    if stream.percent(40) {
+        let max = stream.between_u32(0, 2);
+        ask.rest.insert(MAX_RESTARTS.to_owned(), max.into());
+    }
+}
