@@ -125,6 +125,9 @@ enum Bench {
     Context(bench::spark::ContextOptions),
     /// How long a job takes that does nothing, beside an executable that does nothing.
     Job(bench::spark::JobOptions),
+    /// How soon a supervised Spark context runs its job again after its driver or its host is lost,
+    /// and whether a job is lost or doubled.
+    Restart(bench::restart::Options),
 }
 
 /// What all benches take.
@@ -192,6 +195,7 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
         Verb::Bench(Bench::Context(options)) => block_on(bench::spark::context(options)),
         Verb::Bench(Bench::Job(options)) => block_on(bench::spark::job(options)),
+        Verb::Bench(Bench::Restart(options)) => block_on(bench::restart::run(options)),
     };
     match outcome {
         Ok(Verdict::Good) => ExitCode::SUCCESS,

@@ -9,6 +9,7 @@ pub(crate) mod idle;
 pub(crate) mod list;
 mod machine;
 pub(crate) mod rest;
+pub(crate) mod restart;
 pub(crate) mod scale;
 mod shared;
 pub(crate) mod spark;

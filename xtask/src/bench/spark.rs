@@ -181,7 +181,7 @@ async fn delete(api: &Api, context: &str) -> Outcome<()> {
 }
 
 /// From the start of Python until the session is there.
-async fn bare_start(python: &Path) -> Outcome<f64> {
+pub(super) async fn bare_start(python: &Path) -> Outcome<f64> {
     let begun = Instant::now();
     let mut process = Command::new(python)
         .args(["-c", BARE])
@@ -200,6 +200,6 @@ async fn bare_start(python: &Path) -> Outcome<f64> {
     }
 }
 
-fn in_ms(since: Instant) -> f64 {
+pub(super) fn in_ms(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1_000.0
 }

@@ -1,0 +1,198 @@
+//! `bench restart`: how soon a supervised context serves again, and whether a job is lost or doubled.
+
+use super::machine::Machine;
+use super::shared::name;
+use super::spark::{bare_start, in_ms};
+use super::stats::Times;
+use crate::say::{self, Step};
+use crate::{BenchCommon, Verdict, python};
+use clap::{Args, ValueEnum};
+use doyen_tests::api::Api;
+use doyen_tests::cluster::{Cluster, Options as Servers};
+use doyen_tests::fixtures::{create_spark_context, drivers};
+use doyen_tests::program::build_doyen;
+use doyen_tests::running::{self, send};
+use doyen_tests::{Outcome, trouble, wait};
+use serde_json::{Map, Value, json};
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+const CONTEXT: &str = "bench";
+const START_WITHIN: Duration = Duration::from_secs(120);
+/// Writes its attempt number to a file, again and again until another file exists.
+const JOB: &str = "\
+import os, time
+
+class Job:
+    def validate(self, context, runtime, config):
+        return config
+
+    def run_job(self, context, runtime, data):
+        while True:
+            with open(data['log'], 'a') as log:
+                log.write('%d\\n' % runtime.attempt)
+            if os.path.exists(data['until']):
+                return runtime.attempt
+            time.sleep(0.05)
+";
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    common: BenchCommon,
+    /// What fails.
+    #[arg(long, value_enum, default_value_t = Fault::Driver)]
+    fault: Fault,
+    /// How often; each round starts Spark twice.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// The context's lease.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(10..=3_600))]
+    lease_seconds: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Fault {
+    /// `kill -9` of the driver.
+    Driver,
+    /// `kill -9` of the driver and its server, leaving no proof of their death.
+    Host,
+}
+
+/// A job, and the file in which it notes its attempts.
+struct Job {
+    id: String,
+    log: PathBuf,
+}
+
+/// # Errors
+/// PySpark is not there, or the context does not come back.
+pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+    let python = python::spark_python()?;
+    let step = Step::begin("build doyen");
+    let mut servers = Servers::new(&build_doyen(options.common.profile.into())?, 3);
+    step.done("");
+    servers.use_spark(&python)?;
+    let mut cluster = say::step("start 3 servers", Cluster::start(servers)).await?;
+    say::step("start Spark", prepare(&cluster.api(0), &options)).await?;
+    let machine = Machine::before();
+    let (mut restarts, mut bare) = (Times::default(), Times::default());
+    let (done, mut finished) = (cluster.path().join("done"), Vec::new());
+    let endless = Job::start(&cluster, "endless", &done).await?;
+    let step = Step::begin(format!(
+        "fail the {} {} times",
+        name(&options.fault),
+        options.rounds
+    ));
+    for round in 1..=options.rounds {
+        let job = Job::start(&cluster, &format!("round-{round}"), cluster.path()).await?;
+        cluster
+            .api(0)
+            .wait_job(&job.id, "FINISHED", START_WITHIN)
+            .await?;
+        finished.push(job);
+        restarts.add(fail(&mut cluster, &options, &endless, round + 1).await?);
+        bare.add(bare_start(&python).await?);
+        step.progress(&format!("round {round}"));
+    }
+    step.done("");
+    fs::write(done, "")?;
+    let api = cluster.api(0);
+    let mut lost = 0;
+    for job in finished.iter().chain([&endless]) {
+        lost += u32::from(
+            api.wait_job(&job.id, "FINISHED", START_WITHIN)
+                .await
+                .is_err(),
+        );
+    }
+    let attempts = endless.attempts();
+    let overlaps = attempts.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    let doubled = overlaps + finished.iter().filter(|job| job.attempts() != [1]).count();
+    let mut result = Map::new();
+    for (field, value) in [
+        ("fault", name(&options.fault).into()),
+        ("rounds", options.rounds.into()),
+        ("p50_ms", restarts.json(50)),
+        ("bare_start_ms", bare.json(50)),
+        ("lease_ms", (options.lease_seconds * 1_000).into()),
+        ("lost", lost.into()),
+        ("doubled", Value::from(doubled)),
+    ] {
+        result.insert(field.to_owned(), value);
+    }
+    machine.after(&options.common, &mut result);
+    api.delete_context(CONTEXT).await?.expect(&[200, 202])?;
+    super::stop_cluster(cluster).await?;
+    super::report(&options.common, result);
+    Ok(Verdict::of(lost == 0 && doubled == 0))
+}
+
+async fn prepare(api: &Api, options: &Options) -> Outcome<()> {
+    api.upload("job", "text/x-python", JOB)
+        .await?
+        .expect(&[201])?;
+    let lease = format!("{}s", options.lease_seconds);
+    let settings = [
+        ("doyen.restart.policy", "on-failure"),
+        ("doyen.restart.lease", &lease),
+        // Each round is a first failure, which has no back-off.
+        ("doyen.restart.reset-after", "1ms"),
+    ];
+    create_spark_context(api, CONTEXT, &settings, START_WITHIN).await
+}
+
+/// One round: the time from the fault until the endless job runs again, as this attempt.
+async fn fail(cluster: &mut Cluster, options: &Options, job: &Job, attempt: u32) -> Outcome<f64> {
+    let path = format!("/contexts/{CONTEXT}");
+    let context = cluster.api(0).get(path).await?.expect(&[200])?.json();
+    let is_launcher = |index: &usize| context["server"] == cluster.server(*index).address();
+    let server = (0..cluster.len()).find(is_launcher);
+    let server = server.ok_or_else(|| trouble(format!("no server launched {context}")))?;
+    let driver = drivers(cluster).pop();
+    let driver = driver.ok_or_else(|| trouble("no driver runs"))?;
+    let begun = Instant::now();
+    if options.fault == Fault::Host {
+        // All servers share this machine, and only without the lock file can they prove nothing.
+        let folder = cluster.data_dir().join("drivers");
+        fs::remove_file(
+            folder
+                .join(context["id"].as_str().unwrap_or_default())
+                .join("lock"),
+        )?;
+        cluster.kill(server).await?;
+    }
+    send(driver, running::Fault::Kill)?;
+    let within = START_WITHIN + Duration::from_secs(options.lease_seconds);
+    wait::until("the job runs again", within, async || {
+        let last = job.attempts().pop();
+        (last >= Some(attempt))
+            .then_some(())
+            .ok_or(format!("attempt {last:?}"))
+    })
+    .await?;
+    let took = in_ms(begun);
+    if options.fault == Fault::Host {
+        cluster.start_server(server)?;
+        cluster.wait_up(&[0, 1, 2]).await?;
+    }
+    Ok(took)
+}
+
+impl Job {
+    async fn start(cluster: &Cluster, name: &str, until: &std::path::Path) -> Outcome<Self> {
+        let log = cluster.path().join(name);
+        let config = json!({"log": log, "until": until});
+        let id = cluster
+            .api(0)
+            .start_job(CONTEXT, "job", "job.Job", &config)
+            .await?;
+        Ok(Self { id, log })
+    }
+
+    fn attempts(&self) -> Vec<u32> {
+        let text = fs::read_to_string(&self.log).unwrap_or_default();
+        text.lines().filter_map(|line| line.parse().ok()).collect()
+    }
+}
