@@ -6,5 +6,13 @@ pub const STOPPED: u8 = 0;
 pub const FAILED: u8 = 1;
 /// Wrong usage or configuration.
 pub const USAGE: u8 = 2;
+/// The job that a command waited for failed or was killed.
+pub(crate) const JOB_FAILED: u8 = 3;
+/// A command's wait for a job timed out.
+pub(crate) const TIMED_OUT: u8 = 4;
+/// No server took a command's request (`EX_UNAVAILABLE`).
+pub(crate) const UNAVAILABLE: u8 = 69;
+/// A server refused a command's login (`EX_NOPERM`).
+pub(crate) const DENIED: u8 = 77;
 /// Downed or left out of the roster: start me again.
 pub const START_AGAIN: u8 = 75;

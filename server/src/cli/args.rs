@@ -1,5 +1,6 @@
 //! The command line, as clap reads it.
 
+use super::client::{ClientVerb, ConnectionArgs};
 use super::logging::LogFormat;
 use clap::{Args, Parser, Subcommand};
 use doyen_core::identity::{Address, Incarnation};
@@ -13,12 +14,18 @@ Examples:
   doyen server --config site.conf         start a server with this file
   doyen config check --config site.conf   validate a configuration file
   doyen members                           list the members of the cluster
+  doyen upload wordcount.jar              upload a binary
+  doyen submit wordcount Main --wait      run a job and print its result
 
 Exit codes:
   0   success, or stopped gracefully
   1   failure
   2   invalid usage or configuration
-  75  downed and removed from the cluster; restart the server to rejoin";
+  3   the job failed or was killed
+  4   the wait for a job timed out
+  69  no server is available
+  75  downed and removed from the cluster; restart the server to rejoin
+  77  the login was refused, or lacks a permission";
 
 const SERVER_EXAMPLES: &str = "\
 Examples:
@@ -128,6 +135,8 @@ pub(crate) enum Verb {
     /// Run a job server
     #[command(after_help = SERVER_EXAMPLES)]
     Server(ConfigArgs),
+    #[command(flatten)]
+    Client(Box<ClientVerb>),
     /// Run the driver of one context (started by servers)
     #[command(hide = true, after_help = DRIVER_EXAMPLES)]
     Driver(DriverArgs),
@@ -201,12 +210,11 @@ pub(crate) struct JsonArgs {
 /// Arguments of verbs that ask a server.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AskArgs {
-    /// A server's HTTP address
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8090")]
-    pub url: String,
     /// Print the server's JSON response instead of text
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
 }
 
 /// Arguments of `driver`; see `doyen_core::driver::DriverLaunch`.

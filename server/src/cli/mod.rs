@@ -1,6 +1,7 @@
 //! The command line: `doyen <verb>`.
 
 mod args;
+mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod jvm_verbs;
@@ -52,6 +53,7 @@ pub fn main() -> ExitCode {
         },
         Verb::Keeper(args) => run::keeper(args),
         Verb::Store(args) => run::store(args),
+        Verb::Client(verb) => client::run(&verb),
         Verb::Members(args) => cluster_verbs::members(&args),
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),

@@ -7,8 +7,9 @@ use clap::error::ErrorKind;
 use std::path::Path;
 
 /// The verbs of the program.
-const DOYEN_VERBS: [&str; 9] = [
-    "server", "driver", "store", "members", "leave", "config", "jvm", "version", "help",
+const DOYEN_VERBS: &[&str] = &[
+    "upload", "binaries", "contexts", "submit", "wait", "jobs", "logs", "kill", "server", "driver",
+    "store", "members", "leave", "config", "jvm", "version", "help",
 ];
 
 /// Checks the commands in the fenced blocks of a page.

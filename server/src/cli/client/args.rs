@@ -1,0 +1,309 @@
+//! The commands that call servers, as clap reads them.
+
+use super::connection::{ConnectionArgs, duration};
+use super::settings::Setting;
+use clap::{Args, Subcommand, ValueEnum};
+use std::path::PathBuf;
+use std::time::Duration;
+
+const UPLOAD_EXAMPLES: &str = "\
+Examples:
+  doyen upload target/wordcount.jar
+  doyen upload dist/jobs-1.0-py3-none-any.whl --name nightly
+  doyen upload report.py --type executable
+
+A .py file is a Spark job, unless it is executable and begins with #!.";
+
+const BINARIES_EXAMPLES: &str = "\
+Examples:
+  doyen binaries
+  doyen binaries delete wordcount";
+
+const CONTEXTS_EXAMPLES: &str = "\
+Examples:
+  doyen contexts
+  doyen contexts create etl --set num-cpu-cores=8 --set spark.master=yarn
+  doyen contexts create scripts --engine process
+  doyen contexts show etl --json | jq -r .state
+  doyen contexts delete etl";
+
+const SUBMIT_EXAMPLES: &str = "\
+Examples:
+  doyen submit wordcount examples.WordCount --context etl --config job.conf
+  doyen submit wordcount examples.WordCount --set input.string='a b a' --wait
+  doyen submit jobs nightly.Report --idempotency-key report-2026-01-31 --wait
+
+Prints the job's id; with --wait, its result as JSON. The job runs once, even
+if a server fails meanwhile. Interrupting the command does not kill the job.
+
+Exit codes: 0 success, 1 refused, 2 invalid usage, 3 the job failed or was
+killed, 4 --timeout expired, 69 no server available, 77 login refused.";
+
+const WAIT_EXAMPLES: &str = "\
+Examples:
+  job=$(doyen submit wordcount examples.WordCount --context etl)
+  doyen wait \"$job\" --timeout 1h > result.json
+
+Exit codes: 0 the job finished, 3 it failed or was killed, 4 --timeout expired.";
+
+const JOBS_EXAMPLES: &str = "\
+Examples:
+  doyen jobs
+  doyen jobs --status error --context etl --since 24h
+  doyen jobs JOB
+  doyen jobs --status running --json | jq -r '.[].jobId'";
+
+const LOGS_EXAMPLES: &str = "\
+Examples:
+  doyen logs JOB
+  doyen logs -f JOB
+  doyen logs -f --context etl
+
+If a server fails, the output continues from another at the same byte.";
+
+const KILL_EXAMPLES: &str = "\
+Examples:
+  doyen kill JOB
+
+Exits with 0 once the job is KILLED, also if it was before, and with 1 if it
+has ended in another way.";
+
+/// The commands of a cluster's users.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClientVerb {
+    /// Upload a jar, a Python package or an executable
+    #[command(after_help = UPLOAD_EXAMPLES)]
+    Upload(Remote<UploadArgs>),
+    /// List or delete uploaded binaries
+    #[command(after_help = BINARIES_EXAMPLES)]
+    Binaries(Remote<BinariesArgs>),
+    /// List, show, create or delete contexts
+    #[command(after_help = CONTEXTS_EXAMPLES)]
+    Contexts(Remote<ContextsArgs>),
+    /// Run a job
+    #[command(after_help = SUBMIT_EXAMPLES)]
+    Submit(Remote<SubmitArgs>),
+    /// Wait for a job and print its result
+    #[command(after_help = WAIT_EXAMPLES)]
+    Wait(Remote<WaitArgs>),
+    /// List jobs, or show one
+    #[command(after_help = JOBS_EXAMPLES)]
+    Jobs(Remote<JobsArgs>),
+    /// Print or follow the log of a job or a context
+    #[command(after_help = LOGS_EXAMPLES)]
+    Logs(LogsArgs),
+    /// Kill a job
+    #[command(after_help = KILL_EXAMPLES)]
+    Kill(Remote<KillArgs>),
+}
+
+/// A command's own arguments, and those that all share.
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(crate) struct Remote<T: Args> {
+    #[command(flatten)]
+    pub(super) args: T,
+    /// Print JSON instead of text
+    #[arg(long, global = true)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UploadArgs {
+    /// The file to upload
+    pub(super) file: PathBuf,
+    /// The name that jobs refer to (default: the file's name without its extension)
+    #[arg(long, value_parser = name)]
+    pub(super) name: Option<String>,
+    /// The kind of file (default: by its extension and first bytes)
+    #[arg(long = "type", value_enum, value_name = "TYPE")]
+    pub(super) kind: Option<BinaryKind>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum BinaryKind {
+    Jar,
+    Wheel,
+    Egg,
+    Python,
+    Executable,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BinariesArgs {
+    #[command(subcommand)]
+    pub(super) verb: Option<BinariesVerb>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum BinariesVerb {
+    /// List the binaries (the default)
+    #[command(after_help = BINARIES_EXAMPLES)]
+    List,
+    /// Delete all versions of a binary
+    #[command(after_help = BINARIES_EXAMPLES)]
+    Delete {
+        /// The binary's name
+        #[arg(value_parser = name)]
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ContextsArgs {
+    #[command(subcommand)]
+    pub(super) verb: Option<ContextsVerb>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ContextsVerb {
+    /// List the live contexts (the default)
+    #[command(after_help = CONTEXTS_EXAMPLES)]
+    List,
+    /// Show a context, or the last one of that name
+    #[command(after_help = CONTEXTS_EXAMPLES)]
+    Show {
+        /// The context's name
+        #[arg(value_parser = name)]
+        name: String,
+    },
+    /// Create a context and wait until it runs
+    #[command(after_help = CONTEXTS_EXAMPLES)]
+    Create(CreateContextArgs),
+    /// Stop a context with its jobs and wait until it has ended
+    #[command(after_help = CONTEXTS_EXAMPLES)]
+    Delete {
+        /// The context's name
+        #[arg(value_parser = name)]
+        name: String,
+        /// Send force=true, which kills the application at its cluster manager
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct CreateContextArgs {
+    /// The context's name
+    #[arg(value_parser = name)]
+    pub(super) name: String,
+    /// What runs its jobs (default: the server's choice, normally spark)
+    #[arg(long, value_parser = ["spark", "process"])]
+    pub(super) engine: Option<String>,
+    /// HOCON or JSON with the block spark.context-settings; - is standard input
+    #[arg(long, short, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+    /// One context setting, which overrides the file; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
+    pub(super) set: Vec<Setting>,
+    /// Repeating the command with this key creates no second context (default: a random key)
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    pub(super) idempotency_key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SubmitArgs {
+    /// The class path: names of uploaded binaries or URIs, separated by commas
+    #[arg(value_name = "BINARIES")]
+    pub(super) class_path: String,
+    /// The job's class; for an executable, its first argument
+    #[arg(value_name = "CLASS")]
+    pub(super) main_class: String,
+    /// The context to run in (default: an ad-hoc context for this job alone)
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    pub(super) context: Option<String>,
+    /// The job's configuration, HOCON or JSON; - is standard input
+    #[arg(long, short, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+    /// One key of the configuration, which overrides the file; may be repeated. A value that is
+    /// not JSON is a string
+    #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
+    pub(super) set: Vec<Setting>,
+    /// Wait for the job and print its result
+    #[arg(long, short)]
+    pub(super) wait: bool,
+    /// Stop waiting after this long; the job continues
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait")]
+    pub(super) timeout: Option<Duration>,
+    /// A URL that the server calls when the job has ended
+    #[arg(long, value_name = "URL")]
+    pub(super) callback_url: Option<String>,
+    /// Repeating the command with this key returns the same job (default: a random key)
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    pub(super) idempotency_key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct WaitArgs {
+    /// The job's id
+    #[arg(value_parser = name)]
+    pub(super) job: String,
+    /// Stop waiting after this long; the job continues
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) timeout: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct JobsArgs {
+    /// Show this job, with its result
+    #[arg(value_parser = name)]
+    #[arg(conflicts_with_all = ["status", "context", "owner", "since", "limit"])]
+    pub(super) job: Option<String>,
+    /// Only jobs with this status
+    #[arg(long, ignore_case = true)]
+    #[arg(value_parser = ["queued", "running", "restarting", "finished", "error", "killed"])]
+    pub(super) status: Option<String>,
+    /// Only jobs of this context
+    #[arg(long, value_name = "NAME")]
+    pub(super) context: Option<String>,
+    /// Only jobs of this user
+    #[arg(long, value_name = "NAME")]
+    pub(super) owner: Option<String>,
+    /// Only jobs that started within this time, e.g. 24h
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) since: Option<Duration>,
+    /// List at most this many jobs, newest first
+    #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 50)]
+    pub(super) limit: usize,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LogsArgs {
+    /// The job's id
+    #[arg(value_parser = name, required_unless_present = "context")]
+    pub(super) job: Option<String>,
+    /// Print the log of this context instead
+    #[arg(long, value_name = "NAME", value_parser = name, conflicts_with = "job")]
+    pub(super) context: Option<String>,
+    /// Keep printing until the job or context has ended
+    #[arg(long, short)]
+    pub(super) follow: bool,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct KillArgs {
+    /// The job's id
+    #[arg(value_parser = name)]
+    pub(super) job: String,
+}
+
+/// A name or id that can be one segment of a URL's path.
+pub(super) fn name(text: &str) -> Result<String, String> {
+    match text {
+        "" | "." | ".." => Err("expected a name that is not empty, `.` or `..`".to_owned()),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+fn idempotency_key(text: &str) -> Result<String, String> {
+    let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    if is_printable && !text.trim().is_empty() && text.len() <= 255 {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 1 to 255 printable ASCII characters".to_owned())
+    }
+}

@@ -1,0 +1,122 @@
+//! `doyen contexts`.
+
+use super::args::{ContextsVerb, CreateContextArgs};
+use super::error::Error;
+use super::http::Client;
+use super::message::Request;
+use super::output::{self, cell, time};
+use super::settings;
+use crate::cli::text;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+use std::time::Duration;
+
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) async fn run(client: &Client, verb: &ContextsVerb, json: bool) -> Result<(), Error> {
+    match verb {
+        ContextsVerb::List => list(client, json).await,
+        ContextsVerb::Show { name } => show(client, name, json).await,
+        ContextsVerb::Create(args) => create(client, args, json).await,
+        ContextsVerb::Delete { name, force } => delete(client, name, *force, json).await,
+    }
+}
+
+async fn list(client: &Client, json: bool) -> Result<(), Error> {
+    let names: Vec<String> = client.call(&Request::get(&["contexts"])).await?.json()?;
+    let mut contexts = Vec::new();
+    for name in &names {
+        contexts.extend(find(client, name).await?);
+    }
+    if json {
+        return output::json(Value::from(contexts).to_string().as_bytes());
+    }
+    let rows = contexts.iter().map(|context| {
+        vec![
+            cell(&context["name"]),
+            cell(&context["state"]),
+            time(&context["startTime"]),
+            cell(&context["applicationId"]),
+        ]
+    });
+    let headings = ["name", "state", "started", "application"];
+    output::table(&headings, &["application"], rows.collect());
+    Ok(())
+}
+
+async fn find(client: &Client, name: &str) -> Result<Option<Value>, Error> {
+    let response = client.send(&Request::get(&["contexts", name])).await?;
+    match response.status {
+        StatusCode::NOT_FOUND => Ok(None),
+        _ => response.success()?.json().map(Some),
+    }
+}
+
+async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
+    let response = client.call(&Request::get(&["contexts", name])).await?;
+    let context: Value = response.json()?;
+    if json {
+        return output::json(&response.body);
+    }
+    output::fields(&[
+        ("name", cell(&context["name"])),
+        ("id", cell(&context["id"])),
+        ("state", cell(&context["state"])),
+        ("user", cell(&context["user"])),
+        ("started", time(&context["startTime"])),
+        ("ended", time(&context["endTime"])),
+        ("application", cell(&context["applicationId"])),
+        ("web UI", cell(&context["url"])),
+        ("error", output::error_object(&context["error"])),
+    ]);
+    Ok(())
+}
+
+async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result<(), Error> {
+    let name = &args.name;
+    let mut request = Request::new(Method::POST, &["contexts", name])
+        .idempotent(args.idempotency_key.as_deref())
+        .query("doyen.engine", args.engine.as_ref());
+    if let Some(file) = &args.config {
+        // The body wins over the query, so what overrides the file must be in the body too.
+        let body = settings::body(Some(file), &args.set, "spark.context-settings.")?;
+        request = request.body(body);
+    } else {
+        for setting in &args.set {
+            request = request.query(&setting.key, Some(&setting.value));
+        }
+    }
+    client.progress.show(&format!("starting context {name}"));
+    let response = client.call(&request).await?;
+    client.progress.clear();
+    let created: Value = response.json()?;
+    for warning in created["warnings"].as_array().into_iter().flatten() {
+        client.progress.note(&format!("warning: {}", cell(warning)));
+    }
+    if json {
+        return output::json(&response.body);
+    }
+    text::line(&format!("Created context {name}"));
+    Ok(())
+}
+
+/// Stops a context and waits until it has ended.
+async fn delete(client: &Client, name: &str, force: bool, json: bool) -> Result<(), Error> {
+    let request =
+        Request::new(Method::DELETE, &["contexts", name]).query("force", force.then_some(true));
+    client.progress.show(&format!("stopping context {name}"));
+    let response = client.send(&request).await?;
+    let was_done = response.status == StatusCode::NOT_FOUND && response.is_repeat;
+    if !was_done && response.success()?.status == StatusCode::ACCEPTED {
+        let is_stopping = |context: Value| context["state"] == "STOPPING";
+        while find(client, name).await?.is_some_and(is_stopping) {
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
+        }
+    }
+    client.progress.clear();
+    if json {
+        return output::json(br#"{"status":"SUCCESS","result":"Context stopped"}"#);
+    }
+    text::line(&format!("Stopped context {name}"));
+    Ok(())
+}

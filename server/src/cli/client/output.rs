@@ -1,0 +1,95 @@
+//! Standard output: tables for people, unchanged bytes for programs.
+
+use super::error::Error;
+use crate::cli::text;
+use comfy_table::ColumnConstraint;
+use serde_json::Value;
+use std::io::{ErrorKind, IsTerminal, Write};
+
+/// Writes what a server sent. Returns whether somebody still reads it.
+///
+/// A terminal gets no control characters, since it would obey them.
+pub(super) fn bytes(bytes: &[u8]) -> Result<bool, Error> {
+    let mut out = std::io::stdout().lock();
+    let written = if out.is_terminal() {
+        let is_command = |byte: u8| byte.is_ascii_control() && !b"\n\r\t".contains(&byte);
+        let safe = bytes.iter().map(|&b| if is_command(b) { b'?' } else { b });
+        out.write_all(&safe.collect::<Vec<u8>>())
+    } else {
+        out.write_all(bytes)
+    };
+    match written.and_then(|()| out.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Error::Failed(format!("cannot write the output: {error}"))),
+    }
+}
+
+/// Writes JSON as a server sent it, so that its numbers keep their digits.
+pub(crate) fn json(body: &[u8]) -> Result<(), Error> {
+    bytes(body.trim_ascii_end())?;
+    bytes(b"\n").map(drop)
+}
+
+/// Writes a table. Only the columns in `wrapped` are broken to fit the terminal, since the others
+/// are copied into further commands.
+pub(super) fn table(headings: &[&str], wrapped: &[&str], rows: Vec<Vec<String>>) {
+    let is_terminal = std::io::stdout().is_terminal();
+    let mut table = text::table(headings, text::width());
+    for (column, heading) in table.column_iter_mut().zip(headings) {
+        if is_terminal && wrapped.contains(heading) {
+            column.set_constraint(ColumnConstraint::LowerBoundary(comfy_table::Width::Fixed(
+                14,
+            )));
+        } else {
+            column.set_constraint(ColumnConstraint::ContentWidth);
+        }
+    }
+    table.add_rows(rows);
+    text::line(&text::rendered(&table));
+}
+
+/// Writes one `label  value` line for each value that is not empty.
+pub(super) fn fields(fields: &[(&str, String)]) {
+    let width = fields.iter().map(|(label, _)| label.len()).max();
+    let width = width.unwrap_or(0);
+    for (label, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        let value = value
+            .trim_end()
+            .replace('\n', &format!("\n{:width$}  ", ""));
+        text::line(&format!("{label:width$}  {value}"));
+    }
+}
+
+/// A field of a response as text; empty if it is absent.
+pub(super) fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// A time of a response, to the second.
+pub(super) fn time(value: &Value) -> String {
+    let text = cell(value);
+    match text.split_once('.') {
+        None if text == "Empty" => String::new(),
+        Some((seconds, _)) if text.ends_with('Z') => format!("{seconds}Z"),
+        _ => text,
+    }
+}
+
+/// An error object as text: its class and message, then its stack.
+pub(super) fn error_object(error: &Value) -> String {
+    let part = |name: &str| error[name].as_str().unwrap_or_default().trim_end();
+    let head = match (part("errorClass"), part("message")) {
+        ("", message) => message.to_owned(),
+        (class, message) => format!("{class}: {message}"),
+    };
+    match part("stack") {
+        "" => head,
+        stack if stack.starts_with(&head) => stack.to_owned(),
+        stack => format!("{head}\n{stack}"),
+    }
+}

@@ -1,0 +1,98 @@
+//! `doyen submit` and `doyen wait`.
+
+use super::args::{SubmitArgs, WaitArgs};
+use super::error::Error;
+use super::http::Client;
+use super::jobs::{Job, progress};
+use super::message::Request;
+use super::{output, settings};
+use crate::cli::text;
+use reqwest::Method;
+use std::time::Duration;
+
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Submits without `sync`, so that the id is known early and no connection must last as long as
+/// the job.
+pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Result<(), Error> {
+    // The server decodes this parameter twice, as spark-jobserver does.
+    let callback = args.callback_url.as_ref();
+    let callback = callback.map(|url| url.replace('%', "%25").replace('+', "%2B"));
+    let request = Request::new(Method::POST, &["jobs"])
+        .query("cp", Some(&args.class_path))
+        .query("mainClass", Some(&args.main_class))
+        .query("context", args.context.as_ref())
+        .query("callbackUrl", callback)
+        .idempotent(args.idempotency_key.as_deref())
+        .body(settings::body(args.config.as_deref(), &args.set, "")?);
+    client.progress.show(match args.context {
+        Some(_) => "submitting the job",
+        None => "starting an ad-hoc context",
+    });
+    let response = client.call(&request).await.map_err(|error| match error {
+        Error::Unavailable(reasons) => Error::Unavailable(format!(
+            "{reasons}\ndoyen: to try again without running the job twice, use --idempotency-key {}",
+            request.idempotency_key.as_deref().unwrap_or_default()
+        )),
+        other => other,
+    })?;
+    if let Some(warning) = response.header("warning") {
+        let warning = warning.split('"').nth(1).unwrap_or(warning);
+        client.progress.note(&format!("warning: {warning}"));
+    }
+    let job: Job = response.json()?;
+    if args.wait {
+        client.progress.note(&format!("submitted job {}", job.id));
+        return finish(client, &job.id, args.timeout, json).await;
+    }
+    client.progress.clear();
+    if json {
+        output::json(&response.body)?;
+    } else {
+        text::line(&job.id);
+    }
+    job.check()
+}
+
+pub(super) async fn wait(client: &Client, args: &WaitArgs, json: bool) -> Result<(), Error> {
+    finish(client, &args.job, args.timeout, json).await
+}
+
+/// Waits for a job to end, and prints its result or, for programs, the whole job.
+async fn finish(
+    client: &Client,
+    id: &str,
+    timeout: Option<Duration>,
+    json: bool,
+) -> Result<(), Error> {
+    let request = Request::get(&["jobs", id]);
+    let ended = async {
+        let mut interval = POLL_INTERVAL_MIN;
+        loop {
+            let response = client.call(&request).await?;
+            let job: Job = response.json()?;
+            if job.has_ended() {
+                return Ok::<_, Error>((job, response));
+            }
+            let activity = format!("{} {}", job.status, progress(&job.progress));
+            client.progress.show(&activity);
+            tokio::time::sleep(interval).await;
+            interval = (interval * 3 / 2).min(POLL_INTERVAL_MAX);
+        }
+    };
+    let ended = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), ended).await;
+    let (job, response) = ended.map_err(|_| {
+        Error::TimedOut(format!(
+            "job {id} has not ended yet; `doyen wait` waits on, `doyen kill` ends it"
+        ))
+    })??;
+    client.progress.clear();
+    if json {
+        output::json(&response.body)?;
+    } else if job.status == "FINISHED" {
+        let result = job.result.as_ref().map_or("null", |result| result.get());
+        output::json(result.as_bytes())?;
+    }
+    job.check()
+}
