@@ -1,0 +1,123 @@
+//! The operations of `/jobs`.
+
+use super::common::name;
+use super::description::{Description, JSON, array, boolean, schema, string};
+use serde_json::json;
+
+const TAG: &str = "jobs";
+
+fn of_existing(summary: &str) -> Description {
+    Description::new(TAG, summary)
+        .path("id", &name(), "The job's id.")
+        .error(404, "There is no such job.")
+}
+
+pub(super) fn list() -> Description {
+    let limit = json!({"type": "integer", "format": "int32", "default": 50});
+    let time = json!({"type": "string", "anyOf": [{"format": "date-time"}, {"format": "date"}]});
+    Description::new(TAG, "List jobs, newest first")
+        .query(
+            "limit",
+            &limit,
+            "The size of a page; over 10,000 counts as 10,000.",
+        )
+        .query("status", &string(), "Statuses, separated by commas.")
+        .query("context", &string(), "The name or id of a context.")
+        .query("user", &string(), "Who submitted them.")
+        .query("since", &time, "Started at or after this time.")
+        .query("until", &time, "Started before this time.")
+        .query(
+            "cursor",
+            &string(),
+            "`Doyen-Next-Cursor` of the previous page.",
+        )
+        .json(200, &array(&schema("Job")), "One page, without results.")
+        .header(
+            200,
+            "Doyen-Next-Cursor",
+            &string(),
+            "Absent on the last page.",
+        )
+        .header(
+            200,
+            "Link",
+            &string(),
+            "The next page's URL, with `rel=\"next\"`.",
+        )
+}
+
+pub(super) fn submit() -> Description {
+    let seconds = json!({"type": "integer", "format": "int32"});
+    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
+    let body = json!({"type": "object", "examples": [{"input": {"string": "a b a"}}]});
+    let others = ["getJob", "getJobLog", "killJob"];
+    Description::new(TAG, "Run a job")
+        .details(
+            "Give `cp` and `mainClass`, in the query or the body, or else `appName` and `classPath`. \
+             Without `context` the job gets an ad-hoc context, and takes its settings too.",
+        )
+        .query("cp", &string(), "Names of binaries and URIs, separated by commas.")
+        .query("mainClass", &string(), "The job's class; an executable's first argument.")
+        .query("appName", &string(), "The older form of `cp`: one binary.")
+        .query("classPath", &string(), "The older form of `mainClass`.")
+        .query("context", &string(), "The name of a running context.")
+        .query("sync", &boolean(false), "Wait for the result.")
+        .query("timeout", &seconds, "Seconds to wait for the result (10) or for acceptance (30).")
+        .query("callbackUrl", &url, "Receives a POST when the job has ended.")
+        .idempotency_key()
+        .configuration(body, "The job's configuration.")
+        .json(200, &schema("JobOutcome"), "The job has ended.")
+        .links(200, &others, "id", "$response.body#/jobId")
+        .json(202, &schema("Job"), "The job is stored, and is validated or queued.")
+        .links(202, &others, "id", "$response.body#/jobId")
+        .links(202, &["getJobConfig"], "id", "$response.body#/jobId")
+        .error(400, "The configuration is invalid, or the job cannot be loaded or rejects it.")
+        .error(404, "The binary, class or context does not exist.")
+        .error(409, "The context is stopping.")
+        .error(500, "`timeout` has expired and the job continues, or its context did not start.")
+        .error(503, "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.")
+}
+
+/// What a server sends to a `callbackUrl`.
+pub(super) fn callback() -> Description {
+    let header = |name: &str, required: bool, text: &str| {
+        json!({
+            "name": name, "in": "header", "required": required, "schema": string(),
+            "description": text,
+        })
+    };
+    let body = json!({"required": true, "content": {JSON: {"schema": schema("JobOutcome")}}});
+    Description::new(TAG, "A job with a callbackUrl has ended")
+        .details("It is sent at least once, with the headers of Standard Webhooks.")
+        .field("security", json!([]))
+        .field("requestBody", body)
+        .parameter(header("webhook-id", true, "The same in every attempt."))
+        .parameter(header("webhook-timestamp", true, "Seconds since 1970."))
+        .parameter(header(
+            "webhook-signature",
+            false,
+            "If the server has a secret for callbacks.",
+        ))
+        .empty(200, "Any 2xx status ends the attempts.")
+}
+
+pub(super) fn get() -> Description {
+    of_existing("Get a job and its result").json(200, &schema("Job"), "The job.")
+}
+
+pub(super) fn kill() -> Description {
+    of_existing("Kill a job")
+        .json(200, &schema("KillOutcome"), "It has ended.")
+        .error(404, "It had finished or was killed before.")
+        .error(500, "The kill is still in progress.")
+}
+
+pub(super) fn config() -> Description {
+    of_existing("Get a job's configuration")
+        .json(200, &json!({"type": "object"}), "What was posted, as JSON.")
+        .error(404, "It was submitted with `sync=true`.")
+}
+
+pub(super) fn log() -> Description {
+    of_existing("Read or follow a job's log").log()
+}
