@@ -1,5 +1,7 @@
 //! Request bodies: limited in size and time, with one budget of memory for the texts of all requests.
 
+mod form;
+
 use super::App;
 use super::reply::{self, Failure};
 use super::settings::HttpSettings;
@@ -180,6 +182,7 @@ pub(crate) async fn text(app: &App, headers: &HeaderMap, body: Body) -> Result<T
         }
     }
     let text = encoding.decode(&bytes);
+    let text = form::as_hocon(headers, &text).unwrap_or(text);
     Ok(TextBody {
         bytes,
         text,
