@@ -38,6 +38,14 @@ const PYTHON_CHECKS: python::Environment = python::Environment {
     check: &["mypy", "--version"],
 };
 
+/// What the tests of clients and of the OpenAPI document run.
+const CLIENT_TESTS: python::Environment = python::Environment {
+    title: "schemathesis and python-sjsclient",
+    folder: "clients-venv",
+    requirements: include_str!("../../tests/tests/clients/requirements.txt"),
+    check: &["schemathesis", "--version"],
+};
+
 /// Makes Clippy the compiler of the workspace's crates, as `cargo clippy` does, and its warnings
 /// errors. So they are linted and built at once.
 const LINTED: [(&str, &str); 2] = [
@@ -244,7 +252,10 @@ fn prepare(
     without_spark: bool,
     full: bool,
 ) -> Outcome<Vec<(&'static str, PathBuf)>> {
-    let mut environment = Vec::new();
+    let programs = steps.step("Python for the tests of clients", || {
+        CLIENT_TESTS.programs()
+    })?;
+    let mut environment = vec![("DOYEN_TEST_CLIENTS_PYTHON", programs.join("python"))];
     if !without_spark {
         let python = steps.step("PySpark", python::spark_python)?;
         environment.push(("DOYEN_TEST_PYTHON", python));

@@ -1,0 +1,28 @@
+"""A client of Doyen that fails over between servers. Start with `Client`."""
+
+from .client import Client
+from .errors import (
+    AccessDeniedError,
+    DoyenError,
+    JobFailedError,
+    NotFoundError,
+    RequestError,
+    UnavailableError,
+    WaitTimeoutError,
+)
+from .models import Binary, Context, ErrorInfo, Job
+
+__all__ = [
+    "AccessDeniedError",
+    "Binary",
+    "Client",
+    "Context",
+    "DoyenError",
+    "ErrorInfo",
+    "Job",
+    "JobFailedError",
+    "NotFoundError",
+    "RequestError",
+    "UnavailableError",
+    "WaitTimeoutError",
+]

@@ -1,0 +1,282 @@
+"""The calls of the client."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+import uuid
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Literal
+
+from . import connection, logs
+from .errors import JobFailedError, NotFoundError, WaitTimeoutError
+from .models import Binary, Context, Job
+from .transport import Request, Transport, log
+
+if TYPE_CHECKING:
+    from .connection import StrPath
+
+BinaryKind = Literal["jar", "wheel", "egg", "python", "executable"]
+
+_CONTENT_TYPES = {
+    "jar": "application/java-archive",
+    "wheel": "application/python-wheel",
+    "egg": "application/python-egg",
+    "python": "text/x-python",
+    "executable": "application/x-executable",
+}
+_KINDS = {".jar": "jar", ".whl": "wheel", ".egg": "egg", ".zip": "egg", ".py": "python"}
+_PAGE_JOBS = 1000
+
+
+class Client:
+    """Calls a Doyen cluster. Threads can share one client.
+
+    A request goes to the server that answered last. If that fails, the others are tried in turn for
+    `retry_for` seconds, and then `UnavailableError` is raised. Contexts and jobs are created with
+    an idempotency key, so a repeated request creates nothing twice. A refusal is a `RequestError`.
+
+    Arguments that are left out come from the environment, as with the `doyen` command: `DOYEN_URL`
+    (separated by commas), `DOYEN_TOKEN` or `DOYEN_TOKEN_FILE`, `DOYEN_USER`, `DOYEN_PASSWORD` or
+    `DOYEN_PASSWORD_FILE`, `DOYEN_CA_FILE`, `DOYEN_CERT_FILE` and `DOYEN_KEY_FILE`.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str] | None = None,
+        *,
+        token: str | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        ca_file: StrPath | None = None,
+        cert_file: StrPath | None = None,
+        key_file: StrPath | None = None,
+        retry_for: float = 60,
+    ) -> None:
+        servers = connection.servers(urls)
+        authorization = connection.authorization(token, user, password)
+        if authorization and any(map(connection.is_exposed, servers)):
+            log.warning("the login is sent unencrypted; use https://")
+        uses_tls = any(server.scheme == "https" for server in servers)
+        tls = connection.tls(ca_file, cert_file, key_file) if uses_tls else None
+        self._transport = Transport(servers, authorization, tls, retry_for)
+
+    def upload(
+        self, file: StrPath, name: str | None = None, *, kind: BinaryKind | None = None
+    ) -> str:
+        """Stores a file as the newest version of a binary, and returns the binary's name.
+
+        The default name is the file's without its extension; of a wheel, the distribution's. The
+        default kind follows from the extension and the first bytes.
+        """
+        path = Path(file)
+        if not path.is_file():
+            raise FileNotFoundError(f"{path} is not a regular file")
+        if name is None:
+            name = path.stem.partition("-")[0] if path.suffix == ".whl" else path.stem
+        content_type = _CONTENT_TYPES.get(kind or _kind_of(path))
+        if content_type is None:
+            raise ValueError(f"{path}: pass kind=, one of {', '.join(_CONTENT_TYPES)}")
+        self._transport.call(Request("POST", ["binaries", name], {}, path, content_type))
+        return name
+
+    def binaries(self) -> list[Binary]:
+        """The newest version of each binary."""
+        return [Binary.from_json(*item) for item in self._get("binaries").items()]
+
+    def delete_binary(self, name: str) -> None:
+        """Deletes all versions of a binary."""
+        self._delete(Request("DELETE", ["binaries", name]))
+
+    def contexts(self) -> list[str]:
+        """The names of the live contexts, newest first."""
+        return list(self._get("contexts"))
+
+    def context(self, name: str) -> Context:
+        """The live context of this name, or else the last one."""
+        return Context.from_json(self._get("contexts", name))
+
+    def create_context(
+        self,
+        name: str,
+        settings: Mapping[str, str | float | bool] | None = None,
+        *,
+        config: Mapping[str, Any] | str | None = None,
+        idempotency_key: str | None = None,
+    ) -> None:
+        """Creates a context and waits until it runs.
+
+        `settings` have flat keys such as `spark.executor.memory`, and are sent in the URL. Put
+        secrets into the block `spark.context-settings` of `config`, which wins over them.
+        """
+        key = _key(idempotency_key)
+        request = Request(
+            "POST", ["contexts", name], settings or {}, _body(config), idempotency_key=key
+        )
+        for warning in self._transport.call(request).json().get("warnings", []):
+            log.warning("context %s: %s", name, warning)
+
+    def delete_context(self, name: str, *, force: bool = False) -> None:
+        """Stops a context with its jobs, and waits until it has ended."""
+        if self._delete(Request("DELETE", ["contexts", name], {"force": force or None})) == 202:
+            while self.context(name).state == "STOPPING":
+                time.sleep(0.5)
+
+    def submit(
+        self,
+        binaries: str | Sequence[str],
+        main_class: str,
+        config: Mapping[str, Any] | str | None = None,
+        *,
+        context: str | None = None,
+        callback_url: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> str:
+        """Starts a job and returns its id.
+
+        `binaries` are names of uploads, or URIs. `config` is a nested mapping, or HOCON text.
+        Without `context` the job gets an ad-hoc context. Calls with the same `idempotency_key`
+        return the same job; the default is a random key.
+        """
+        if context == "":
+            raise ValueError("expected the name of a context, or None for an ad-hoc one")
+        query = {
+            "cp": binaries if isinstance(binaries, str) else ",".join(binaries),
+            "mainClass": main_class,
+            "context": context,
+            # The server decodes this parameter twice, as spark-jobserver does.
+            "callbackUrl": callback_url and callback_url.replace("%", "%25").replace("+", "%2B"),
+        }
+        key = _key(idempotency_key)
+        request = Request("POST", ["jobs"], query, _body(config), idempotency_key=key)
+        response = self._transport.call(request)
+        if "Warning" in response.headers:
+            log.warning("%s", response.headers["Warning"])
+        return str(response.json()["jobId"])
+
+    def wait(
+        self,
+        job_id: str,
+        *,
+        timeout: float | None = None,
+        on_progress: Callable[[Job], object] | None = None,
+    ) -> Job:
+        """Returns the job once it has finished. `on_progress` gets it after each poll until then.
+
+        Raises `JobFailedError` if it fails or is killed, and `WaitTimeoutError` after `timeout`
+        seconds, which leaves it running.
+        """
+        deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+        interval = 0.02
+        while not (job := self.job(job_id)).has_ended:
+            if on_progress:
+                on_progress(job)
+            left = deadline - time.monotonic()
+            if left <= 0:
+                raise WaitTimeoutError(job)
+            time.sleep(min(interval, left))
+            interval = min(interval * 1.5, 1.0)
+        if job.status != "FINISHED":
+            raise JobFailedError(job)
+        return job
+
+    def run(
+        self,
+        binaries: str | Sequence[str],
+        main_class: str,
+        config: Mapping[str, Any] | str | None = None,
+        *,
+        context: str | None = None,
+        timeout: float | None = None,
+        idempotency_key: str | None = None,
+    ) -> Any:
+        """`submit`, then `wait`. Returns the job's result."""
+        job_id = self.submit(
+            binaries, main_class, config, context=context, idempotency_key=idempotency_key
+        )
+        return self.wait(job_id, timeout=timeout).result
+
+    def job(self, job_id: str) -> Job:
+        """A job, with its result if it has finished."""
+        return Job.from_json(self._get("jobs", job_id))
+
+    def jobs(
+        self,
+        *,
+        status: str | None = None,
+        context: str | None = None,
+        user: str | None = None,
+        since: datetime | None = None,
+        until: datetime | None = None,
+        limit: int | None = 50,
+    ) -> Iterator[Job]:
+        """Yields jobs without results, newest first, page by page. `limit=None` yields all."""
+        query: dict[str, object] = {"status": status, "context": context, "user": user}
+        for name, moment in (("since", since), ("until", until)):
+            query[name] = moment and moment.astimezone(timezone.utc).isoformat()
+        while limit is None or limit > 0:
+            query["limit"] = min(limit or _PAGE_JOBS, _PAGE_JOBS)
+            response = self._transport.call(Request("GET", ["jobs"], query))
+            page = response.json()
+            yield from map(Job.from_json, page)
+            limit = None if limit is None else limit - len(page)
+            query["cursor"] = response.headers["Doyen-Next-Cursor"]
+            if query["cursor"] is None:
+                return
+
+    def kill(self, job_id: str) -> Job:
+        """Kills a job, and returns it once it has ended; its status says how."""
+        try:
+            self._transport.call(Request("DELETE", ["jobs", job_id]))
+        except NotFoundError:
+            log.debug("job %s has already ended, or is unknown", job_id)
+        return self.job(job_id)
+
+    def job_log(self, job_id: str, *, follow: bool = False) -> Iterator[str]:
+        """Yields the lines of a job's log; with `follow`, until the job has ended."""
+        return logs.lines(logs.chunks(self._transport, ["jobs", job_id, "log"], follow))
+
+    def context_log(self, name: str, *, follow: bool = False) -> Iterator[str]:
+        """Yields the lines of a context's log; with `follow`, until the context has ended."""
+        return logs.lines(logs.chunks(self._transport, ["contexts", name, "log"], follow))
+
+    def cluster(self) -> dict[str, Any]:
+        """One server's view of the cluster, as `GET /cluster` has it."""
+        return dict(self._get("cluster"))
+
+    def _get(self, *segments: str) -> Any:
+        return self._transport.call(Request("GET", segments)).json()
+
+    def _delete(self, request: Request) -> int:
+        response = self._transport.send(request)
+        # An attempt whose response was lost may have deleted it.
+        if not (response.status == 404 and response.is_repeat):
+            response.success()
+        return response.status
+
+
+def _kind_of(path: Path) -> str:
+    with path.open("rb") as file:
+        head = file.read(4)
+    is_program = head.startswith((b"#!", b"\x7fELF"))
+    kind = _KINDS.get(path.suffix.lower(), "")
+    if is_program and (not kind or (kind == "python" and os.access(path, os.X_OK))):
+        return "executable"
+    return kind
+
+
+def _key(given: str | None) -> str:
+    if given is None:
+        return str(uuid.uuid4())
+    if not (given.strip() and len(given) <= 255 and given.isascii() and given.isprintable()):
+        raise ValueError("an idempotency key has 1 to 255 printable ASCII characters")
+    return given
+
+
+def _body(config: Mapping[str, Any] | str | None) -> bytes:
+    if config is None or isinstance(config, str):
+        return (config or "").encode()
+    return json.dumps(dict(config), allow_nan=False).encode()

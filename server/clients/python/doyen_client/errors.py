@@ -1,0 +1,63 @@
+"""The exceptions of the client."""
+
+from __future__ import annotations
+
+from .models import Job
+
+
+class DoyenError(Exception):
+    """The base of all exceptions of this package."""
+
+
+class RequestError(DoyenError):
+    """A server refused the request, with the HTTP `status` and the decoded `body`."""
+
+    def __init__(self, message: str, status: int, body: object = None) -> None:
+        super().__init__(message, status, body)
+        self.status = status
+        self.body = body
+
+    def __str__(self) -> str:
+        return f"{self.args[0]} (HTTP {self.status})"
+
+
+class NotFoundError(RequestError):
+    """There is no such binary, context, class or job."""
+
+
+class AccessDeniedError(RequestError):
+    """The login is missing or wrong, or lacks a permission."""
+
+
+class UnavailableError(DoyenError):
+    """No server took the request in time.
+
+    It may have taken effect. To try again safely, pass `idempotency_key` to the same call.
+    """
+
+    def __init__(self, message: str, idempotency_key: str | None = None) -> None:
+        super().__init__(message)
+        self.idempotency_key = idempotency_key
+
+
+class JobFailedError(DoyenError):
+    """The `job` failed or was killed."""
+
+    def __init__(self, job: Job) -> None:
+        super().__init__(job)
+        self.job = job
+
+    def __str__(self) -> str:
+        reason = f": {self.job.error}" if self.job.error else ""
+        return f"job {self.job.id} ended with status {self.job.status}{reason}"
+
+
+class WaitTimeoutError(DoyenError, TimeoutError):
+    """The `job` has not ended in time. It continues."""
+
+    def __init__(self, job: Job) -> None:
+        super().__init__(job)
+        self.job = job
+
+    def __str__(self) -> str:
+        return f"job {self.job.id} is still {self.job.status}"

@@ -1,0 +1,246 @@
+"""Sends a request to the first of several servers that takes it."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import logging
+import os
+import random
+import ssl
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from email.message import Message
+from pathlib import Path
+from typing import Any
+from urllib.parse import SplitResult, quote, urlencode
+
+from .errors import AccessDeniedError, DoyenError, NotFoundError, RequestError, UnavailableError
+
+log = logging.getLogger("doyen_client")
+
+CONNECT_TIMEOUT = 5.0
+# A server answers a read within seconds, and a write within its `request-timeout` of 40 s.
+READ_TIMEOUT = 15.0
+WRITE_TIMEOUT = 60.0
+PAUSE_MIN = 0.1
+PAUSE_MAX = 2.0
+IN_PROGRESS_PAUSE = 0.5
+
+NETWORK_ERRORS = (OSError, http.client.HTTPException)
+
+
+@dataclass(frozen=True)
+class Request:
+    method: str
+    segments: Sequence[str]
+    query: Mapping[str, object] = field(default_factory=dict)
+    """Parameters whose value is None are left out."""
+    body: bytes | Path = b""
+    content_type: str = "text/plain; charset=utf-8"
+    idempotency_key: str | None = None
+
+    def target(self) -> str:
+        if any(segment in ("", ".", "..") for segment in self.segments):
+            raise ValueError("expected a name that is not empty, `.` or `..`")
+        path = "".join("/" + quote(segment, safe="") for segment in self.segments)
+        query = {
+            name: str(value).lower() if isinstance(value, bool) else value
+            for name, value in self.query.items()
+            if value is not None
+        }
+        return f"{path}?{urlencode(query)}" if query else path
+
+
+@dataclass
+class Response:
+    status: int
+    headers: Message
+    body: bytes
+    is_repeat: bool = False
+    """Whether an earlier attempt may have taken effect although its response was lost."""
+
+    def json(self) -> Any:
+        try:
+            return json.loads(self.body)
+        except ValueError as error:
+            raise DoyenError(f"the response is not that of a Doyen server: {error}") from error
+
+    def error(self) -> RequestError:
+        """What the server said in its refusal, whichever shape it has."""
+        body: object = self.body.decode(errors="replace").strip()
+        message = str(body)[:1000]
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            fields = json.loads(self.body)
+            body, label, reason = fields, fields["status"], fields["result"]
+            reason = reason if isinstance(reason, str) else reason["message"]
+            message = str(reason) if label == "ERROR" else f"{label}: {reason}"
+        if self.status == 404:
+            return NotFoundError(message, self.status, body)
+        if self.status in (401, 403) and not message.startswith("Binary is in use"):
+            return AccessDeniedError(message, self.status, body)
+        return RequestError(message, self.status, body)
+
+    def success(self) -> Response:
+        if not 200 <= self.status < 300:
+            raise self.error()
+        return self
+
+    def is_pending(self) -> bool:
+        """Whether the server still works on the request."""
+        pending = ("in progress", "Ask timed out")
+        return self.status >= 500 and self.error().args[0].startswith(pending)
+
+    def is_retryable(self) -> bool:
+        if self.status == 500:
+            return self.is_pending() or self.error().args[0].startswith("Request timed out")
+        return self.status in (502, 503, 504)
+
+
+class Transport:
+    """Uses one connection for each request, so threads can share it."""
+
+    def __init__(
+        self,
+        servers: list[SplitResult],
+        authorization: str | None,
+        tls: ssl.SSLContext | None,
+        retry_for: float,
+    ) -> None:
+        self.servers = servers
+        self.retry_for = retry_for
+        self.preferred = 0
+        self._authorization = authorization
+        self._tls = tls
+
+    def call(self, request: Request) -> Response:
+        """Like `send`, but a refusal is an exception."""
+        return self.send(request).success()
+
+    def send(self, request: Request) -> Response:
+        """Repeats a request until a server gives a final response, which may be a refusal."""
+        retries = Retries(self, request.idempotency_key)
+        stale = None
+        while True:
+            failure: Exception | Response
+            try:
+                with self.open(retries.server, request) as opened:
+                    failure = response = Response(opened.status, opened.msg, opened.read())
+            except NETWORK_ERRORS as error:
+                failure = error
+            else:
+                if request.idempotency_key and response.is_pending():
+                    retries.reset()
+                    time.sleep(IN_PROGRESS_PAUSE)
+                    continue
+                if "Doyen-Stale" in response.headers:
+                    stale = response
+                elif not response.is_retryable():
+                    response.is_repeat = retries.may_have_effect
+                    return response
+            if stale and retries.is_last_of_round():
+                log.warning("no server reaches the store, so this response may be out of date")
+                return stale
+            retries.after(failure)
+
+    @contextlib.contextmanager
+    def open(self, server: SplitResult, request: Request) -> Iterator[http.client.HTTPResponse]:
+        """One attempt, up to the head of the response."""
+        target = server.path + request.target()
+        headers = {"User-Agent": "doyen-client"}
+        if self._authorization:
+            headers["Authorization"] = self._authorization
+        if request.idempotency_key is not None:
+            headers["Idempotency-Key"] = request.idempotency_key
+        if request.method == "POST":
+            headers["Content-Type"] = request.content_type
+        with contextlib.ExitStack() as stack:
+            body: Any = request.body or None
+            if isinstance(request.body, Path):
+                try:
+                    body = stack.enter_context(request.body.open("rb"))
+                except OSError as error:
+                    raise DoyenError(f"cannot read {request.body}: {error}") from error
+                headers["Content-Length"] = str(os.fstat(body.fileno()).st_size)
+            connection = stack.enter_context(contextlib.closing(self._connect(server)))
+            connection.sock.settimeout(READ_TIMEOUT if request.method == "GET" else WRITE_TIMEOUT)
+            # A server that refuses a body may answer and close before all of it is sent.
+            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+                connection.request(request.method, target, body, headers)
+            yield stack.enter_context(connection.getresponse())
+
+    def _connect(self, server: SplitResult) -> http.client.HTTPConnection:
+        options: dict[str, Any] = {"timeout": CONNECT_TIMEOUT, "blocksize": 256 * 1024}
+        connection = (
+            http.client.HTTPSConnection(server.netloc, context=self._tls, **options)
+            if server.scheme == "https"
+            else http.client.HTTPConnection(server.netloc, **options)
+        )
+        try:
+            connection.connect()
+        except OSError as error:
+            connection.close()
+            raise ConnectError(error) from error
+        return connection
+
+
+class ConnectError(OSError):
+    """Nothing was sent."""
+
+
+def _is_permanent(failure: Exception | Response) -> bool:
+    """Whether waiting is of no use, as with a certificate that is not trusted."""
+    cause = failure.__cause__ if isinstance(failure, ConnectError) else failure
+    if isinstance(cause, ssl.SSLError):
+        return cause.errno == ssl.SSL_ERROR_SSL and "EOF" not in str(cause)
+    return type(cause) is http.client.BadStatusLine
+
+
+class Retries:
+    """The failures of one request. Each moves on to the next server; a round ends in a pause."""
+
+    def __init__(self, transport: Transport, idempotency_key: str | None = None) -> None:
+        self._transport = transport
+        self._key = idempotency_key
+        self._index = transport.preferred
+        self.may_have_effect = False
+        self.reset()
+
+    @property
+    def server(self) -> SplitResult:
+        return self._transport.servers[self._index]
+
+    def reset(self) -> None:
+        """The request has made progress, so the time for retries starts again."""
+        self._deadline: float | None = None
+        self._round: list[tuple[str, Exception | Response]] = []
+        self._pause = PAUSE_MIN
+
+    def is_last_of_round(self) -> bool:
+        return len(self._round) + 1 >= len(self._transport.servers)
+
+    def after(self, failure: Exception | Response) -> None:
+        """Prepares the next attempt, or raises `UnavailableError`."""
+        if self._deadline is None:
+            self._deadline = time.monotonic() + self._transport.retry_for
+        reason = failure.error() if isinstance(failure, Response) else failure
+        text = f"{self.server.geturl()}: {reason}"
+        log.debug("an attempt failed: %s", text)
+        self.may_have_effect |= not isinstance(failure, ConnectError)
+        ends_round = self.is_last_of_round()
+        self._round.append((text, failure))
+        self._index = self._transport.preferred = (self._index + 1) % len(self._transport.servers)
+        if not ends_round:
+            return
+        failures, self._round = self._round, []
+        reasons = "; ".join(text for text, _ in failures)
+        left = self._deadline - time.monotonic()
+        if left <= 0 or all(_is_permanent(failure) for _, failure in failures):
+            raise UnavailableError(reasons, self._key)
+        log.info("retrying for up to %.0f s: %s", left, reasons)
+        asked = (f.headers.get("Retry-After", "") for _, f in failures if isinstance(f, Response))
+        pauses = [float(seconds) for seconds in asked if seconds.isdecimal()]
+        time.sleep(min(max([self._pause * random.uniform(0.5, 1), *pauses]), left))
+        self._pause = min(self._pause * 2, PAUSE_MAX)
