@@ -7,10 +7,8 @@
 //! would only say that the thread lives.
 
 use crate::clock::Clock;
-use crate::platform::{
-    Alarm, Aside, JoinSet, OwnedReadHalf, OwnedWriteHalf, sleep, spawn, timeout, watch,
-};
-use crate::transport::{Hint, Lane, Me, Pause, Transport, attempt, codec};
+use crate::platform::{Alarm, Aside, JoinSet, sleep, spawn, timeout, watch};
+use crate::transport::{Hint, Lane, Me, Pause, ReadHalf, Transport, WriteHalf, attempt, codec};
 use bytes::{Bytes, BytesMut};
 use doyen_core::identity::Address;
 use doyen_core::output::BeatPlan;
@@ -228,11 +226,7 @@ impl Target {
 }
 
 /// Beats on one connection until it takes no more.
-async fn beat(
-    shared: Arc<Shared>,
-    interval: Duration,
-    mut writer: OwnedWriteHalf,
-) -> io::Result<()> {
+async fn beat(shared: Arc<Shared>, interval: Duration, mut writer: WriteHalf) -> io::Result<()> {
     let mut codec = codec(FRAME_BYTES_MAX);
     let mut bytes = BytesMut::new();
     let mut alarm = Alarm::new();
@@ -240,7 +234,11 @@ async fn beat(
         if let Some(frame) = shared.next() {
             bytes.clear();
             codec.encode(frame, &mut bytes)?;
-            let sent = timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await;
+            let send = async {
+                writer.write_all(&bytes).await?;
+                writer.flush().await
+            };
+            let sent = timeout(WRITE_TIMEOUT, send).await;
             sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
         }
         alarm.ring(next_beat(&shared.clock, interval)).await;
@@ -254,7 +252,7 @@ fn next_beat(clock: &Clock, interval: Duration) -> u64 {
 }
 
 /// Comes back when the peer closed the connection; it has nothing to say on this lane.
-async fn closed(reader: &mut OwnedReadHalf) {
+async fn closed(reader: &mut ReadHalf) {
     let mut scrap = [0; 64];
     while matches!(reader.read(&mut scrap).await, Ok(read) if read > 0) {}
 }

@@ -23,3 +23,4 @@ pub mod run;
 #[cfg(feature = "server")]
 mod spark_settings;
 pub mod store;
+mod tls;

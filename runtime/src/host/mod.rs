@@ -26,7 +26,7 @@ use crate::clock::Clock;
 use crate::launcher::Launcher;
 use crate::platform::{JoinHandle, spawn};
 use crate::store::MetaDataDao;
-use crate::transport::{BindError, Transport, TransportConfig};
+use crate::transport::{BindError, Encryption, Tls, Transport, TransportConfig};
 use doyen_core::identity::{Address, Identity, Incarnation, Role};
 use doyen_core::output::StopReason;
 use doyen_core::time::Time;
@@ -83,7 +83,18 @@ pub enum StartError {
 /// The cluster port is in use, or the system gives no thread or no random numbers. Nothing runs
 /// then.
 pub async fn start<D: Decider>(
+    parts: HostParts<D>,
+) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
+    start_with(parts, None).await
+}
+
+/// The same, with TLS on the connections between members if `encryption` is given.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with<D: Decider>(
     mut parts: HostParts<D>,
+    encryption: Option<Arc<dyn Encryption>>,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
     let clock = Clock::start();
     let identity = match parts.incarnation {
@@ -98,7 +109,7 @@ pub async fn start<D: Decider>(
         identity: identity.clone(),
         role: parts.role,
     };
-    let transport = Transport::bind(config, events).await?;
+    let transport = Transport::bind_with(config, Tls(encryption), events).await?;
     let beat = BeatThread::start(&transport).map_err(StartError::Beat)?;
     let process = (parts.make)(identity.clone(), clock.now());
     let (task, inbox, handle) = task::Task::new(

@@ -11,13 +11,13 @@ pub mod simulated;
 
 #[cfg(not(madsim))]
 pub(crate) use production::{
-    Alarm, Aside, Id, JoinHandle, JoinSet, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream,
-    boot_nanos, consume_budget, listen, lookup_host, sleep, spawn, timeout, tune, watch,
+    Alarm, Aside, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos, consume_budget,
+    listen, lookup_host, sleep, spawn, timeout, tune, watch,
 };
 #[cfg(madsim)]
 pub(crate) use simulated::{
-    Alarm, Aside, Id, JoinHandle, JoinSet, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream,
-    boot_nanos, consume_budget, listen, lookup_host, sleep, spawn, timeout, tune, watch,
+    Alarm, Aside, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos, consume_budget,
+    listen, lookup_host, sleep, spawn, timeout, tune, watch,
 };
 
 use std::time::Duration;

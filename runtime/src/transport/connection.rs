@@ -2,7 +2,8 @@
 
 use super::handshake::{Established, codec};
 use super::hub::{Held, Hub, passes_unproved};
-use crate::platform::{OwnedReadHalf, OwnedWriteHalf, timeout};
+use super::{ReadHalf, WriteHalf};
+use crate::platform::timeout;
 use bytes::{Buf, Bytes, BytesMut};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
@@ -21,10 +22,10 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Frames are written together up to so many bytes.
 const BATCH_BYTES: usize = 64 * 1024;
 
-type Reader = FramedRead<OwnedReadHalf, LengthDelimitedCodec>;
+type Reader = FramedRead<ReadHalf, LengthDelimitedCodec>;
 
 /// A connection over TCP.
-pub(crate) type Connection = Established<OwnedReadHalf, OwnedWriteHalf>;
+pub(crate) type Connection = Established<ReadHalf, WriteHalf>;
 
 /// Runs a connection of the main lane until it ends, then takes it out of the table.
 pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
@@ -85,7 +86,7 @@ async fn read(
     Ok(())
 }
 
-async fn write(queue: &mut mpsc::Receiver<Bytes>, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+async fn write(queue: &mut mpsc::Receiver<Bytes>, writer: &mut WriteHalf) -> io::Result<()> {
     let mut codec = codec(FRAME_BYTES_MAX);
     let mut batch = BytesMut::new();
     while let Some(frame) = queue.recv().await {
@@ -113,7 +114,9 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut W, batch: &mut BytesMut) 
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    Ok(())
+    // TLS may hold back the end of what it took.
+    let flushed = timeout(WRITE_TIMEOUT, writer.flush()).await;
+    flushed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// Reads a connection of the heartbeat lane until it ends or what it was made with has changed.

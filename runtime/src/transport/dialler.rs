@@ -1,6 +1,7 @@
 //! Keeps one address dialled: at once after a break, then with growing pauses.
 
 use super::connection::{Connection, run};
+use super::encryption::Tls;
 use super::handshake::dial;
 use super::hello::{Failure, HANDSHAKE_TIMEOUT, Lane};
 use super::hub::Hub;
@@ -88,7 +89,11 @@ pub(crate) async fn attempt(
 ) -> Result<Connection, DialError> {
     let mut dying = 0;
     loop {
-        let failure = match attempt_once(me, address, lane, hint).await {
+        let mut attempted = attempt_once(me, &me.tls, address, lane, hint).await;
+        if matches!(&attempted, Err(Attempt::Failed(failure)) if me.tls.falls_back(failure)) {
+            attempted = attempt_once(me, &Tls::default(), address, lane, hint).await;
+        }
+        let failure = match attempted {
             Err(Attempt::Refused) => return Err(DialError::Refused),
             Err(Attempt::Failed(failure)) => failure,
             Ok(connection) => return Ok(connection),
@@ -121,6 +126,7 @@ enum Attempt {
 
 async fn attempt_once(
     me: &Me,
+    tls: &Tls,
     address: &Address,
     lane: Lane,
     hint: &mut Hint,
@@ -133,7 +139,15 @@ async fn attempt_once(
         Err(error) => return Err(Attempt::Failed(error.into())),
     };
     hint.0 = stream.peer_addr().ok();
-    let shake = dial(stream.into_split(), me, address, lane);
+    let shake = async {
+        dial(
+            tls.dialled(address.host(), stream).await?,
+            me,
+            address,
+            lane,
+        )
+        .await
+    };
     let shaken = timeout(HANDSHAKE_TIMEOUT, shake).await;
     shaken
         .unwrap_or(Err(Failure::TooLate))

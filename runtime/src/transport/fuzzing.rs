@@ -15,6 +15,7 @@ use tokio::io::sink;
 pub fn handshake(bytes: &[u8]) {
     let me = Me {
         edition: 1,
+        tls: Default::default(),
         cluster_name: "c".to_owned(),
         store_id: Some("s".to_owned()),
         identity: Identity::new(Address::new("h", 1), Incarnation(1)),

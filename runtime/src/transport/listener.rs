@@ -121,7 +121,7 @@ async fn serve(
     let me = hub.me();
     let shake = async {
         prepare(&stream)?;
-        accept(stream.into_split(), &me).await
+        accept(me.tls.accepted(stream).await?, &me).await
     };
     let shaken = tokio::select! {
         biased;

@@ -1,5 +1,6 @@
 //! What this process says of itself in handshakes, shared with everything that dials or accepts.
 
+use super::encryption::Tls;
 use doyen_core::identity::{Identity, Role};
 use doyen_core::output::Credentials;
 
@@ -19,4 +20,6 @@ pub(crate) struct Me {
     pub(crate) role: Role,
     /// What to prove; `None` before a cluster is known.
     pub(crate) credentials: Option<Credentials>,
+    /// How its connections are encrypted.
+    pub(crate) tls: Tls,
 }

@@ -6,6 +6,7 @@
 
 mod connection;
 mod dialler;
+mod encryption;
 #[cfg(all(feature = "fuzzing", not(madsim)))]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -20,6 +21,8 @@ mod socket;
 mod table;
 
 pub(crate) use dialler::{Hint, Pause, attempt};
+pub use encryption::{Encryption, Stream};
+pub(crate) use encryption::{ReadHalf, Tls, WriteHalf};
 pub(crate) use handshake::codec;
 pub(crate) use hello::Lane;
 pub(crate) use me::Me;
@@ -99,6 +102,14 @@ impl Transport {
         config: TransportConfig,
         events: mpsc::Sender<TransportEvent>,
     ) -> Result<Self, BindError> {
+        Self::bind_with(config, Tls::default(), events).await
+    }
+
+    pub(crate) async fn bind_with(
+        config: TransportConfig,
+        tls: Tls,
+        events: mpsc::Sender<TransportEvent>,
+    ) -> Result<Self, BindError> {
         let listener = match &config.listen {
             Some(address) => Some(socket::bind(address).await?),
             None => None,
@@ -110,6 +121,7 @@ impl Transport {
             identity: config.identity,
             role: config.role,
             credentials: None,
+            tls,
         };
         let hub = Arc::new(hub::Hub::new(me, events));
         if let Some(listener) = listener {

@@ -195,11 +195,6 @@ pub(super) fn features(context: &mut Context<'_>) {
             "cluster mode is not supported yet: drivers run on the servers' hosts; set client";
         context.refuse("spark.submit.deployMode", message);
     }
-    if values.switch("akka.http.server.ssl-encryption") {
-        let message =
-            "TLS is not supported yet: set off, and put a proxy with TLS in front of the server";
-        context.refuse("akka.http.server.ssl-encryption", message);
-    }
     let provider = values.text("access-control.provider");
     if provider != "spark.jobserver.auth.AllowAllAccessControl" {
         let message = format!("{provider} is not supported yet, so anybody could call this server");

@@ -18,10 +18,10 @@ const SKIPPED: [&str; 4] = [
 
 const AUTHENTICATION: &str = "authentication is not supported yet, so anybody could call this \
     server: remove the key, and put a proxy that authenticates in front of the server";
-const HTTPS: &str = "TLS is not supported yet: set off, and put a proxy with TLS in front of the \
-    server";
-const CLUSTER_TLS: &str = "TLS between servers is not supported yet: remove the key, and keep the \
-    cluster port in a private network";
+const HTTPS: &str = "this key is not supported, so HTTP would stay unencrypted: use \
+    akka.http.server.ssl-encryption or doyen.tls.certificate-file";
+const CLUSTER_TLS: &str = "Akka's TLS settings are not supported, so the cluster port would stay \
+    unencrypted: remove the key, and use doyen.cluster-tls";
 
 pub(super) fn check(document: &Document, report: &mut Report) {
     visit(document, &document.root, &mut Vec::new(), report);

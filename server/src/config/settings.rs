@@ -190,7 +190,7 @@ impl Settings {
         overrides: &[String],
         variables: BTreeMap<String, String>,
     ) -> Result<(Self, Report), ConfigErrors> {
-        let (settings, report) = inspect_given(file, overrides, variables);
+        let (settings, report) = inspect_given(file, overrides, variables, |_, _| {});
         match settings {
             Some(settings) if report.errors.is_empty() => Ok((settings, report)),
             _ => Err(ConfigErrors(report.errors)),
@@ -201,13 +201,14 @@ impl Settings {
 /// Reads a configuration as far as it goes: the report has everything, also what is wrong.
 #[must_use]
 pub fn inspect(file: Option<&Path>, overrides: &[String]) -> (Option<Settings>, Report) {
-    inspect_given(file, overrides, BTreeMap::new())
+    inspect_given(file, overrides, BTreeMap::new(), Features::verify)
 }
 
 fn inspect_given(
     file: Option<&Path>,
     overrides: &[String],
     variables: BTreeMap<String, String>,
+    verify: fn(&Features, &mut Context<'_>),
 ) -> (Option<Settings>, Report) {
     let mut environment = defaults::variables();
     environment.extend(variables);
@@ -229,7 +230,7 @@ fn inspect_given(
     protection::check(&document, &mut report);
     spray::rename(&mut document, &mut report);
     let values = Values::read(Some(&document), &mut report);
-    let settings = build(&values, file, overrides, &mut report).map(|settings| Settings {
+    let settings = build(&values, file, overrides, verify, &mut report).map(|settings| Settings {
         environment: document.environment,
         ..settings
     });
@@ -251,6 +252,7 @@ fn build(
     values: &Values,
     file: Option<&Path>,
     overrides: &[String],
+    verify: fn(&Features, &mut Context<'_>),
     report: &mut Report,
 ) -> Option<Settings> {
     let mut context = Context { values, report };
@@ -260,7 +262,7 @@ fn build(
     checks::http(&mut context, &http, &cluster);
     let (store, binaries) = stores::stores(&mut context, &cluster);
     checks::features(&mut context);
-    Features::read(&mut context);
+    verify(&Features::read(&mut context), &mut context);
     let core = times::core(&mut context, &cluster.seeds, http.request_timeout)?;
     let token_file = checks::path(&mut context, "doyen.token-file");
     let cache_dir = checks::path(&mut context, "spark.jobserver.daorootdir");

@@ -271,8 +271,8 @@ fn what_would_be_wrong_to_go_on_without_is_refused() {
          doyen.store = postgres",
         &[
             "doyen.postgres.url: expected postgres://USER@HOST/DATABASE",
-            "site.conf:1:35: akka.http.server.ssl-encryption: TLS is not supported yet: set off, and \
-             put a proxy with TLS in front of the server",
+            "site.conf:1:35: akka.http.server.ssl-encryption: TLS needs both doyen.tls.certificate-file and \
+             doyen.tls.key-file, or akka.http.server.keystore",
             "site.conf:2:27: access-control.provider: spark.jobserver.auth.ShiroAccessControl is \
              not supported yet, so anybody could call this server",
             "site.conf:3:21: doyen.arbitration: arbitration by gossip is not supported yet: set store",
@@ -432,7 +432,7 @@ fn a_request_for_protection_is_refused_in_every_spelling() {
     ] {
         let errors = inspected(text).1.errors;
         assert_eq!(errors.len(), 1, "{text}: {errors:?}");
-        assert!(errors[0].message.contains("not supported yet"), "{text}");
+        assert!(errors[0].message.contains("not supported"), "{text}");
         assert!(
             errors[0]
                 .place

@@ -236,7 +236,7 @@ pub(crate) async fn delete(app: &App, name: &str, asked: &Asked) -> Outcome {
             reply::success(StatusCode::OK, Some("Context stopped"))
         }
         Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {
-            stopping(asked)
+            stopping(app, asked)
         }
         Answer::Call(CallOutcome::ContextFailed { error, .. }) => reply::exception(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -248,22 +248,27 @@ pub(crate) async fn delete(app: &App, name: &str, asked: &Asked) -> Outcome {
 }
 
 /// 202 with an empty body and the absolute URI to ask again.
-fn stopping(asked: &Asked) -> Response {
+fn stopping(app: &App, asked: &Asked) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::ACCEPTED;
     let host = asked.headers.get(HOST).and_then(|host| host.to_str().ok());
-    let location = absolute(&asked.uri, host.unwrap_or("localhost"));
+    let scheme = if app.services.is_https {
+        "https"
+    } else {
+        "http"
+    };
+    let location = absolute(scheme, &asked.uri, host.unwrap_or("localhost"));
     if let Ok(value) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(LOCATION, value);
     }
     response
 }
 
-fn absolute(uri: &Uri, host: &str) -> String {
+fn absolute(scheme: &str, uri: &Uri, host: &str) -> String {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     match uri.authority() {
-        Some(authority) => format!("http://{authority}{path}"),
-        None => format!("http://{host}{path}"),
+        Some(authority) => format!("{scheme}://{authority}{path}"),
+        None => format!("{scheme}://{host}{path}"),
     }
 }
 

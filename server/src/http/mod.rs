@@ -47,7 +47,9 @@ mod upload;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use crate::tls::https::ClientCertificate;
 pub use gateway::Gateway;
+pub(crate) use server::serve_on;
 pub use server::{Peer, ServeLimits, serve, serve_with};
 pub use settings::{HttpSettings, ParseBody};
 
@@ -80,6 +82,8 @@ pub(crate) struct Services {
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured: std::collections::BTreeMap<String, serde_json::Value>,
     pub(crate) data: data::DataFiles,
+    /// Whether the HTTP port uses TLS.
+    pub(crate) is_https: bool,
     pub(crate) meters: metricz::Meters,
     pub(crate) observer: observe::Observer,
 }

@@ -2,10 +2,11 @@
 
 use super::Failure;
 use super::fetch::{Fetcher, Results};
-use super::server::Signals;
+use super::server::{Signals, start_host};
 use super::stores::Stores;
 use crate::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use crate::cli::DriverArgs;
+use crate::config::features::Features;
 use crate::config::{BinaryKind, Settings};
 use crate::engine::driver_launcher::KeeperCommand;
 use crate::engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults};
@@ -18,11 +19,12 @@ use doyen_core::identity::{Address, ClusterId, ContextId, Role};
 use doyen_core::output::StopReason;
 use doyen_core::process::Process;
 use doyen_core::records::context::IntentNumber;
-use doyen_runtime::host::{self, HostParts};
+use doyen_runtime::host::HostParts;
 use doyen_runtime::store::BinaryDao;
 use std::sync::Arc;
 
 pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Failure> {
+    let features = Features::of(&settings).map_err(Failure::usage)?;
     let context = ContextId::new(args.context.clone());
     let folder = DriverFolder::new(&args.data_dir, &context).map_err(Failure::failed)?;
     folder.make().map_err(Failure::failed)?;
@@ -64,7 +66,7 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
         launcher: Arc::new(launcher),
         store_call: settings.core.times().store_call,
     };
-    let (handle, mut stopped) = host::start(parts).await.map_err(Failure::failed)?;
+    let (handle, mut stopped) = start_host(parts, &features).await?;
     let mut signals = Signals::new()?;
     let reason = loop {
         tokio::select! {

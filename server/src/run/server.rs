@@ -11,6 +11,8 @@ use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::leftovers::keep_removing;
 use crate::exit;
 use crate::http::{self, Gateway, Http, HttpSettings, ServeLimits, Services};
+use crate::tls::cluster::ClusterTlsSettings;
+use crate::tls::https::Https;
 use async_trait::async_trait;
 use doyen_core::identity::{ClusterId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -31,6 +33,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinHandle;
 
 /// How long open requests may take to end once the process has stopped.
 const DRAIN: Duration = Duration::from_secs(3);
@@ -52,6 +55,7 @@ impl Site<'_> {
             data: super::data::start(self)?,
             observer: super::observe::start(self)?,
             configured: self.settings.contexts.clone(),
+            is_https: self.features.tls.https.is_some(),
             ..Services::default()
         })
     }
@@ -59,6 +63,8 @@ impl Site<'_> {
 
 pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let features = Features::of(&settings).map_err(Failure::usage)?;
+    let https = features.tls.https.as_ref().map(Https::open);
+    let https = https.transpose().map_err(Failure::usage)?;
     let listener = listen(&settings).await?;
     let http = listener.local_addr().map_err(Failure::failed)?;
     let data_dir = data_dir(&settings)?;
@@ -81,7 +87,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         binaries: Arc::clone(&binaries),
     });
     let parts = parts(&settings, Arc::clone(&metadata), Arc::clone(&effects));
-    let (handle, stopped) = host::start(parts).await.map_err(Failure::failed)?;
+    let (handle, stopped) = start_host(parts, &features).await?;
     tracing::info!(
         %http,
         cluster = %settings.cluster.address,
@@ -121,7 +127,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let http_stops = async move {
         let _ = http_stops.await;
     };
-    let serving = tokio::spawn(http::serve_with(listener, router, limits, http_stops));
+    let serving = tokio::spawn(http::serve_on(listener, https, router, limits, http_stops));
 
     let reason = tokio::select! {
         biased;
@@ -134,6 +140,16 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let reason =
         reason.map_err(|error| Failure::failed(format!("the process host died: {error}")))?;
     Ok(exit_code(&reason))
+}
+
+/// Starts the process of a server or driver, with TLS to the other members if that is configured.
+pub(super) async fn start_host(
+    parts: HostParts<Process>,
+    features: &Features,
+) -> Result<(HostHandle, JoinHandle<StopReason>), Failure> {
+    let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
+    let tls = tls.transpose().map_err(Failure::usage)?;
+    host::start_with(parts, tls).await.map_err(Failure::failed)
 }
 
 /// Leaves the cluster at the first signal; returns at the second.

@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use tokio::net::TcpSocket;
 
 pub(crate) use alarm::Alarm;
-pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub(crate) use tokio::net::{TcpListener, TcpStream, lookup_host};
 pub(crate) use tokio::spawn;
 pub(crate) use tokio::sync::watch;

@@ -37,9 +37,7 @@ pub use paths::{Passage, Path};
 pub use tasks::JoinHandle;
 pub use timers::{sleep, sleep_until, timeout};
 
-pub(crate) use sockets::{
-    OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, listen, lookup_host, tune,
-};
+pub(crate) use sockets::{TcpListener, TcpStream, listen, lookup_host, tune};
 pub(crate) use tasks::{Aside, Id, JoinSet, consume_budget, spawn};
 pub(crate) use timers::Alarm;
 

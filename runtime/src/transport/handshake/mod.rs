@@ -70,6 +70,7 @@ async fn send<W: AsyncWrite + Unpin>(
     }
     codec(HANDSHAKE_FRAME_BYTES_MAX).encode(Bytes::from(frame), &mut bytes)?;
     writer.write_all(&bytes).await?;
+    writer.flush().await?;
     Ok(())
 }
 

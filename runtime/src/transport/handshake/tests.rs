@@ -17,6 +17,7 @@ fn pipe() -> (Half, Half) {
 pub(in crate::transport) fn me(port: u16) -> Me {
     Me {
         edition: 7,
+        tls: Default::default(),
         cluster_name: "c".into(),
         store_id: Some("s".into()),
         identity: Identity::new(Address::new("h", port), Incarnation(u64::from(port))),

@@ -9,7 +9,6 @@ pub(crate) mod data;
 pub(crate) mod lifecycle;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
-pub(crate) mod restart;
 pub(crate) mod tls;
 
 use super::checks::Context;
@@ -29,7 +28,6 @@ pub(crate) struct Features {
     pub(crate) data: data::DataSettings,
     pub(crate) object_stores: object_stores::ObjectStoreSettings,
     pub(crate) observe: observe::ObserveSettings,
-    pub(crate) restart: restart::RestartSettings,
     pub(crate) tls: tls::TlsSettings,
 }
 
@@ -43,7 +41,6 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         lifecycle::KEYS,
         object_stores::KEYS,
         observe::KEYS,
-        restart::KEYS,
         tls::KEYS,
     ]
     .into_iter()
@@ -60,9 +57,13 @@ impl Features {
             data: data::read(context),
             object_stores: object_stores::read(context),
             observe: observe::read(context),
-            restart: restart::read(context),
             tls: tls::read(context),
         }
+    }
+
+    /// Checks the files that only servers need; a driver's host may lack them.
+    pub(super) fn verify(&self, context: &mut Context<'_>) {
+        self.tls.verify(context);
     }
 
     /// Reads them from the file, overrides and variables that `settings` came from.

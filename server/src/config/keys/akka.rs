@@ -68,28 +68,6 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "30m",
         "Max size of an upload. Uploads are streamed, so a large value costs no memory.",
     ),
-    key(
-        "akka.http.server.ssl-encryption",
-        Switch,
-        "off",
-        "Only off is supported: terminate TLS in a proxy.",
-    ),
-    other(
-        "akka.http.server.keystore",
-        NotYet("terminate TLS in a proxy"),
-    ),
-    other(
-        "akka.http.server.keystorePW",
-        NotYet("terminate TLS in a proxy"),
-    ),
-    other(
-        "akka.http.server.truststore",
-        NotYet("terminate TLS in a proxy"),
-    ),
-    other(
-        "akka.http.server.truststorePW",
-        NotYet("terminate TLS in a proxy"),
-    ),
     other(
         "akka.http.server.enabledProtocols",
         NoEffect("unused in spark-jobserver too"),

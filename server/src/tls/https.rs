@@ -1,0 +1,87 @@
+//! TLS 1.2 and 1.3 on the HTTP port.
+
+use super::provider;
+use super::reload::Reloading;
+use super::source::{Identity, Trust};
+use rustls::ServerConfig;
+use rustls::server::WebPkiClientVerifier;
+use std::io;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+/// The settings of the port.
+#[derive(Clone, Debug)]
+pub(crate) struct HttpsSettings {
+    pub(crate) identity: Identity,
+    /// Who signs client certificates; without it clients are not asked for one.
+    pub(crate) clients: Option<Trust>,
+    pub(crate) requires_client_certificate: bool,
+}
+
+/// The verified certificate of a client; an extension of each of its requests.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientCertificate {
+    /// Empty if the subject has none.
+    pub(crate) common_name: String,
+    pub(crate) subject: String,
+}
+
+/// Accepts TLS connections.
+#[derive(Clone)]
+pub(crate) struct Https(Arc<Reloading<ServerConfig>>);
+
+impl Https {
+    pub(crate) fn open(settings: &HttpsSettings) -> Result<Self, String> {
+        let mut files = settings.identity.files();
+        files.extend(settings.clients.iter().map(|trust| trust.file().to_owned()));
+        let settings = settings.clone();
+        Reloading::new(files, move || config(&settings)).map(|config| Self(Arc::new(config)))
+    }
+
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, Option<ClientCertificate>)> {
+        let stream = TlsAcceptor::from(self.0.get()).accept(stream).await?;
+        let own = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(<[_]>::first);
+        let client = own.and_then(|certificate| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+            let name = parsed.subject().iter_common_name().last();
+            Some(ClientCertificate {
+                common_name: name
+                    .and_then(|name| name.as_str().ok())
+                    .unwrap_or_default()
+                    .to_owned(),
+                subject: parsed.subject().to_string(),
+            })
+        });
+        Ok((stream, client))
+    }
+}
+
+fn config(settings: &HttpsSettings) -> Result<ServerConfig, String> {
+    let verifier = match &settings.clients {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(trust) => {
+            let mut builder =
+                WebPkiClientVerifier::builder_with_provider(trust.load()?, provider());
+            if !settings.requires_client_certificate {
+                builder = builder.allow_unauthenticated();
+            }
+            builder.build().map_err(|error| error.to_string())?
+        }
+    };
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(settings.identity.load()?);
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
+}

@@ -1,0 +1,97 @@
+//! A certificate authority for tests of TLS.
+
+use crate::Outcome;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use std::io::Error;
+use std::path::{Path, PathBuf};
+
+/// An authority whose files lie in one folder.
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    ca_file: PathBuf,
+}
+
+/// A certificate for `localhost` and 127.0.0.1 with its key, valid for servers and clients.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Issued {
+    /// The certificate, as PEM.
+    pub certificate_file: PathBuf,
+    /// Its key, as PEM.
+    pub key_file: PathBuf,
+}
+
+impl Authority {
+    /// Makes one, and writes its certificate to `NAME.crt`.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn new(folder: &Path, name: &str) -> Outcome<Self> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().map_err(Error::other)?;
+        let ca_file = folder.join(format!("{name}.crt"));
+        std::fs::write(
+            &ca_file,
+            params.self_signed(&key).map_err(Error::other)?.pem(),
+        )?;
+        Ok(Self {
+            issuer: Issuer::new(params, key),
+            ca_file,
+        })
+    }
+
+    /// Its own certificate, as PEM.
+    #[must_use]
+    pub fn ca_file(&self) -> &Path {
+        &self.ca_file
+    }
+
+    /// Writes `NAME.crt` and `NAME.key` for this common name.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn issue(&self, name: &str) -> Outcome<Issued> {
+        self.issue_until(name, 2200)
+    }
+
+    /// The same with a certificate that has expired.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn issue_expired(&self, name: &str) -> Outcome<Issued> {
+        self.issue_until(name, 2020)
+    }
+
+    fn issue_until(&self, name: &str, year: i32) -> Outcome<Issued> {
+        let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
+        let mut params = CertificateParams::new(hosts).map_err(Error::other)?;
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().map_err(Error::other)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(Error::other)?;
+        let issued = Issued {
+            certificate_file: self.ca_file.with_file_name(format!("{name}.crt")),
+            key_file: self.ca_file.with_file_name(format!("{name}.key")),
+        };
+        std::fs::write(&issued.certificate_file, certificate.pem())?;
+        std::fs::write(&issued.key_file, key.serialize_pem())?;
+        Ok(issued)
+    }
+}
+
+impl Issued {
+    /// The configuration that gives the HTTP port this certificate.
+    #[must_use]
+    pub fn https_settings(&self) -> String {
+        self.settings("doyen.tls")
+    }
+
+    /// The keys `certificate-file` and `key-file` in this block.
+    #[must_use]
+    pub fn settings(&self, block: &str) -> String {
+        let (certificate, key) = (self.certificate_file.display(), self.key_file.display());
+        format!("{block} {{ certificate-file = \"{certificate}\", key-file = \"{key}\" }}\n")
+    }
+}
