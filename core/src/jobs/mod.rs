@@ -5,6 +5,7 @@
 //! process of its own: it owns one context and runs its jobs.
 
 mod agent;
+pub mod application;
 mod contacts;
 pub mod driver;
 mod gateway;

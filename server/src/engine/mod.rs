@@ -13,6 +13,7 @@
 
 pub mod attempt;
 mod base;
+pub(crate) mod cluster;
 mod copies;
 pub mod driver_launcher;
 mod driver_setup;

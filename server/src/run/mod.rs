@@ -15,11 +15,13 @@ mod url;
 use crate::cli::text::fail;
 use crate::cli::{DriverArgs, KeeperArgs, StoreArgs};
 use crate::config::Settings;
+use crate::engine::cluster::sidecar::{self, SidecarArgs};
 use crate::engine::keeper;
 use crate::engine::launcher::own_session;
 use crate::exit;
 use crate::store::embedded::run_store;
 use std::fmt::Display;
+use std::path::Path;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -74,6 +76,22 @@ pub fn keeper(args: KeeperArgs) -> ExitCode {
         return fail(exit::USAGE, &"keeper takes no arguments: drivers start it");
     }
     keeper::run()
+}
+
+/// Runs a driver beside the JVM that started this process.
+pub(crate) fn sidecar(args: SidecarArgs) -> ExitCode {
+    in_runtime(async {
+        sidecar::run(args).await.map_err(Failure::failed)?;
+        Ok(exit::STOPPED)
+    })
+}
+
+/// Stands for that JVM below the keeper.
+pub(crate) fn stand_in(socket: &Path, address_file: &Path) -> ExitCode {
+    match sidecar::stand_in(socket, address_file) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => fail(exit::FAILED, &format!("lost the sidecar: {error}")),
+    }
 }
 
 /// Runs the embedded store of a data folder.

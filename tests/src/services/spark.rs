@@ -1,26 +1,57 @@
-//! Spark standalone: a master and a worker, out of the PySpark of a Python environment.
+//! Spark standalone: masters and workers, out of the PySpark of a Python environment.
 
 use super::Kept;
 use crate::api::Api;
 use crate::hosts::Host;
-use crate::http::Client;
+use crate::http::{Call, Client};
 use crate::running::{Running, run};
 use crate::{Outcome, ports, trouble};
+use serde_json::Value;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Two JVMs, one after the other, on a busy machine.
-const UP_WITHIN: Duration = Duration::from_secs(90);
+/// A JVM on the busiest machine.
+const UP_WITHIN: Duration = Duration::from_secs(180);
 
-/// The two servers, which end when this is dropped.
+/// A master and a worker, which end when this is dropped.
 #[derive(Debug)]
 pub struct Standalone {
     address: String,
-    pages: String,
-    master: Running,
-    worker: Running,
+    /// The master.
+    pub master: Master,
+    /// Its worker, with 2 cores.
+    pub worker: Worker,
+}
+
+/// The ports of a master. All masters of a cluster have the same, on different addresses.
+#[derive(Clone, Copy, Debug)]
+pub struct Ports {
+    /// That of `spark.master`.
+    pub rpc: u16,
+    /// For submissions.
+    pub rest: u16,
+    /// The web UI.
+    pub ui: u16,
+}
+
+/// A master, which ends when this is dropped.
+#[derive(Debug)]
+pub struct Master {
+    address: Ipv4Addr,
+    /// Where it listens.
+    pub ports: Ports,
+    /// Its JVM.
+    pub process: Running,
+}
+
+/// A worker, which ends when this is dropped; its drivers and executors follow it.
+#[derive(Debug)]
+pub struct Worker {
+    /// Its JVM.
+    pub process: Running,
 }
 
 impl Standalone {
@@ -30,46 +61,11 @@ impl Standalone {
     /// # Errors
     /// That Python has no PySpark, there is no Java, or a server does not come up.
     pub async fn start(python: &Path, host: &Host, folder: &Path) -> Outcome<Self> {
-        let home = home(python)?;
-        let free = ports::free(3)?;
-        let address = host.address();
-        let url = format!("spark://{address}:{}", free[0]);
-        let pages = format!("http://{address}:{}", free[1]);
-        let class = |name: &str| {
-            let mut command = host.command(&home.join("bin/spark-class"));
-            command
-                .arg(format!("org.apache.spark.deploy.{name}"))
-                .args(["--host", &address.to_string(), "--webui-port"])
-                .env("SPARK_HOME", &home)
-                .env("SPARK_LOCAL_IP", address.to_string())
-                .env("SPARK_DAEMON_MEMORY", "256m")
-                // It also marks them as ours in their command lines.
-                .env("SPARK_DAEMON_JAVA_OPTS", format!("-Djava.io.tmpdir={}", folder.display()))
-                .process_group(0);
-            command
-        };
-        let mut master = class("master.Master");
-        master.arg(free[1].to_string());
-        master.args(["--port", &free[0].to_string()]);
-        let mut master = Running::start(master, folder, "master")?;
-        let page = Api::new(Client::new((address, free[1]).into()));
-        super::serving("Spark's master", &mut master, UP_WITHIN, async || {
-            look(&page, |state| state["status"] == "ALIVE").await
-        })
-        .await?;
-        let mut worker = class("worker.Worker");
-        worker
-            .arg(free[2].to_string())
-            .args(["--cores", "2", "--memory", "1g"]);
-        worker.arg("--work-dir").arg(folder.join("work")).arg(&url);
-        let mut worker = Running::start(worker, folder, "worker")?;
-        super::serving("Spark's worker", &mut worker, UP_WITHIN, async || {
-            look(&page, |state| state["aliveworkers"] == 1).await
-        })
-        .await?;
+        let master = Master::start(python, host, folder, Ports::free()?, None).await?;
+        let address = Master::url(&[&master]);
+        let worker = Worker::start(python, host, folder, &address, 2).await?;
         Ok(Self {
-            address: url,
-            pages,
+            address,
             master,
             worker,
         })
@@ -84,14 +80,192 @@ impl Standalone {
     /// Lets both run on.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
+        let pages = format!("http://{}:{}", self.master.address, self.master.ports.ui);
         vec![
-            Kept::new("spark master", self.address, self.master),
-            Kept::new("spark worker", self.pages, self.worker),
+            Kept::new("spark master", self.address, self.master.process),
+            Kept::new("spark worker", pages, self.worker.process),
         ]
     }
 }
 
-async fn look(page: &Api, good: impl Fn(&serde_json::Value) -> bool) -> Result<(), String> {
+impl Ports {
+    /// Three that are free.
+    ///
+    /// # Errors
+    /// The system has none left.
+    pub fn free() -> Outcome<Self> {
+        let free = ports::free(3)?;
+        Ok(Self {
+            rpc: free[0],
+            rest: free[1],
+            ui: free[2],
+        })
+    }
+
+    /// What a server's configuration needs for cluster mode with these ports.
+    #[must_use]
+    pub fn settings(&self) -> String {
+        let Self { rest, ui, .. } = self;
+        format!("spark.context-settings.spark.master {{ rest.port = {rest}, ui.port = {ui} }}\n")
+    }
+}
+
+impl Master {
+    /// Starts one and waits until its web UI answers. With `zookeeper` it may be a standby.
+    ///
+    /// # Errors
+    /// That Python has no PySpark, there is no Java, or it does not come up.
+    pub async fn start(
+        python: &Path,
+        host: &Host,
+        folder: &Path,
+        ports: Ports,
+        zookeeper: Option<&str>,
+    ) -> Outcome<Self> {
+        Self::start_at(python, (host, host.address()), folder, ports, zookeeper).await
+    }
+
+    /// The same on another address of a host, as 127.0.0.2.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_at(
+        python: &Path,
+        (host, address): (&Host, Ipv4Addr),
+        folder: &Path,
+        ports: Ports,
+        zookeeper: Option<&str>,
+    ) -> Outcome<Self> {
+        let rest = ports.rest;
+        let mut options =
+            format!("-Dspark.master.rest.enabled=true -Dspark.master.rest.port={rest}");
+        if let Some(servers) = zookeeper {
+            options.push_str(&format!(
+                " -Dspark.deploy.recoveryMode=ZOOKEEPER -Dspark.deploy.zookeeper.url={servers} \
+                 -Dcurator-default-session-timeout=15000"
+            ));
+        }
+        let mut command = daemon(python, (host, address), folder, "master.Master", &options)?;
+        command.args(["--port", &ports.rpc.to_string()]);
+        command.args(["--webui-port", &ports.ui.to_string()]);
+        let mut process = Running::start(command, folder, &format!("master-{address}"))?;
+        let page = Api::new(Client::new((address, ports.ui).into()));
+        super::serving("Spark's master", &mut process, UP_WITHIN, async || {
+            look(&page, |state| {
+                zookeeper.is_some() || state["status"] == "ALIVE"
+            })
+            .await
+        })
+        .await?;
+        Ok(Self {
+            address,
+            ports,
+            process,
+        })
+    }
+
+    /// `spark.master` for these masters.
+    #[must_use]
+    pub fn url(masters: &[&Self]) -> String {
+        let address = |master: &&Self| format!("{}:{}", master.address, master.ports.rpc);
+        let addresses: Vec<String> = masters.iter().map(address).collect();
+        format!("spark://{}", addresses.join(","))
+    }
+
+    /// Where it takes submissions.
+    #[must_use]
+    pub fn rest_address(&self) -> SocketAddr {
+        (self.address, self.ports.rest).into()
+    }
+
+    /// A client of its web UI.
+    #[must_use]
+    pub fn ui(&self) -> Api {
+        Api::new(Client::new((self.address, self.ports.ui).into()))
+    }
+
+    /// Its status, workers, applications and drivers.
+    ///
+    /// # Errors
+    /// It does not answer.
+    pub async fn overview(&self) -> Outcome<Value> {
+        Ok(self.ui().get("/json/").await?.expect(&[200])?.json())
+    }
+
+    /// Kills a driver, as an operator of Spark does.
+    ///
+    /// # Errors
+    /// It does not answer.
+    pub async fn kill_driver(&self, id: &str) -> Outcome<()> {
+        let call = Call::post(format!("/v1/submissions/kill/{id}"), "");
+        let reply = Client::new(self.rest_address()).call(call).await?;
+        reply.expect(&[200]).map(drop)
+    }
+}
+
+impl Worker {
+    /// Starts one with 1 GiB a core, and waits until it has registered with a master of `url`.
+    ///
+    /// # Errors
+    /// That Python has no PySpark, there is no Java, or it does not come up.
+    pub async fn start(
+        python: &Path,
+        host: &Host,
+        folder: &Path,
+        url: &str,
+        cores: u32,
+    ) -> Outcome<Self> {
+        let (address, port) = (host.address(), ports::free(1)?[0]);
+        let mut command = daemon(python, (host, address), folder, "worker.Worker", "")?;
+        command.args(["--webui-port", &port.to_string()]);
+        command.args([
+            "--cores",
+            &cores.to_string(),
+            "--memory",
+            &format!("{cores}g"),
+        ]);
+        command.arg("--work-dir").arg(folder.join("work")).arg(url);
+        let mut process = Running::start(command, folder, &format!("worker-{address}"))?;
+        let page = Api::new(Client::new((address, port).into()));
+        super::serving("Spark's worker", &mut process, UP_WITHIN, async || {
+            look(&page, |state| {
+                state["masterurl"]
+                    .as_str()
+                    .is_some_and(|url| !url.is_empty())
+            })
+            .await
+        })
+        .await?;
+        Ok(Self { process })
+    }
+}
+
+fn daemon(
+    python: &Path,
+    (host, address): (&Host, Ipv4Addr),
+    folder: &Path,
+    class: &str,
+    options: &str,
+) -> Outcome<Command> {
+    let home = home(python)?;
+    // The folder also marks them as ours in their command lines.
+    let options = format!(
+        "-Djava.io.tmpdir={} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC {options}",
+        folder.display()
+    );
+    let mut command = host.command(&home.join("bin/spark-class"));
+    command
+        .arg(format!("org.apache.spark.deploy.{class}"))
+        .args(["--host", &address.to_string()])
+        .env("SPARK_HOME", &home)
+        .env("SPARK_LOCAL_IP", address.to_string())
+        .env("SPARK_DAEMON_MEMORY", "256m")
+        .env("SPARK_DAEMON_JAVA_OPTS", options)
+        .process_group(0);
+    Ok(command)
+}
+
+async fn look(page: &Api, good: impl Fn(&Value) -> bool) -> Result<(), String> {
     let reply = page
         .get("/json/")
         .await

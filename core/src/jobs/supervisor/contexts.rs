@@ -158,6 +158,7 @@ impl Supervisor {
             local.verify_at = None;
             local.kill_at = None;
             local.over = None;
+            local.waiting = None;
         }
     }
 
@@ -180,10 +181,12 @@ impl Supervisor {
         if let Some(error) = over {
             self.end_attempt(node, id, records, ContextState::Error, Some(error));
         } else if node.now() >= late {
-            let error = JobError::new(
-                "java.lang.RuntimeException",
-                "Context failed to connect back within initialization time",
-            );
+            let mut message =
+                "Context failed to connect back within initialization time".to_owned();
+            if let Some(waiting) = &self.local(id).waiting {
+                message = format!("{message} (forked-jvm-init-timeout): it was {waiting}");
+            }
+            let error = JobError::new("java.lang.RuntimeException", message);
             self.end_attempt(node, id, records, ContextState::Error, Some(error));
         } else if *launcher == *node.me() {
             if launched != Some(intent.number) {

@@ -18,6 +18,7 @@ mod view;
 use crate::cluster::Pending;
 use crate::identity::{CallId, ContextId};
 use crate::input::{EffectReport, Verdict};
+use crate::jobs::application::WAITING_FOR;
 use crate::jobs::contacts::Contacts;
 use crate::jobs::purpose::{NodeHandle, Purpose, SupervisorOp};
 use crate::once::Once;
@@ -138,6 +139,16 @@ impl Supervisor {
     }
 
     pub(crate) fn reported(&mut self, node: &NodeHandle<'_>, report: &EffectReport) {
+        if let EffectReport::Verified {
+            context,
+            driver: None,
+            last_output,
+            ..
+        } = report
+            && last_output.starts_with(WAITING_FOR)
+        {
+            self.local(context).waiting = Some(last_output.clone());
+        }
         match report {
             EffectReport::Launched {
                 context,

@@ -4,6 +4,7 @@ use super::Supervisor;
 use super::contexts::ContextRecords;
 use crate::identity::{CallId, ContextId, Identity};
 use crate::input::{EffectReport, Verdict};
+use crate::jobs::application::is_cluster_mode;
 use crate::jobs::purpose::NodeHandle;
 use crate::jobs::settings::ContextSettings;
 use crate::output::{Effect, Output};
@@ -47,7 +48,10 @@ impl Supervisor {
         let settings = ContextSettings::parse(&context.settings);
         let mut launcher = node.me().clone();
         // A gateway of release 0.1 gives no placement; the holder launches such a driver itself.
-        if let Some(placement) = settings.text("doyen.placement") {
+        // M1: so it does in cluster mode, where the cluster manager chooses the host.
+        if let Some(placement) = settings.text("doyen.placement")
+            && !is_cluster_mode(&context.settings)
+        {
             launcher = self.choose(node, context, placement).clone();
             let server = launcher.address.to_string();
             self.placer

@@ -27,6 +27,8 @@ pub(super) struct Progress {
     pub(super) kill_at: Option<Time>,
     /// Proof of the attempt's death, or the failure of its launch: why it is over.
     pub(super) over: Option<JobError>,
+    /// What the launcher last said that the launch waits for (M1).
+    pub(super) waiting: Option<String>,
     pub(super) busy: bool,
     pub(super) retry_at: Option<Time>,
     pub(super) ending: Option<Ending>,

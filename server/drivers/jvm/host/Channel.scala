@@ -33,6 +33,8 @@ private[doyen] final class Channel(addressFile: String) {
   def send(event: String, fields: (String, Any)*): Unit =
     write(mapper.writeValueAsBytes(toJava(fields.toMap + ("event" -> event))))
 
+  def close(): Unit = socket.close()
+
   private def write(line: Array[Byte]): Unit = synchronized {
     // The reading thread notices that the driver is gone, and ends the JVM.
     try socket.getOutputStream.write(line :+ '\n'.toByte)

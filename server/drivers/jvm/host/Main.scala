@@ -16,19 +16,22 @@ import org.apache.spark.util.MutableURLClassLoader
 
 /** The JVM of one context. It is a Spark application that lives as long as its driver. */
 object Main {
-  def main(arguments: Array[String]): Unit = {
-    val channel = new Channel(arguments(0))
-    for (start <- channel.receive()) {
+  def main(arguments: Array[String]): Unit = sys.exit(run(arguments(0)))
+
+  /** Serves the driver that the file names; returns the exit code. */
+  private[host] def run(addressFile: String): Int = {
+    val channel = new Channel(addressFile)
+    try channel.receive().fold(0) { start =>
       val host =
-        try new Host(channel, start)
+        try Some(new Host(channel, start))
         catch {
           case error: Throwable =>
             channel.send("ended", "error" -> startError(error))
-            sys.exit(1)
+            None
         }
-      host.serve()
-    }
-    sys.exit(0)
+      host.foreach(_.serve())
+      if (host.isDefined) 0 else 1
+    } finally channel.close()
   }
 
   private def startError(thrown: Throwable): Map[String, String] = {

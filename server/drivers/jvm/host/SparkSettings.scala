@@ -21,8 +21,9 @@ private[doyen] object SparkSettings {
     val siteHasMaster =
       Internals.siteDefaults.contains("spark.master") || sys.env.contains("MASTER")
     start.optional("default_master").filter(_ => !siteHasMaster).foreach(conf.setMaster)
-    if (Internals.siteDefaults.get("spark.submit.deployMode").contains("cluster")) {
-      warn("spark.submit.deployMode of spark-defaults.conf is ignored: drivers run in client mode")
+    val mode = "spark.submit.deployMode"
+    if (Internals.siteDefaults.get(mode).contains("cluster") && conf.get(mode, "") != "cluster") {
+      warn(s"$mode of spark-defaults.conf is ignored: set it in Doyen's configuration")
     }
     for ((key, value) <- start.map("defaults")) conf.setIfMissing(key, value)
     JobOutput.defaultLevel.foreach(conf.setIfMissing("spark.log.level", _))

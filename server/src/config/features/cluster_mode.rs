@@ -1,13 +1,146 @@
-//! Spark's cluster deploy mode: keys and settings.
+//! Spark's cluster deploy mode: its keys, and the configuration that drivers on workers get.
 
-use crate::config::checks::Context;
-use crate::config::key::KeyDoc;
+use crate::config::checks::{self, Context};
+use crate::config::key::{KeyDoc, Kind};
+use crate::config::keys::{key, key_table};
+use crate::config::{Settings, defaults, parse_file};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-pub(super) const KEYS: &[KeyDoc] = &[];
+const STAGING_PORT: &str = "doyen.cluster-mode.staging-port";
+const WORK_DIR: &str = "doyen.cluster-mode.work-dir";
+const PROGRAMS_DIR: &str = "doyen.cluster-mode.programs-dir";
+
+/// What only servers use. These keys, and the files that they name, never leave a server's host.
+const SERVERS_ONLY: &[&str] = &[
+    "akka.http.server.ssl-encryption",
+    "doyen.cluster-mode",
+    "doyen.token-file",
+    "spark.contexts",
+];
+/// The blocks that a driver reads; any other one stays on the server.
+const SHIPPED_BLOCKS: [&str; 4] = ["akka", "custom-downing", "doyen", "spark"];
+
+pub(super) const KEYS: &[KeyDoc] = &[
+    key(
+        STAGING_PORT,
+        Kind::Port,
+        "0",
+        "Port on this server's cluster address from which workers fetch a driver's files; 0 picks \
+         a free one. It opens at the first launch in cluster mode.",
+    ),
+    key(
+        WORK_DIR,
+        Kind::Name,
+        "\"/tmp\"",
+        "Directory on workers in which a driver keeps its files while it runs.",
+    ),
+    key(
+        PROGRAMS_DIR,
+        Kind::Path,
+        "",
+        "Directory with builds of this release for workers, named doyen-x86_64 and doyen-aarch64. \
+         Unset: workers get the server's own program.",
+    ),
+];
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterModeSettings {}
+pub(crate) struct ClusterModeSettings {
+    pub(crate) staging_port: u16,
+    pub(crate) work_dir: PathBuf,
+    pub(crate) programs_dir: Option<PathBuf>,
+}
 
-pub(super) fn read(_context: &mut Context<'_>) -> ClusterModeSettings {
-    ClusterModeSettings {}
+pub(super) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
+    let values = context.values;
+    let master = values.text("spark.master");
+    if values.text("spark.submit.deployMode") == "cluster" && master.starts_with("local") {
+        let message = format!(
+            "spark.master is {master}, which has no cluster mode: each context must set its own \
+             master, or spark.submit.deployMode=client"
+        );
+        context.note("spark.submit.deployMode", &message);
+    }
+    let work_dir = PathBuf::from(values.text(WORK_DIR));
+    if work_dir.is_relative() {
+        let message = format!("found `{}`, expected an absolute path", work_dir.display());
+        context.refuse(WORK_DIR, message);
+    }
+    let programs_dir = checks::path(context, PROGRAMS_DIR);
+    if let Some(folder) = programs_dir.as_ref().filter(|folder| !folder.is_dir()) {
+        context.refuse(
+            PROGRAMS_DIR,
+            format!("{} is not a directory", folder.display()),
+        );
+    }
+    ClusterModeSettings {
+        staging_port: values.port(STAGING_PORT),
+        work_dir,
+        programs_dir,
+    }
+}
+
+/// A server's configuration for a driver on another host. No `Debug`: it may hold secrets.
+pub(crate) struct DriverConfig {
+    /// With includes and substitutions resolved.
+    pub(crate) tree: Value,
+    /// The files that it names, by key.
+    pub(crate) files: BTreeMap<String, PathBuf>,
+}
+
+impl DriverConfig {
+    /// Reads the server's file again, as a driver on the server's host does.
+    pub(crate) fn of(settings: &Settings) -> Result<Self, String> {
+        let mut environment = defaults::variables();
+        environment.extend(settings.environment.clone());
+        let overrides = settings.overrides_of_drivers();
+        let document = parse_file(settings.config_file.as_deref(), &overrides, &environment)
+            .map_err(|(_, fault)| format!("cannot read the configuration: {}", fault.message))?;
+        let mut tree = document.root.to_json();
+        if let Some(blocks) = tree.as_object_mut() {
+            blocks.retain(|name, _| SHIPPED_BLOCKS.contains(&name.as_str()));
+        }
+        for (block, name) in SERVERS_ONLY.iter().filter_map(|key| key.rsplit_once('.')) {
+            if let Some(Value::Object(block)) = tree.pointer_mut(&pointer(block)) {
+                block.remove(name);
+            }
+        }
+        let paths = key_table().into_iter().filter(|row| row.kind == Kind::Path);
+        let files = paths.filter_map(|row| {
+            let path = PathBuf::from(tree.pointer(&pointer(row.key))?.as_str()?);
+            path.is_file().then(|| (row.key.to_owned(), path))
+        });
+        let files = files.collect();
+        Ok(Self { tree, files })
+    }
+}
+
+fn pointer(key: &str) -> String {
+    format!("/{}", key.replace('.', "/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_driver_gets_resolved_values_and_named_files_but_nothing_of_the_http_side() {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, password] = ["site.conf", "password"].map(|name| folder.path().join(name));
+        std::fs::write(&password, "secret").unwrap();
+        let text = format!(
+            "base = {:?}\nspark.contexts.a.b = 1\n\
+             doyen {{ data-dir = ${{base}}, store = postgres, postgres.url = \"postgres://u@h/d\"\n\
+             postgres.password-file = ${{base}}/password }}",
+            folder.path()
+        );
+        std::fs::write(&file, text).unwrap();
+        let (settings, _) = Settings::load(Some(&file)).unwrap();
+        let config = DriverConfig::of(&settings).unwrap();
+        let expected = [("doyen.postgres.password-file".to_owned(), password)];
+        assert_eq!(config.files, expected.into());
+        assert_eq!(config.tree["doyen"]["store"], "postgres");
+        assert!(config.tree["base"].is_null() && config.tree["spark"]["contexts"].is_null());
+    }
 }

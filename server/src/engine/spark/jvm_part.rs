@@ -41,6 +41,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "api/SparkJob.scala",
     "api/Util.scala",
     "host/Application.scala",
+    "host/Bootstrap.scala",
     "host/Channel.scala",
     "host/ClassCheck.scala",
     "host/Errors.scala",
@@ -139,7 +140,7 @@ impl<'a> JvmFolders<'a> {
     ///
     /// # Errors
     /// The build fails.
-    pub(super) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+    pub(crate) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
         let found = self
             .libraries()
             .map(|library| self.existing(library.name()));

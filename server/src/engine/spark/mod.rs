@@ -12,11 +12,12 @@ mod host;
 mod installation;
 mod jvm_job;
 mod jvm_part;
+pub(crate) mod placed;
 mod python;
 mod submit;
 
 pub(crate) use installation::Installation;
-pub(crate) use jvm_part::JvmFolders;
+pub(crate) use jvm_part::{JvmFolders, JvmPart};
 
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
@@ -26,6 +27,7 @@ use conf::SparkConf;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::orphans::settings_object;
 use host::{Host, Ready, Rendezvous};
+use placed::Placed;
 use python::{Python, PythonJobs};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -62,6 +64,8 @@ pub(super) struct SparkEngine {
     host: Arc<Host>,
     /// `None` if the context's factory admits no Python jobs.
     python: Option<Arc<PythonJobs>>,
+    /// Whether a cluster manager has placed the JVM.
+    is_placed: bool,
 }
 
 /// The copies of a job's binaries, each with the binary's name.
@@ -75,15 +79,12 @@ impl SparkEngine {
     /// Starts the JVM; returns when the SparkContext is there.
     pub(super) async fn start(base: &EngineBase) -> Result<Self, JobError> {
         let python = Python::of(base).map_err(failed)?;
-        let (settings, environment) = (&base.settings, &base.environment);
-        let spark = python.find_spark(base).await.map_err(|why| {
-            failed(format!(
-                "{why} A context with the setting doyen.engine = process needs no Spark."
-            ))
-        })?;
-        let folders = JvmFolders::new(settings, &base.setup.data_dir, &spark, environment);
-        let part = folders.prepare(&|step| tracing::info!("{step}")).await;
-        let part = part.map_err(|e| failed(format!("Doyen's JVM part cannot be built: {e}")))?;
+        let settings = &base.settings;
+        let placed = Placed::of_this_driver().map_err(failed)?;
+        let (spark, part) = match &placed {
+            Some(placed) => placed.installed(),
+            None => installed(base, &python).await?,
+        };
         let mut conf = SparkConf::of(settings, &base.setup.defaults.spark_master);
         conf.set_if_missing("spark.app.name", &base.context.name);
         let submission = Submission {
@@ -93,7 +94,8 @@ impl SparkEngine {
             conf: &conf,
             python: &python,
         };
-        let (host, ready) = connect(&submission).await.map_err(|error| JobError {
+        let connected = connect(&submission, placed.as_ref()).await;
+        let (host, ready) = connected.map_err(|error| JobError {
             message: match error.error_class.as_str() {
                 "doyen.EngineFailed" => conf.blame(&error.message),
                 _ => error.message,
@@ -111,13 +113,17 @@ impl SparkEngine {
             python: ready.admits_python.then_some(python),
             application_id: ready.application_id,
             url: ready.url,
+            is_placed: placed.is_some(),
             host,
         })
     }
 
     /// Returns when the JVM or its context is gone, with why.
     pub(super) async fn ended(&self) -> JobError {
-        self.host.ended().await
+        match self.host.ended().await {
+            error if self.is_placed => placed::without_exit_code(error),
+            error => error,
+        }
     }
 
     /// Frees the room of a copy that no job will use again.
@@ -208,15 +214,43 @@ fn entries(copies: &[(String, UsedCopy)]) -> Value {
     copies.iter().map(entry).collect()
 }
 
-async fn connect(submission: &Submission<'_>) -> Result<(Host, Ready), JobError> {
+/// This host's Spark, and the JVM part built for it.
+async fn installed(
+    base: &EngineBase,
+    python: &Python,
+) -> Result<(Installation, JvmPart), JobError> {
+    let spark = python.find_spark(base).await.map_err(|why| {
+        failed(format!(
+            "{why} A context with the setting doyen.engine = process needs no Spark."
+        ))
+    })?;
+    let folders = JvmFolders::new(
+        &base.settings,
+        &base.setup.data_dir,
+        &spark,
+        &base.environment,
+    );
+    let part = folders.prepare(&|step| tracing::info!("{step}")).await;
+    let part = part.map_err(|e| failed(format!("Doyen's JVM part cannot be built: {e}")))?;
+    Ok((spark, part))
+}
+
+async fn connect(
+    submission: &Submission<'_>,
+    placed: Option<&Placed>,
+) -> Result<(Host, Ready), JobError> {
     let base = submission.base;
-    let start = submission.start_message().await?;
+    let mut start = submission.start_message().await?;
     let rendezvous = Rendezvous::open(&base.folder.temporary()).await;
     let rendezvous = rendezvous.map_err(|e| failed(format!("cannot listen for the JVM: {e}")))?;
-    let jvm = base
-        .keeper
-        .child(submission.child(rendezvous.file())?)
-        .await;
+    let child = match placed {
+        Some(placed) => {
+            placed.complete(&mut start);
+            placed.stand_in(base, rendezvous.file())
+        }
+        None => submission.child(rendezvous.file())?,
+    };
+    let jvm = base.keeper.child(child).await;
     Host::connect(rendezvous, jvm, start, &base.folder).await
 }
 

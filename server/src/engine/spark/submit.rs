@@ -25,7 +25,7 @@ const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";
 pub(super) const PYTHON_FACTORIES: &str = "spark.jobserver.python.";
 /// After a real `OutOfMemoryError` any of Spark's threads may be dead, so the JVM ends. The JVM's
 /// own caches refer softly to the classes of a replaced jar, by default for a quarter of an hour.
-const JAVA_OPTIONS: &str =
+pub(super) const JAVA_OPTIONS: &str =
     "-XX:-UsePerfData -XX:+ExitOnOutOfMemoryError -XX:SoftRefLRUPolicyMSPerMB=20";
 
 /// Everything that the start of one JVM depends on.
@@ -46,7 +46,7 @@ impl Submission<'_> {
             .filter(|m| *m != "client")
         {
             return Err(failed(format!(
-                "the setting spark.submit.deployMode is {mode}: drivers run in client mode only"
+                "the setting spark.submit.deployMode is {mode}: expected client or cluster"
             )));
         }
         let mut arguments = ["--class", "doyen.host.Main", "--deploy-mode", "client"]
@@ -201,7 +201,7 @@ impl Submission<'_> {
 }
 
 /// Whether a setting goes to the JVM over its connection, and not on the command line.
-fn is_late(key: &str) -> bool {
+pub(super) fn is_late(key: &str) -> bool {
     is_secret(key) || !key.starts_with("spark.")
 }
 

@@ -1,0 +1,86 @@
+//! The Spark clusters that this server has dealt with lately, and their lists of applications.
+
+use super::manager::{Application, Manager, Target};
+use super::managers;
+use crate::engine::held;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// All launches and checks share a list for so long.
+const LIST_FRESH_FOR: Duration = Duration::from_millis(900);
+/// A cluster without applications of ours is no longer polled after so long.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
+
+type Listing = Result<Vec<Application>, String>;
+
+/// One Spark cluster.
+pub(super) struct Cluster {
+    pub(super) manager: Arc<dyn Manager>,
+    listed: tokio::sync::Mutex<Option<(Instant, Listing)>>,
+    used: Mutex<Instant>,
+}
+
+/// By the names of their managers.
+#[derive(Default)]
+pub(super) struct Clusters(Mutex<BTreeMap<String, Arc<Cluster>>>);
+
+impl Clusters {
+    /// The cluster of a target, and a manager with this target's own settings to submit with.
+    pub(super) fn of(&self, target: &Target) -> Result<(Arc<Cluster>, Arc<dyn Manager>), String> {
+        let manager = managers::of(target)?;
+        let cluster = Arc::new(Cluster {
+            manager: Arc::clone(&manager),
+            listed: tokio::sync::Mutex::default(),
+            used: Mutex::new(Instant::now()),
+        });
+        let mut known = held(&self.0);
+        let known = known
+            .entry(manager.name())
+            .or_insert_with(|| Arc::clone(&cluster));
+        // Its manager may have had wrong credentials.
+        if known
+            .listed
+            .try_lock()
+            .is_ok_and(|last| matches!(*last, Some((_, Err(_)))))
+        {
+            *known = cluster;
+        }
+        known.touch();
+        Ok((Arc::clone(known), manager))
+    }
+
+    pub(super) fn in_use(&self) -> Vec<Arc<Cluster>> {
+        let mut known = held(&self.0);
+        known.retain(|_, cluster| held(&cluster.used).elapsed() < FORGET_AFTER);
+        known.values().cloned().collect()
+    }
+}
+
+impl Cluster {
+    pub(super) fn touch(&self) {
+        *held(&self.used) = Instant::now();
+    }
+
+    pub(super) async fn applications(&self) -> Listing {
+        let mut listed = self.listed.lock().await;
+        match &*listed {
+            Some((at, listing)) if at.elapsed() < LIST_FRESH_FOR => listing.clone(),
+            Some(_) | None => {
+                let listing = self.manager.applications().await;
+                *listed = Some((Instant::now(), listing.clone()));
+                listing
+            }
+        }
+    }
+
+    /// Kills it; a failure is logged, and the next round of the reaper tries again.
+    pub(super) async fn kill(&self, application: &Application, why: &str) {
+        let (id, cluster) = (&application.id, self.manager.name());
+        match self.manager.kill(application).await {
+            Ok(()) => tracing::info!(application = id, cluster, "killed an application: {why}"),
+            Err(error) => tracing::warn!(application = id, cluster, "cannot kill yet: {error}"),
+        }
+    }
+}

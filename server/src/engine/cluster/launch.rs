@@ -1,0 +1,297 @@
+//! One launch in cluster mode, from its submission until a driver owns the context or the launch
+//! is abandoned (rule M1).
+
+use super::clusters::Cluster;
+use super::launcher::ClusterMode;
+use super::manager::{Application, State, Submission, SubmitError, Tag};
+use super::package::{Content, LaunchSecret, Package, SECRET};
+use super::reach::Needs;
+use super::staging::{HOST_JAR, Offer, Staged, Staging};
+use crate::config::BinaryKind;
+use crate::config::features::cluster_mode::DriverConfig;
+use crate::engine::environment::{ATTEMPT, mark};
+use crate::engine::held;
+use crate::engine::settings::Settings;
+use crate::engine::spark::{Installation, JvmFolders, JvmPart, placed};
+use doyen_core::identity::{ClusterId, ContextId, Incarnation};
+use doyen_core::input::EffectReport;
+use doyen_core::jobs::application::Standing;
+use doyen_core::records::context::{ContextRecord, IntentNumber};
+use doyen_core::records::job::JobError;
+use doyen_core::records::key::Layout;
+use doyen_core::records::transaction::Query;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// A submission that the manager has not listed for so long is replaced by a new one.
+const SUBMIT_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// See the module.
+pub(super) struct Launch {
+    mode: Arc<ClusterMode>,
+    context: ContextId,
+    name: String,
+    intent: IntentNumber,
+    settings: Settings,
+}
+
+/// What all submissions of a launch have in common.
+struct Prepared {
+    cluster: ClusterId,
+    spark: Installation,
+    part: JvmPart,
+    needs: Needs,
+    submitted: BTreeMap<String, String>,
+    withheld: BTreeMap<String, String>,
+}
+
+/// Why a submission is no longer followed.
+enum Followed {
+    /// A driver owns the context, or none is wanted any more.
+    Over,
+    /// The manager does not know it.
+    Missing,
+}
+
+impl Launch {
+    pub(super) fn new(
+        mode: Arc<ClusterMode>,
+        context: &ContextRecord,
+        intent: IntentNumber,
+        settings: Settings,
+    ) -> Self {
+        let launch = Self {
+            mode,
+            context: context.id.clone(),
+            name: context.name.clone(),
+            intent,
+            settings,
+        };
+        launch.waits_for("the server to build Doyen's JVM part".to_owned());
+        launch
+    }
+
+    pub(super) async fn run(self, reports: mpsc::Sender<EffectReport>) {
+        let error = self.submit().await.err().map(|why| {
+            let (why, output) = why.split_once('\n').unwrap_or((&why, ""));
+            let what = format!("the driver of `{}` was not started: {why}", self.name);
+            JobError {
+                stack: output.to_owned(),
+                ..JobError::new("doyen.LaunchFailed", what)
+            }
+        });
+        let report = EffectReport::Launched {
+            context: self.context.clone(),
+            intent: self.intent,
+            error,
+        };
+        let _ = reports.send(report).await;
+        held(&self.mode.waiting).remove(&(self.context, self.intent));
+    }
+
+    fn waits_for(&self, what: String) {
+        let key = (self.context.clone(), self.intent);
+        if held(&self.mode.waiting)
+            .insert(key, what.clone())
+            .is_some_and(|last| last != what)
+        {
+            tracing::info!(context = self.name, "the launch waits for {what}");
+        }
+    }
+
+    async fn submit(&self) -> Result<(), String> {
+        let setup = &self.mode.setup;
+        let id = setup.surroundings.borrow().cluster.clone();
+        let id = id.ok_or("this server knows no cluster yet")?;
+        let (target, spark) = self.mode.target(&self.settings).await?;
+        let needs = Needs::of(&setup.settings, setup.data_dir.clone());
+        needs.check_master(&target.master).await?;
+        let (cluster, manager) = self.mode.clusters.of(&target)?;
+        let folders = JvmFolders::new(&self.settings, &setup.data_dir, &spark, &target.environment);
+        let part = folders.prepare(&|step| tracing::info!("{step}")).await;
+        let part = part.map_err(|e| format!("Doyen's JVM part cannot be built: {e}"))?;
+        let (mut submitted, withheld) = placed::split_secrets(&target.properties);
+        submitted
+            .entry("spark.app.name".into())
+            .or_insert_with(|| self.name.clone());
+        let prepared = Prepared {
+            cluster: id,
+            spark,
+            part,
+            needs,
+            submitted,
+            withheld,
+        };
+        let (host, own) = (setup.settings.cluster.address.host(), &setup.own);
+        let open = || Staging::open(host, own.staging_port, own.programs_dir.clone());
+        let staging = self.mode.staging.get_or_try_init(open).await?;
+        self.waits_for("the cluster manager to accept the driver".to_owned());
+        loop {
+            let (offer, submission) = self.offer(staging, &prepared).map_err(|e| e.to_string())?;
+            if self.is_over(&prepared.cluster, submission.tag).await {
+                return Ok(());
+            }
+            match manager.submit(&submission).await {
+                Ok(()) => {}
+                Err(SubmitError::Refused(why)) => return Err(why),
+                Err(SubmitError::Unknown(why)) => {
+                    self.waits_for(format!("the cluster manager: {why}"));
+                }
+            }
+            match self
+                .follow(&prepared.cluster, &cluster, submission.tag, &offer)
+                .await?
+            {
+                Followed::Over => return Ok(()),
+                Followed::Missing => {}
+            }
+        }
+    }
+
+    async fn is_over(&self, id: &ClusterId, tag: Tag) -> bool {
+        let owner = Query::keys([Layout::new(id).owner(&self.context)]);
+        let found = self.mode.read(owner).await;
+        found.is_some_and(|found| tag.standing(id, &found) != Standing::Awaited)
+    }
+
+    async fn follow(
+        &self,
+        id: &ClusterId,
+        cluster: &Cluster,
+        tag: Tag,
+        offer: &Offer,
+    ) -> Result<Followed, String> {
+        let mut known_at = Instant::now();
+        loop {
+            sleep(POLL_EVERY).await;
+            let listed = cluster.applications().await;
+            if let Some(why) = offer.failure() {
+                return Err(why);
+            }
+            if self.is_over(id, tag).await {
+                return Ok(Followed::Over);
+            }
+            match listed.map(|all| all.into_iter().find(|app| app.tag == tag)) {
+                Err(why) => self.waits_for(format!("the cluster manager: {why}")),
+                Ok(Some(application)) if application.state.has_ended() => {
+                    let how = cluster.manager.diagnostics(&application).await;
+                    return Err(format!("its application {} ended: {how}", application.id));
+                }
+                Ok(Some(Application { id, detail, .. })) if offer.was_fetched() => {
+                    known_at = Instant::now();
+                    self.waits_for(format!("the driver of {id} ({detail}) to reach the store"));
+                }
+                Ok(Some(application)) => {
+                    known_at = Instant::now();
+                    self.waits_for(describe(&application));
+                }
+                Ok(None) if known_at.elapsed() >= SUBMIT_AGAIN_AFTER => {
+                    return Ok(Followed::Missing);
+                }
+                Ok(None) => {}
+            }
+        }
+    }
+
+    /// Each submission has a driver incarnation of its own, so at most one takes the context (E2).
+    fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
+        let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
+        let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
+        let mut files = by_name(prepared.part.libraries.iter().cloned());
+        let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip");
+        let package = Package {
+            libraries: files.keys().cloned().collect(),
+            pyspark: pyspark.keys().cloned().collect(),
+            ..self.package(prepared, driver)?
+        };
+        files.extend(pyspark);
+        files.insert(HOST_JAR.to_owned(), prepared.part.jar.clone());
+        let secret = LaunchSecret::draw()?;
+        let staged = Staged {
+            token: secret.token(),
+            files,
+            package: Some(secret.seal(&package)?),
+            failure: None,
+        };
+        let offer = staging.offer(tag, staged);
+        let environment = [(SECRET, secret.0), (ATTEMPT, mark(&self.context, driver))];
+        let submission = Submission {
+            tag,
+            jar: prepared.part.jar.clone(),
+            jar_url: format!("{}/{HOST_JAR}", offer.url),
+            staging_url: offer.url.clone(),
+            properties: prepared.submitted.clone(),
+            environment: environment
+                .map(|(name, value)| (name.to_owned(), value))
+                .into(),
+        };
+        Ok((offer, submission))
+    }
+
+    fn package(&self, prepared: &Prepared, driver: Incarnation) -> io::Result<Package> {
+        let setup = &self.mode.setup;
+        let config = DriverConfig::of(&setup.settings).map_err(io::Error::other)?;
+        let (mut variables, mut hadoop) = (setup.variables.clone(), BTreeMap::new());
+        if matches!(setup.settings.binaries, BinaryKind::Hdfs(_)) {
+            let folder = |name| std::env::var_os(name).map(PathBuf::from);
+            let home = || Some(folder("HADOOP_HOME")?.join("etc/hadoop"));
+            if let Some(folder) = folder("HADOOP_CONF_DIR").or_else(home) {
+                hadoop = files_of(&folder, "xml");
+            }
+            // The objects belong to the server's user, whoever runs the worker.
+            let user = std::env::var("HADOOP_USER_NAME").ok();
+            let user = user.or_else(|| whoami::username().ok());
+            variables.extend(user.map(|user| ("HADOOP_USER_NAME".to_owned(), user)));
+        }
+        let read = |files: BTreeMap<String, PathBuf>| -> io::Result<BTreeMap<String, Content>> {
+            let files = files.into_iter();
+            files
+                .map(|(name, path)| Ok((name, Content::read(&path)?)))
+                .collect()
+        };
+        Ok(Package {
+            cluster: prepared.cluster.clone(),
+            context: self.context.clone(),
+            intent: self.intent,
+            driver,
+            servers: setup.surroundings.borrow().servers.clone(),
+            config: config.tree,
+            files: read(config.files)?,
+            hadoop: read(hadoop)?,
+            variables,
+            withheld: prepared.withheld.clone(),
+            needs: prepared.needs.clone(),
+            work_dir: setup.own.work_dir.clone(),
+            spark_version: prepared.spark.version.clone(),
+            scala: prepared.spark.scala.clone(),
+            libraries: Vec::new(),
+            pyspark: Vec::new(),
+        })
+    }
+}
+
+/// What a launch with this application waits for.
+pub(super) fn describe(application: &Application) -> String {
+    let Application { id, detail, .. } = application;
+    match application.state {
+        State::Waiting => detail.clone(),
+        State::Running | State::Exited | State::Lost => format!("{id} ({detail}) to start"),
+    }
+}
+
+fn files_of(folder: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path());
+    by_name(paths.filter(|path| path.extension().is_some_and(|found| found == extension)))
+}
+
+fn by_name(paths: impl Iterator<Item = PathBuf>) -> BTreeMap<String, PathBuf> {
+    let named = |path: PathBuf| Some((path.file_name()?.to_str()?.to_owned(), path));
+    paths.filter_map(named).collect()
+}

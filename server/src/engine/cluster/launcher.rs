@@ -1,0 +1,271 @@
+//! A server's effects for contexts in cluster mode: launch, proof of death and kill
+//! (rules M1 and M3). All other effects pass on to the launcher of this host.
+
+use super::clusters::{Cluster, Clusters};
+use super::launch::{Launch, describe};
+use super::manager::{State, Target};
+use super::staging::Staging;
+use crate::config::Settings as ServerSettings;
+use crate::config::features::cluster_mode::ClusterModeSettings;
+use crate::engine::launcher::Surroundings;
+use crate::engine::settings::Settings;
+use crate::engine::spark::{Installation, JvmFolders, placed};
+use crate::engine::{environment, held};
+use async_trait::async_trait;
+use doyen_core::identity::{ContextId, Incarnation};
+use doyen_core::input::{EffectReport, Verdict};
+use doyen_core::jobs::application::{WAITING_FOR, is_cluster_mode};
+use doyen_core::output::Effect;
+use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
+use doyen_core::records::key::Layout;
+use doyen_core::records::transaction::{Query, ReadOutcome, Snapshot};
+use doyen_core::store::decode;
+use doyen_runtime::launcher::Launcher;
+use doyen_runtime::store::MetaDataDao;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OnceCell, mpsc, watch};
+
+/// From the JVM's exit until sidecar and keeper have ended everything beside it (rule M2).
+const PROOF_AFTER: Duration = Duration::from_secs(8);
+/// How long a REST request waits for the cluster manager's word on a launch.
+const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
+
+/// What cluster mode needs of its server.
+pub(crate) struct ClusterSetup {
+    pub(crate) settings: ServerSettings,
+    pub(crate) own: ClusterModeSettings,
+    pub(crate) data_dir: PathBuf,
+    /// The server's variables that drivers need.
+    pub(crate) variables: BTreeMap<String, String>,
+    pub(crate) metadata: Arc<dyn MetaDataDao>,
+    pub(crate) surroundings: watch::Receiver<Surroundings>,
+}
+
+/// Cluster mode of one server. It contacts nothing until a context or the configuration uses it.
+pub(crate) struct ClusterMode {
+    pub(super) setup: ClusterSetup,
+    pub(super) clusters: Clusters,
+    pub(super) staging: OnceCell<Staging>,
+    /// What each launch of this server waits for.
+    pub(super) waiting: Mutex<BTreeMap<(ContextId, IntentNumber), String>>,
+    /// Drivers whose proof of death is on its way.
+    proving: Mutex<BTreeSet<Incarnation>>,
+    /// By `spark.home`: finding PySpark starts a Python.
+    installations: Mutex<BTreeMap<Option<String>, Installation>>,
+}
+
+impl ClusterMode {
+    pub(crate) fn new(setup: ClusterSetup) -> Arc<Self> {
+        Arc::new(Self {
+            setup,
+            clusters: Clusters::default(),
+            staging: OnceCell::new(),
+            waiting: Mutex::default(),
+            proving: Mutex::default(),
+            installations: Mutex::default(),
+        })
+    }
+
+    /// What the start of a context waits for, as a noun phrase; `None` in client mode.
+    pub(crate) async fn waiting_for(&self, context: &ContextRecord) -> Option<String> {
+        if !matches!(
+            context.state,
+            ContextState::Started | ContextState::Restarting
+        ) {
+            return None;
+        }
+        if let Some(what) = self.launch_waits_for(&context.id) {
+            return Some(what);
+        }
+        let asked = async {
+            let cluster = self
+                .cluster_of(&cluster_settings(&context.settings)?)
+                .await?;
+            let applications = match cluster.applications().await {
+                Ok(applications) => applications,
+                Err(why) => return Some(format!("the cluster manager: {why}")),
+            };
+            let mut live = applications.iter().filter(|app| !app.state.has_ended());
+            live.find(|app| app.tag.is_for(&context.id)).map(describe)
+        };
+        tokio::time::timeout(DESCRIBE_WITHIN, asked).await.ok()?
+    }
+
+    fn launch_waits_for(&self, context: &ContextId) -> Option<String> {
+        let waiting = held(&self.waiting);
+        let mut launches = waiting.iter();
+        launches
+            .rfind(|((id, _), _)| id == context)
+            .map(|(_, what)| what.clone())
+    }
+
+    /// Where a context's driver runs, and this server's Spark for it.
+    pub(super) async fn target(
+        &self,
+        context: &Settings,
+    ) -> Result<(Target, Installation), String> {
+        let (server, environment) = (&self.setup.settings, environment::allowed());
+        let home = context.text("spark.home");
+        let known = held(&self.installations).get(&home).cloned();
+        let spark = match known.filter(|spark| spark.home.is_dir()) {
+            Some(spark) => spark,
+            None => Installation::find(context, &server.python, &environment)
+                .await
+                .map_err(|why| format!("cluster mode needs Spark on the servers too. {why}"))?,
+        };
+        held(&self.installations).insert(home, spark.clone());
+        let master = match server.is_set("spark.master") {
+            true => server.spark_master.as_str(),
+            false => "",
+        };
+        let properties = placed::properties(context, master, &spark, &environment)?;
+        let target = Target {
+            master: properties
+                .get("spark.master")
+                .unwrap_or(&server.spark_master)
+                .clone(),
+            properties,
+            environment,
+            spark_home: spark.home.clone(),
+            spark_version: spark.version.clone(),
+        };
+        Ok((target, spark))
+    }
+
+    async fn cluster_of(&self, context: &Settings) -> Option<Arc<Cluster>> {
+        let (target, _) = self.target(context).await.ok()?;
+        Some(self.clusters.of(&target).ok()?.0)
+    }
+
+    fn default_settings(&self) -> Option<Settings> {
+        cluster_settings(&self.setup.settings.context_defaults.to_string())
+    }
+
+    pub(super) async fn use_default_cluster(&self) {
+        if let Some(defaults) = self.default_settings() {
+            self.cluster_of(&defaults).await;
+        }
+    }
+
+    /// Compiles the JVM part at the server's start, so that it does not count against a launch.
+    pub(super) async fn build_ahead(&self) {
+        let Some(defaults) = self.default_settings() else {
+            return;
+        };
+        let built = async {
+            let (target, spark) = self.target(&defaults).await?;
+            let data_dir = &self.setup.data_dir;
+            let folders = JvmFolders::new(&defaults, data_dir, &spark, &target.environment);
+            let part = folders.prepare(&|step| tracing::info!("{step}")).await;
+            part.map_err(|error| error.to_string())
+        };
+        if let Err(why) = built.await {
+            tracing::warn!("contexts in cluster mode will not start: {why}");
+        }
+    }
+
+    pub(super) async fn read(&self, query: Query) -> Option<Snapshot> {
+        match self.setup.metadata.read(query).await {
+            ReadOutcome::Snapshot(found) => Some(found),
+            ReadOutcome::Failed { .. } => None,
+        }
+    }
+
+    /// Asks the context's cluster manager about a driver, after a kill if one is wanted. Returns
+    /// how the driver ended if that is proved.
+    async fn proof(&self, context: &ContextId, driver: Incarnation, kill: bool) -> Option<String> {
+        let layout = Layout::new(&self.setup.surroundings.borrow().cluster.clone()?);
+        let keys = [layout.context(context), layout.ended(context)];
+        let found = self.read(Query::keys(keys)).await?;
+        let (key, stored) = found.records.iter().next()?;
+        let record = decode::<ContextRecord>(key, "a context", stored)
+            .ok()?
+            .value;
+        let cluster = self
+            .cluster_of(&cluster_settings(&record.settings)?)
+            .await?;
+        let applications = cluster.applications().await.ok()?;
+        let application = applications.iter().find(|app| app.tag.driver() == driver)?;
+        if kill && !application.state.has_ended() {
+            cluster.kill(application, "its driver did not stop").await;
+        }
+        if application.state != State::Exited || !held(&self.proving).insert(driver) {
+            return None;
+        }
+        let (how, ()) = tokio::join!(
+            cluster.manager.diagnostics(application),
+            tokio::time::sleep(PROOF_AFTER)
+        );
+        held(&self.proving).remove(&driver);
+        Some(format!("{}: {how}", application.id))
+    }
+}
+
+/// The settings of a context in cluster mode.
+fn cluster_settings(settings: &str) -> Option<Settings> {
+    is_cluster_mode(settings).then(|| Settings::parse(settings).ok())?
+}
+
+/// Carries out the effects of a server in both deploy modes.
+pub(crate) struct ClusterLauncher {
+    pub(crate) mode: Arc<ClusterMode>,
+    /// The launcher of this host.
+    pub(crate) local: Arc<dyn Launcher>,
+}
+
+impl ClusterLauncher {
+    /// This host answers first, since a worker may share it; the manager is asked if it cannot tell.
+    async fn check(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        let kill = matches!(effect, Effect::Kill { .. });
+        let (sender, mut local) = mpsc::channel(1);
+        self.local.begin(effect, sender).await;
+        let mode = Arc::clone(&self.mode);
+        tokio::spawn(async move {
+            while let Some(mut report) = local.recv().await {
+                if let EffectReport::Verified {
+                    context,
+                    driver: Some(driver),
+                    verdict: verdict @ Verdict::Unknown,
+                    last_output,
+                } = &mut report
+                    && let Some(how) = mode.proof(context, *driver, kill).await
+                {
+                    (*verdict, *last_output) = (Verdict::Dead, how);
+                }
+                let _ = reports.send(report).await;
+            }
+        });
+    }
+}
+
+#[async_trait]
+impl Launcher for ClusterLauncher {
+    async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        if let Effect::Launch { context, intent } = &effect
+            && let Some(settings) = cluster_settings(&context.settings)
+        {
+            let launch = Launch::new(Arc::clone(&self.mode), context, *intent, settings);
+            tokio::spawn(launch.run(reports));
+        } else if let Effect::Verify {
+            context,
+            owner: None,
+        } = &effect
+            && let Some(what) = self.mode.launch_waits_for(context)
+        {
+            let report = EffectReport::Verified {
+                context: context.clone(),
+                driver: None,
+                verdict: Verdict::Alive,
+                last_output: format!("{WAITING_FOR}{what}"),
+            };
+            tokio::spawn(async move { reports.send(report).await });
+        } else if matches!(effect, Effect::Verify { .. } | Effect::Kill { .. }) {
+            self.check(effect, reports).await;
+        } else {
+            self.local.begin(effect, reports).await;
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! What Doyen needs of one of Spark's cluster managers: submit, list and kill.
+//!
+//! A manager decides nothing and remembers nothing. Applications are found by their [`Tag`], so any
+//! server can continue what another one began.
+
+use async_trait::async_trait;
+pub(crate) use doyen_core::jobs::application::Tag;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The class that Spark starts. It fetches `doyen` from the staging URL, its only argument.
+pub(crate) const BOOTSTRAP_CLASS: &str = "doyen.host.Bootstrap";
+
+/// One cluster. Every method bounds its own time; errors are sentences for operators.
+#[async_trait]
+pub(crate) trait Manager: Send + Sync {
+    /// Names the cluster in messages. Managers of one name list the same applications.
+    fn name(&self) -> String;
+
+    /// Submits once, and returns when the manager has accepted. The application must be listed
+    /// under its tag, and the manager must not restart it.
+    async fn submit(&self, submission: &Submission) -> Result<(), SubmitError>;
+
+    /// The applications that carry a tag, with those that ended and are still known.
+    async fn applications(&self) -> Result<Vec<Application>, String>;
+
+    /// Asks for its end. An application that has ended or is unknown is no error.
+    async fn kill(&self, application: &Application) -> Result<(), String>;
+
+    /// Why an application ended, for managers whose list does not say.
+    async fn diagnostics(&self, application: &Application) -> String {
+        application.detail.clone()
+    }
+}
+
+/// Where a context's driver is to run. No `Debug`: properties may hold secrets.
+#[derive(Clone)]
+pub(crate) struct Target {
+    /// `spark.master`.
+    pub(crate) master: String,
+    /// The context's Spark settings over this server's `spark-defaults.conf`, with secrets.
+    pub(crate) properties: BTreeMap<String, String>,
+    /// The environment for `spark-submit`, as `HADOOP_CONF_DIR` and `JAVA_HOME`.
+    pub(crate) environment: BTreeMap<String, String>,
+    /// This server's Spark.
+    pub(crate) spark_home: PathBuf,
+    /// Its version, as `3.5.6`.
+    pub(crate) spark_version: String,
+}
+
+/// One launch of a driver. No `Debug`: the environment holds a secret.
+pub(crate) struct Submission {
+    pub(crate) tag: Tag,
+    /// The jar with [`BOOTSTRAP_CLASS`], on this host.
+    pub(crate) jar: PathBuf,
+    /// The same jar over HTTP, until the driver has started.
+    pub(crate) jar_url: String,
+    /// The only argument of [`BOOTSTRAP_CLASS`].
+    pub(crate) staging_url: String,
+    /// Spark's settings without secrets, which reach the JVM from its driver.
+    pub(crate) properties: BTreeMap<String, String>,
+    /// Variables of the driver's JVM. They must appear on no command line.
+    pub(crate) environment: BTreeMap<String, String>,
+}
+
+/// Why a submission did not succeed.
+#[derive(Debug)]
+pub(crate) enum SubmitError {
+    /// No application was created, and trying again will not help.
+    Refused(String),
+    /// The manager is unavailable or its answer was lost: an application may exist.
+    Unknown(String),
+}
+
+/// An application as its manager lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Application {
+    /// The manager's own id.
+    pub(crate) id: String,
+    pub(crate) tag: Tag,
+    pub(crate) state: State,
+    /// What it waits for (a noun phrase), where it runs, or how it ended.
+    pub(crate) detail: String,
+}
+
+/// How far an application is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// Accepted, and not placed yet.
+    Waiting,
+    /// Placed; or the manager does not know at present.
+    Running,
+    /// The JVM's host reported its exit, or it never started. This is proof (rule M3).
+    Exited,
+    /// The manager gave it up without such a report, as when its host is unreachable.
+    Lost,
+}
+
+impl State {
+    pub(crate) const fn has_ended(self) -> bool {
+        matches!(self, Self::Exited | Self::Lost)
+    }
+}

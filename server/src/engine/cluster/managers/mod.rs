@@ -1,0 +1,19 @@
+//! The cluster managers, chosen by `spark.master`.
+
+mod standalone;
+
+use super::manager::{Manager, Target};
+use std::sync::Arc;
+
+/// The manager of a target. Nothing is contacted.
+pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
+    match target.master.as_str() {
+        master if master.starts_with("spark://") => {
+            Ok(Arc::new(standalone::Standalone::new(target)?))
+        }
+        master => Err(format!(
+            "spark.master is {master}, which has no cluster mode: set another master, or \
+             spark.submit.deployMode=client"
+        )),
+    }
+}

@@ -1,0 +1,34 @@
+//! Spark's cluster deploy mode: a cluster manager places a context's JVM, which starts its driver
+//! (rules M1 to M5).
+//!
+//! ```text
+//! doyen server ── submits ──> cluster manager ── starts ──> JVM (doyen.host.Bootstrap)
+//!      ▲                                                     └─ doyen sidecar
+//!      └────────── staging port: jar, program, package ────────┘ └─ doyen driver ─ keeper
+//! ```
+//!
+//! [`ClusterLauncher`] carries out a server's effects for such contexts. Which applications are
+//! abandoned is decided in [`doyen_core::jobs::application`].
+
+mod clusters;
+mod launch;
+mod launcher;
+mod manager;
+mod managers;
+mod package;
+mod reach;
+mod reaper;
+pub(crate) mod sidecar;
+mod staging;
+mod tag_jar;
+
+pub(crate) use launcher::{ClusterLauncher, ClusterMode, ClusterSetup};
+
+/// The innermost cause: the errors of HTTP clients say little by themselves.
+fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut root = error;
+    while let Some(cause) = root.source() {
+        root = cause;
+    }
+    root.to_string()
+}

@@ -1,0 +1,235 @@
+//! The engine `spark` in cluster mode, where a cluster manager has placed the JVM: the settings
+//! that it is submitted with, and how its driver attaches to it.
+
+use super::conf::SparkConf;
+use super::installation::Installation;
+use super::jvm_part::JvmPart;
+use super::submit::{JAVA_OPTIONS, is_late};
+use crate::engine::base::EngineBase;
+use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
+use crate::engine::settings::Settings;
+use crate::spark_settings::masked;
+use doyen_core::records::job::JobError;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The variable that names a driver's [`Placed`] file.
+pub(crate) const PLACED: &str = "DOYEN_PLACED";
+const DRIVER_OPTIONS: &str = "spark.driver.extraJavaOptions";
+/// Makes Spark's UI and event log mask what Doyen masks. Spark's default knows four words.
+const REDACTION: &str = r"(?i)secret|password|token|encryption|credential(?!s?[._-]?provider)|(access|account|private)[._-]?key|\.sas\.|://[^/@]*:[^/@]*@";
+
+type Properties = BTreeMap<String, String>;
+
+/// What a sidecar tells its driver about the JVM beside it. No `Debug`: it holds secrets.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Placed {
+    /// The sidecar's socket.
+    pub(crate) socket: PathBuf,
+    /// Has PySpark below `python`.
+    pub(crate) spark_home: PathBuf,
+    pub(crate) spark_version: String,
+    pub(crate) scala: String,
+    /// The libraries of the job API; empty if it is not installed on the server.
+    pub(crate) libraries: Vec<PathBuf>,
+    /// Spark's settings that the cluster manager did not get.
+    pub(crate) withheld: Properties,
+}
+
+impl Placed {
+    /// `None` in client mode.
+    pub(super) fn of_this_driver() -> Result<Option<Self>, String> {
+        let Some(file) = std::env::var_os(PLACED) else {
+            return Ok(None);
+        };
+        let read = || -> std::io::Result<Self> {
+            let bytes = std::fs::read(&file)?;
+            std::fs::remove_file(&file)?;
+            Ok(serde_json::from_slice(&bytes)?)
+        };
+        let placed = read().map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        Ok(Some(placed))
+    }
+
+    /// The running JVM needs neither a Java nor a jar from its driver.
+    pub(super) fn installed(&self) -> (Installation, JvmPart) {
+        let spark = Installation {
+            home: self.spark_home.clone(),
+            version: self.spark_version.clone(),
+            scala: self.scala.clone(),
+            java: PathBuf::new(),
+            java_version: None,
+        };
+        let part = JvmPart {
+            jar: PathBuf::new(),
+            libraries: self.libraries.clone(),
+        };
+        (spark, part)
+    }
+
+    /// The keeper's child that stands for the JVM: each ends with the other (rule M2), and the
+    /// JVM's output is its output.
+    pub(super) fn stand_in(&self, base: &EngineBase, address: &Path) -> ChildSpec {
+        let text = |path: &Path| path.to_string_lossy().into_owned();
+        ChildSpec {
+            child: "engine".to_owned(),
+            program: base.setup.keeper.program.clone(),
+            arguments: vec!["stand-in".into(), text(&self.socket), text(address)],
+            environment: base.environment.clone(),
+            directory: base.folder.work(),
+            input: ChildInput::File("/dev/null".into()),
+            output: ChildOutput::Both,
+            log: base.folder.engine_log(),
+            answer: AnswerChannel::None,
+            shares_lock: true,
+        }
+    }
+
+    /// Adapts the first message to a JVM that has its master already.
+    pub(super) fn complete(&self, start: &mut Value) {
+        start["default_master"] = Value::Null;
+        start["defaults"]["spark.redaction.regex"] = REDACTION.into();
+        for (key, value) in &self.withheld {
+            start["late_conf"][key] = value.as_str().into();
+        }
+    }
+}
+
+/// The exit code of the stand-in says nothing about the JVM's.
+pub(super) fn without_exit_code(error: JobError) -> JobError {
+    let how = "was killed or ran out of memory; its cluster manager has its last output";
+    JobError {
+        message: error.message.replace("ended with exit code 0", how),
+        ..error
+    }
+}
+
+/// The context's Spark settings over `spark-defaults.conf`, as `spark-submit` would merge them.
+/// `master` is that of the server's file, if it names one.
+pub(crate) fn properties(
+    settings: &Settings,
+    master: &str,
+    spark: &Installation,
+    environment: &BTreeMap<String, String>,
+) -> Result<Properties, String> {
+    let folder = environment.get("SPARK_CONF_DIR").map(PathBuf::from);
+    let file = folder.unwrap_or_else(|| spark.home.join("conf"));
+    let file = file.join("spark-defaults.conf");
+    let mut properties = match std::fs::read(&file) {
+        Ok(bytes) => parse_defaults(&String::from_utf8_lossy(&bytes)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Properties::new(),
+        Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
+    };
+    let explicit = SparkConf::of(settings, master).explicit.into_iter();
+    properties.extend(explicit.map(|(key, explicit)| (key, explicit.value)));
+    // Doyen restarts drivers itself.
+    properties.insert("spark.driver.supervise".to_owned(), "false".to_owned());
+    let site_options = properties.remove("spark.driver.defaultJavaOptions");
+    let options = [site_options, properties.remove(DRIVER_OPTIONS)];
+    let options = options.into_iter().flatten();
+    let options: Vec<String> = [JAVA_OPTIONS.to_owned()]
+        .into_iter()
+        .chain(options)
+        .collect();
+    properties.insert(DRIVER_OPTIONS.to_owned(), options.join(" "));
+    Ok(properties)
+}
+
+/// Those that the cluster manager gets, and those that reach the JVM from its driver.
+pub(crate) fn split_secrets(properties: &Properties) -> (Properties, Properties) {
+    properties.clone().into_iter().partition(|(key, value)| {
+        // These name Kubernetes secrets, and hold none.
+        let is_reference =
+            key.starts_with("spark.kubernetes.") && key.to_lowercase().contains("secret");
+        let is_needed_early = key == DRIVER_OPTIONS || key.starts_with("spark.jars");
+        let holds_secret = masked("", &value.as_str().into()) != value.as_str();
+        is_reference || is_needed_early || !(is_late(key) || holds_secret)
+    })
+}
+
+/// Java's properties format, as far as Spark's settings use it.
+fn parse_defaults(text: &str) -> Properties {
+    let mut properties = Properties::new();
+    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    while let Some(first) = lines.next() {
+        if first.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = first.to_owned();
+        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
+            line.pop();
+            line.push_str(lines.next().unwrap_or_default());
+        }
+        let end = line.find(['=', ':', ' ', '\t']).unwrap_or(line.len());
+        let (key, rest) = line.split_at(end);
+        let rest = rest.trim_start();
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
+        if key.starts_with("spark.") {
+            properties.insert(key.to_owned(), unescape(value));
+        }
+    }
+    properties
+}
+
+fn unescape(text: &str) -> String {
+    let mut plain = String::new();
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        if character != '\\' {
+            plain.push(character);
+            continue;
+        }
+        plain.extend(match characters.next() {
+            Some('n') => Some('\n'),
+            Some('r') => Some('\r'),
+            Some('t') => Some('\t'),
+            Some('u') => {
+                let digits: String = characters.by_ref().take(4).collect();
+                u32::from_str_radix(&digits, 16)
+                    .ok()
+                    .and_then(char::from_u32)
+            }
+            other => other,
+        });
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sparks_defaults_are_read_as_people_save_them() {
+        let text = "\u{feff}spark.a 1\r\n# spark.b 2\r\nspark.c = x \\\r\n  y\r\nother=3\r\n\
+                    spark.d:spark\\://h:1\r\n";
+        let found: Vec<_> = parse_defaults(text).into_iter().collect();
+        let expected = [
+            ("spark.a", "1"),
+            ("spark.c", "x y"),
+            ("spark.d", "spark://h:1"),
+        ];
+        assert_eq!(found, expected.map(|(k, v)| (k.to_owned(), v.to_owned())));
+    }
+
+    #[test]
+    fn secrets_are_withheld_from_the_cluster_manager() {
+        let properties = [
+            ("es.nodes", "h"),
+            ("spark.db.url", "jdbc:pg://anna:pw@h/d"),
+            ("spark.driver.memory", "1g"),
+            ("spark.hadoop.fs.s3a.secret.key", "s"),
+            ("spark.kubernetes.driver.secrets.db", "/etc/db"),
+        ];
+        let properties = properties.map(|(k, v)| (k.to_owned(), v.to_owned()));
+        let (submitted, withheld) = split_secrets(&properties.into());
+        let submitted: Vec<_> = submitted.keys().collect();
+        assert_eq!(
+            submitted,
+            ["spark.driver.memory", "spark.kubernetes.driver.secrets.db"]
+        );
+        assert_eq!(withheld.len(), 3);
+    }
+}
