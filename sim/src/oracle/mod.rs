@@ -168,6 +168,7 @@ oracles! {
     store::read_your_writes::ReadYourWrites,
     drivers::driver_self_fencing::DriverSelfFencing = "alone",
     drivers::fenced_drivers_exit::FencedDriversExit = "fenced_drivers",
+    drivers::abandoned_applications::AbandonedApplications,
     membership::graceful_leave::GracefulLeave = "leaving",
     singleton::timely_failover::TimelyFailover = "failover",
     drivers::launch_recovery::LaunchRecovery = "taken_up",

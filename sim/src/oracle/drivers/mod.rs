@@ -1,5 +1,6 @@
 //! Oracles for drivers: launch, fencing and loss.
 
+pub(super) mod abandoned_applications;
 pub(super) mod driver_self_fencing;
 pub(super) mod fenced_drivers_exit;
 pub(super) mod full_start_timeout;

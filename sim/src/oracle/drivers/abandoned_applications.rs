@@ -1,0 +1,132 @@
+//! `abandoned_applications`: in cluster mode, no application is killed while its context may need
+//! it, and none is kept after that. Every launched driver stands for an application.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | a driver whose application was abandoned never owns its context, so a late kill is safe (M4) | nothing |
+//! | an application is kept only for a context that runs in it or waits for it (M4) | nothing |
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::report::ensure;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::{Deed, Seen};
+use doyen_core::identity::{ClusterId, ContextId, Incarnation};
+use doyen_core::jobs::application::{Standing, Tag};
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+
+const NAME: &str = "abandoned_applications";
+
+/// The oracle `abandoned_applications`.
+#[derive(Debug, Default)]
+pub(crate) struct AbandonedApplications {
+    /// By driver, until its context is gone.
+    applications: BTreeMap<Incarnation, Application>,
+}
+
+#[derive(Debug)]
+struct Application {
+    context: ContextId,
+    tag: Tag,
+    was_abandoned: bool,
+}
+
+impl Oracle for AbandonedApplications {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::DEED | kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        if let Seen::Deed { deed, .. } = seen
+            && let Deed::DriverStarted {
+                context,
+                intent,
+                driver,
+            } = deed
+        {
+            let application = Application {
+                context: context.clone(),
+                tag: Tag::new(&ClusterId::new("simulated"), context, *intent, *driver),
+                was_abandoned: false,
+            };
+            self.applications.insert(*driver, application);
+        }
+        for (driver, application) in &mut self.applications {
+            let id = &application.context;
+            let owner = facts.records.owners.get(id).map(|record| &record.value);
+            let is_abandoned = application.tag.standing_by(owner) == Standing::Abandoned;
+            ensure!(
+                NAME,
+                at,
+                is_abandoned || !application.was_abandoned,
+                "killed too early",
+                "context {id} wants {driver} again, whose application was abandoned"
+            );
+            application.was_abandoned = is_abandoned;
+            let context = facts.records.contexts.get(id).map(|record| &record.value);
+            let is_taken = owner.and_then(|record| record.owner.as_ref());
+            let is_needed = context.is_some_and(|context| match is_taken {
+                Some(owner) => owner.driver == *driver,
+                None => context.intent.is_some(),
+            });
+            ensure!(
+                NAME,
+                at,
+                is_abandoned || is_needed,
+                "forgotten",
+                "the application of {driver} is kept, and context {id} does not need it"
+            );
+        }
+        // A driver that has ended may still have a write on its way, until its context is gone.
+        let contexts = &facts.records.contexts;
+        self.applications
+            .retain(|_, application| contexts.contains_key(&application.context));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, context_record, layout, owner, server};
+    use doyen_core::records::context::ContextState;
+    use doyen_core::records::encode;
+
+    /// The owner of a launched context changes to these intents and drivers in turn.
+    fn history(owners: &[(u64, Option<u16>)]) -> History {
+        let mut history = History::cluster(AbandonedApplications::default(), vec![]);
+        history.creates_context(&server(1, 1), "a");
+        history.launches(1, "a", 1, 1);
+        for (intent, driver) in owners {
+            let key = layout().owner(&ContextId::new("a"));
+            let write = history.fenced().put_any(key, owner(*intent, *driver));
+            history.writes(&server(1, 1), &write);
+        }
+        history
+    }
+
+    #[test]
+    fn an_abandoned_driver_never_owns_its_context() {
+        assert!(
+            history(&[(1, Some(1)), (2, None), (2, Some(2))])
+                .verdict()
+                .is_ok()
+        );
+        assert!(history(&[(2, None), (2, Some(1))]).verdict().is_err());
+    }
+
+    #[test]
+    fn an_ending_that_keeps_the_intent_forgets_the_application() {
+        let mut history = history(&[]);
+        let record = encode(&context_record("a", ContextState::Started, None));
+        let write = history
+            .fenced()
+            .put_any(layout().context(&ContextId::new("a")), record);
+        assert!(history.writes(&server(1, 1), &write).verdict().is_err());
+    }
+}
