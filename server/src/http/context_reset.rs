@@ -22,8 +22,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn put(app: &Arc<App>, asked: &Asked) -> Outcome {
     match asked.query.get("reset") {
         Some("reboot") => {}
-        // Both as in spark-jobserver.
-        Some(_) => return Ok(reply::error(StatusCode::INTERNAL_SERVER_ERROR, "ERROR")),
+        Some(_) => {
+            let text = "the only value of the parameter `reset` is `reboot`";
+            return Ok(reply::error(StatusCode::BAD_REQUEST, text));
+        }
+        // As in spark-jobserver.
         None => {
             let text = "Request is missing required query parameter 'reset'";
             return Ok(reply::text(StatusCode::NOT_FOUND, text));
