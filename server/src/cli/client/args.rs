@@ -178,7 +178,7 @@ pub(super) enum ContextsVerb {
         /// The context's name
         #[arg(value_parser = name)]
         name: String,
-        /// Send force=true, which kills the application at its cluster manager
+        /// Kill its driver instead of asking it to stop
         #[arg(long)]
         force: bool,
     },

@@ -23,10 +23,7 @@ pub(super) fn reset() -> Description {
         "Stop all contexts and start those of the server's configuration",
     )
     .reset()
-    .error(
-        500,
-        "A context did not stop in time, or `reset` has another value.",
-    )
+    .error(500, "A context did not stop in time.")
 }
 
 pub(super) fn get() -> Description {
@@ -35,6 +32,8 @@ pub(super) fn get() -> Description {
 }
 
 pub(super) fn create() -> Description {
+    let mut new_name = name();
+    new_name["pattern"] = json!(r"^([A-Za-z]|[^\x00-\x7F])");
     let engine = json!({"type": "string", "enum": ["spark", "process"]});
     let body = json!({
         "type": "object",
@@ -54,7 +53,7 @@ pub(super) fn create() -> Description {
         )
         .path(
             "name",
-            &name(),
+            &new_name,
             "The context's name, which starts with a letter.",
         )
         .query(
@@ -97,7 +96,7 @@ pub(super) fn delete() -> Description {
         .query(
             "force",
             &boolean(false),
-            "Kill its application at the cluster manager.",
+            "Kill its driver instead of asking it to stop.",
         )
         .success(200, "It has stopped.")
         .empty(202, "It is still stopping.")

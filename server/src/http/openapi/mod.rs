@@ -46,8 +46,6 @@ fn document() -> Value {
             "description": INTRODUCTION,
             "license": {"name": "Apache License 2.0", "identifier": env!("CARGO_PKG_LICENSE")},
         },
-        // Relative to this document, so that it is right behind a proxy too.
-        "servers": [{"url": "."}],
         "security": common::security(),
         "paths": paths,
         "webhooks": {"jobEnded": {"post": jobs::callback().build()}},

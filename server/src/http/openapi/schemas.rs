@@ -120,6 +120,12 @@ struct Context {
     /// Why it has ended, if nobody asked for that.
     #[schema(nullable = false)]
     error: Option<Exception>,
+    #[schema(nullable = false)]
+    server: Option<String>,
+    #[schema(nullable = false)]
+    attempt: Option<u32>,
+    #[schema(nullable = false)]
+    restart_cause: Option<String>,
 }
 
 /// What a context was started with. Secrets are masked.
