@@ -130,10 +130,9 @@ impl Supervisor {
         records: &ContextRecords,
     ) {
         let local = self.local(id);
-        if let (Some(GivenUp { intent, owner }), None) =
-            (&records.owner.value.given_up, local.kill_at)
+        if let Some(GivenUp { intent, owner }) = &records.owner.value.given_up
+            && local.killed.replace(owner.driver) != Some(owner.driver)
         {
-            local.kill_at = Some(node.now());
             self.reach(node, id, owner, Some(*intent));
         }
     }

@@ -25,6 +25,8 @@ pub(super) struct Progress {
     pub(super) delegation: Option<Delegation>,
     pub(super) verify_at: Option<Time>,
     pub(super) kill_at: Option<Time>,
+    /// The given-up driver whose kill this holder has requested.
+    pub(super) killed: Option<Incarnation>,
     /// Proof of the attempt's death, or the failure of its launch: why it is over.
     pub(super) over: Option<JobError>,
     /// What the launcher last said that the launch waits for (M1).

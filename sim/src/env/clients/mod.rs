@@ -150,7 +150,8 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
 /// client begins with a read.
 fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
     let call = |route: &str, content: &str, operation, wait| {
-        let key = ask.key.as_ref().map(|key| key_of(key, route, content));
+        let path = route.split('?').next().unwrap_or(route);
+        let key = ask.key.as_ref().map(|key| key_of(key, path, content));
         let call = NewCall {
             id: CallId::new(id),
             user: USER.to_owned(),

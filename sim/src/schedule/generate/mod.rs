@@ -74,7 +74,7 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let asks = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
     let mut workload = workload::draw(&cast, &contexts, asks, heal, stream);
     workload::spoil(&mut workload, seed);
-    options::draw(&mut workload, seed);
+    options::draw(&mut workload, seed, profile);
     let cast = known(cast, &workload);
     let starts = servers.iter().map(|server| server.start).collect();
     let edges = Edges::new(&common, &workload);

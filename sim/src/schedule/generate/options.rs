@@ -1,13 +1,15 @@
 //! Draws the options of requests: restart policies, and deletions by force.
 
+use super::combinations::RESTARTS;
+use super::profile::Profile;
 use super::stream::Stream;
 use crate::schedule::model::{Ask, Request};
 use crate::schedule::options::{FORCE, LEASE, MAX_RESTARTS, RESTART};
 
 /// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
 /// that a request that is repeated under its key stays the same.
-pub(super) fn draw(workload: &mut [Ask], seed: u64) {
-    if !Stream::of(seed, "options").percent(40) {
+pub(super) fn draw(workload: &mut [Ask], seed: u64, profile: &Profile) {
+    if !profile.weights.contains_key(RESTARTS) && !Stream::of(seed, "options").percent(40) {
         return;
     }
     for ask in workload {

@@ -5,6 +5,7 @@ mod ending;
 mod jobs;
 mod laws;
 mod queue;
+mod restart;
 mod store;
 mod take;
 mod world;

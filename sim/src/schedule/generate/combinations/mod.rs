@@ -3,6 +3,7 @@
 
 mod commits;
 mod requests;
+mod restarts;
 
 use super::faults::Draw;
 use super::topology;
@@ -35,7 +36,9 @@ pub(super) const COMBOS: [(&str, u32); 22] = [
 ];
 
 /// Combinations that come only where a suite names them: the runs that they need are too long for all.
-pub(super) const NAMED_ONLY: [&str; 2] = ["hours-later", "store-lost-at-a-launch"];
+pub(super) const NAMED_ONLY: [&str; 3] = ["hours-later", "store-lost-at-a-launch", RESTARTS];
+/// A suite that names this one gets restart policies in every run.
+pub(super) const RESTARTS: &str = "driver-fails-repeatedly";
 
 const MOMENT: At = At::from_millis(1);
 const BLINK: At = At::from_millis(20);
@@ -70,6 +73,7 @@ impl Draw<'_> {
             "join-without-store" => self.join_without_store(at),
             "hours-later" => self.hours_later(at),
             "store-lost-at-a-launch" => self.store_lost_at_a_launch(at),
+            RESTARTS => self.driver_fails_repeatedly(at),
             _ => self.deaf_or_mute(at),
         }
     }

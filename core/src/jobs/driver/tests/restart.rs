@@ -1,0 +1,88 @@
+//! A driver under a restart policy (E7, E12, J6).
+
+use super::world::{World, context, job};
+use crate::output::{Effect, StopReason};
+use crate::records::context::{ContextRecord, ContextState, DriverPhase};
+use crate::records::job::{JobRecord, JobState};
+use crate::records::restart::{RestartPolicy, RestartWhen};
+use crate::time::Time;
+use std::time::Duration;
+
+fn supervised(state: ContextState) -> ContextRecord {
+    let policy = RestartPolicy::new(RestartWhen::OnFailure);
+    ContextRecord {
+        settings: serde_json::json!({ RestartPolicy::SETTING: policy }).to_string(),
+        state,
+        ..context()
+    }
+}
+
+fn leases(world: &World) -> Vec<Time> {
+    let until = |effect: &Effect| match effect {
+        Effect::Lease { until } => Some(*until),
+        _ => None,
+    };
+    world.effects.iter().filter_map(until).collect()
+}
+
+#[test]
+fn the_keeper_knows_the_lease_before_the_engine_starts_and_after_each_renewal() {
+    let mut world = World::ready(&supervised(ContextState::Started));
+    assert!(matches!(
+        world.effects[..2],
+        [Effect::Lease { .. }, Effect::StartEngine { .. }]
+    ));
+    let first = leases(&world)[0];
+    world.pass(Duration::from_secs(31));
+    let last = *leases(&world).last().unwrap();
+    assert_eq!(last.since(first), Duration::from_secs(30));
+
+    let mut plain = World::ready(&context());
+    plain.pass(Duration::from_secs(120));
+    assert!(leases(&plain).is_empty() && plain.life().rest.is_empty());
+}
+
+#[test]
+fn a_restart_whose_engine_hangs_fails_in_time_and_leaves_its_jobs() {
+    let mut world = World::launched(&supervised(ContextState::Restarting));
+    world.submit(&JobRecord {
+        state: JobState::Running,
+        ..job(1)
+    });
+    world.run();
+    world.pass(Duration::from_secs(59));
+    assert_eq!(world.count(&Effect::StopEngine), 0);
+    world.pass(Duration::from_secs(1));
+    assert_eq!(world.count(&Effect::StopEngine), 1);
+    world.engine_ended(true);
+    let DriverPhase::Ended { orderly, error } = world.life().phase else {
+        panic!("{:?}", world.life());
+    };
+    assert!(!orderly && error.unwrap().message.contains("context-init-timeout"));
+    assert!(!world.life().lease().unwrap().declines_restart);
+    assert_eq!(world.open(1).unwrap().state, JobState::Running);
+}
+
+#[test]
+fn a_driver_whose_engine_does_not_end_exits_without_saying_that_it_has() {
+    let mut world = World::launched(&supervised(ContextState::Restarting));
+    world.run();
+    world.pass(Duration::from_secs(130));
+    assert!(matches!(world.stop, Some(StopReason::DriverFenced { .. })));
+    assert_eq!(world.life().phase, DriverPhase::Starting);
+}
+
+#[test]
+fn a_job_that_an_older_driver_ran_starts_as_its_second_attempt() {
+    let mut world = World::ready(&supervised(ContextState::Running));
+    for (number, sync) in [(1, false), (2, true)] {
+        world.submit(&JobRecord {
+            state: JobState::Running,
+            sync,
+            ..job(number)
+        });
+    }
+    assert_eq!(world.open(1).unwrap().attempt(), Some(2));
+    assert_eq!(world.started(), [job(1).id]);
+    assert_eq!(world.done(2).unwrap().state, JobState::Error);
+}
