@@ -28,6 +28,7 @@ mod store;
 mod trouble;
 mod upload;
 
+pub(crate) use properties::yarn_properties;
 pub use reach::ask;
 pub(crate) use site::extend_environment;
 pub use store::HdfsBinaries;

@@ -33,29 +33,40 @@ impl Properties {
         folder: &Path,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, HdfsConfigError> {
+        let is_wanted =
+            |name: &str| name.starts_with("dfs.") || [DEFAULT_FS, AUTHENTICATION].contains(&name);
+        let mut properties = Self::read_with(folder, "hdfs-site.xml", is_wanted, environment)?;
+        // Hadoop takes `SIMPLE` for `simple`; the client library does not.
+        if let Some(method) = properties.values.get_mut(AUTHENTICATION) {
+            method.make_ascii_lowercase();
+        }
+        Ok(properties)
+    }
+
+    /// The wanted properties of `core-site.xml` and one more file.
+    fn read_with(
+        folder: &Path,
+        file: &str,
+        is_wanted: impl Fn(&str) -> bool,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, HdfsConfigError> {
         let mut files = Files {
             folder,
             values: BTreeMap::new(),
             finals: BTreeSet::new(),
             count: 0,
         };
-        for path in ["core-site.xml", "hdfs-site.xml"].map(|name| folder.join(name)) {
+        for path in ["core-site.xml", file].map(|name| folder.join(name)) {
             if path.exists() {
                 files.read(&path)?;
             }
         }
         let mut properties = Self::default();
-        for (name, value) in &files.values {
-            if name.starts_with("dfs.") || [DEFAULT_FS, AUTHENTICATION].contains(&name.as_str()) {
-                let value = properties.expand(value, &files.values, environment);
-                properties
-                    .values
-                    .insert(name.clone(), value.trim().to_owned());
-            }
-        }
-        // Hadoop takes `SIMPLE` for `simple`; the client library does not.
-        if let Some(method) = properties.values.get_mut(AUTHENTICATION) {
-            method.make_ascii_lowercase();
+        for (name, value) in files.values.iter().filter(|(name, _)| is_wanted(name)) {
+            let value = properties.expand(value, &files.values, environment);
+            properties
+                .values
+                .insert(name.clone(), value.trim().to_owned());
         }
         Ok(properties)
     }
@@ -113,6 +124,15 @@ impl Properties {
         }
         value
     }
+}
+
+/// YARN's properties in `core-site.xml` and `yarn-site.xml` of a folder, which follow the same rules.
+pub(crate) fn yarn_properties(
+    folder: &Path,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<BTreeMap<String, String>, HdfsConfigError> {
+    let is_wanted = |name: &str| name.starts_with("yarn.");
+    Properties::read_with(folder, "yarn-site.xml", is_wanted, environment).map(|found| found.values)
 }
 
 /// The positions of `$` and `}` of the first variable that holds no other.

@@ -1,6 +1,9 @@
 //! The cluster managers, chosen by `spark.master`.
 
+mod kubernetes;
+mod spark_submit;
 mod standalone;
+mod yarn;
 
 use super::manager::{Manager, Target};
 use std::sync::Arc;
@@ -10,6 +13,10 @@ pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
     match target.master.as_str() {
         master if master.starts_with("spark://") => {
             Ok(Arc::new(standalone::Standalone::new(target)?))
+        }
+        "yarn" => Ok(Arc::new(yarn::Yarn::new(target)?)),
+        master if master.starts_with("k8s://") => {
+            Ok(Arc::new(kubernetes::Kubernetes::new(target)?))
         }
         master => Err(format!(
             "spark.master is {master}, which has no cluster mode: set another master, or \

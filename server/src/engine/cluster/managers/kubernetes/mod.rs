@@ -1,0 +1,189 @@
+//! Kubernetes: `spark-submit` creates the driver's pod, and the API server lists and deletes it.
+
+mod client;
+mod pod;
+
+use super::spark_submit;
+use crate::engine::cluster::manager::{Application, Manager, Submission, SubmitError, Target};
+use async_trait::async_trait;
+use client::{ApiClient, ApiError, SUBMISSION};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The label of a driver's pod whose value is the tag.
+const LABEL: &str = "doyen-tag";
+const NAMESPACE: &str = "spark.kubernetes.namespace";
+/// Settings that name a Secret, or whose value Spark puts into one.
+const SECRET_SETTINGS: [&str; 5] = [
+    "spark.kubernetes.authenticate.driver.",
+    "spark.kubernetes.container.image.pullSecrets",
+    "spark.kubernetes.driver.secretKeyRef.",
+    "spark.kubernetes.driver.secrets.",
+    "spark.kubernetes.kerberos.tokenSecret.",
+];
+
+/// One namespace of one Kubernetes cluster.
+pub(super) struct Kubernetes {
+    target: Target,
+    namespace: String,
+    api: ApiClient,
+}
+
+impl Kubernetes {
+    /// # Errors
+    /// The master, the namespace or the credentials are not usable.
+    pub(super) fn new(target: &Target) -> Result<Self, String> {
+        let namespace = target.properties.get(NAMESPACE);
+        let namespace = namespace.map_or("default", String::as_str);
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if namespace.is_empty() || !namespace.chars().all(is_allowed) {
+            return Err(format!(
+                "{NAMESPACE} is `{namespace}`: expected lower-case letters, digits and `-`"
+            ));
+        }
+        Ok(Self {
+            api: ApiClient::new(target, namespace)?,
+            namespace: namespace.to_owned(),
+            target: target.clone(),
+        })
+    }
+
+    async fn pod(&self, name: &str) -> Result<Option<Value>, ApiError> {
+        let path = format!("pods/{name}");
+        match self.api.request(Method::GET, &path, None).await {
+            Err(error) if error.status == Some(StatusCode::NOT_FOUND) => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    async fn create_pod(&self, name: &str, submission: &Submission) -> Result<(), SubmitError> {
+        let mut properties = spark_submit::properties(&self.target, submission, &SECRET_SETTINGS);
+        properties.retain(|key, _| !key.starts_with(SUBMISSION));
+        let mut set = |key: &str, value: &str| {
+            properties.insert(format!("spark.kubernetes.{key}"), value.to_owned());
+        };
+        set("driver.pod.name", name);
+        set(
+            &format!("driver.label.{LABEL}"),
+            &submission.tag.to_string(),
+        );
+        set("submission.waitAppCompletion", "false");
+        for variable in submission.environment.keys() {
+            let reference = format!("{name}:{variable}");
+            set(&format!("driver.secretKeyRef.{variable}"), &reference);
+        }
+        // Spark copies all properties into a ConfigMap, so it gets the token in a file.
+        let token = self.api.token().map_err(SubmitError::Refused)?;
+        let token = token.as_deref().map(spark_submit::private_file).transpose();
+        let token = token.map_err(|error| {
+            SubmitError::Refused(format!("cannot write a temporary file: {error}"))
+        })?;
+        if let Some(file) = &token {
+            let path = file.path().to_string_lossy().into_owned();
+            properties.insert(format!("{SUBMISSION}oauthTokenFile"), path);
+        }
+        properties.extend(self.api.certificate_settings());
+        spark_submit::run(&self.target, submission, &submission.jar_url, &properties).await
+    }
+
+    /// Puts the driver's variables into a Secret. The pod's container waits for it, and as its
+    /// owner the pod takes it along when it is deleted.
+    async fn create_secret(
+        &self,
+        pod: &Value,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<(), ApiError> {
+        let (name, uid) = (&pod["metadata"]["name"], &pod["metadata"]["uid"]);
+        let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid});
+        let secret = json!({
+            "metadata": {"name": name, "ownerReferences": [owner]},
+            "immutable": true,
+            "stringData": variables,
+        });
+        match self
+            .api
+            .request(Method::POST, "secrets", Some(secret))
+            .await
+        {
+            Err(error) if error.status == Some(StatusCode::CONFLICT) => Ok(()),
+            answer => answer.map(drop),
+        }
+    }
+
+    async fn delete_pod(&self, name: &str) -> Result<(), ApiError> {
+        let path = format!("pods/{name}");
+        match self.api.request(Method::DELETE, &path, None).await {
+            Err(error) if error.status == Some(StatusCode::NOT_FOUND) => Ok(()),
+            answer => answer.map(drop),
+        }
+    }
+}
+
+#[async_trait]
+impl Manager for Kubernetes {
+    fn name(&self) -> String {
+        let (url, namespace) = (self.api.url(), &self.namespace);
+        format!("Kubernetes at {url} (namespace {namespace})")
+    }
+
+    async fn submit(&self, submission: &Submission) -> Result<(), SubmitError> {
+        // The API server refuses a second pod of this name.
+        let name = submission.tag.to_string().replace('_', "-");
+        let pod = match self.pod(&name).await? {
+            Some(pod) => pod,
+            None => {
+                let created = self.create_pod(&name, submission).await;
+                if matches!(created, Err(SubmitError::Refused(_))) {
+                    return created;
+                }
+                let found = self.pod(&name).await;
+                let found = found.map_err(|error| SubmitError::Unknown(error.message))?;
+                let missing = || SubmitError::Unknown(format!("the pod {name} is missing"));
+                found.ok_or_else(|| created.err().unwrap_or_else(missing))?
+            }
+        };
+        let Err(error) = self.create_secret(&pod, &submission.environment).await else {
+            return Ok(());
+        };
+        // Without its Secret the pod would wait for ever.
+        match self.delete_pod(&name).await {
+            Ok(()) => Err(error.into()),
+            Err(_) => Err(SubmitError::Unknown(error.message)),
+        }
+    }
+
+    async fn applications(&self) -> Result<Vec<Application>, String> {
+        let path = format!("pods?labelSelector={LABEL}");
+        let list = self.api.request(Method::GET, &path, None).await;
+        let list = list.map_err(|error| error.message)?;
+        let pods = list["items"].as_array();
+        let pods = pods.ok_or_else(|| format!("{} sent no list of pods", self.name()))?;
+        let application = |pod: &Value| {
+            let (state, detail) = pod::state(pod);
+            Some(Application {
+                id: pod["metadata"]["name"].as_str()?.to_owned(),
+                tag: pod["metadata"]["labels"][LABEL].as_str()?.parse().ok()?,
+                state,
+                detail,
+            })
+        };
+        Ok(pods.iter().filter_map(application).collect())
+    }
+
+    async fn kill(&self, application: &Application) -> Result<(), String> {
+        let deleted = self.delete_pod(&application.id).await;
+        deleted.map_err(|error| error.message)
+    }
+}
+
+impl From<ApiError> for SubmitError {
+    fn from(error: ApiError) -> Self {
+        match error.status {
+            Some(status) if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS => {
+                Self::Refused(error.message)
+            }
+            _ => Self::Unknown(error.message),
+        }
+    }
+}
