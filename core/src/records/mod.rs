@@ -7,6 +7,7 @@ pub mod call;
 pub mod cluster;
 pub mod context;
 pub mod given_up;
+pub mod imported;
 pub mod job;
 pub mod layout;
 pub mod long_lived;

@@ -10,6 +10,7 @@ use crate::records::call::{
     CallOperation, CallOutcome, CallRecord, CallState, KeyObject, KeyRecord,
 };
 use crate::records::context::{ContextRecord, ContextState, NameRecord};
+use crate::records::imported::{Completeness, ImportedRecord};
 use crate::records::job::{JobContextRecord, JobRecord, JobRefusal, JobState, Payload};
 use crate::store::encode;
 use crate::store::key::Key;
@@ -174,6 +175,28 @@ fn final_records_go_after_dao_cleanup_after_with_what_they_own() {
     later(&mut world, 2);
     assert!(!all.iter().any(|key| is_there(&world, key)));
     assert_eq!(objects(&world), ["config-1", "result-1"]);
+}
+
+#[test]
+fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
+    let mut world = holder();
+    let (name, ended) = (JobId::new(id(&world, 1)), world.stamp());
+    let mut record = job(1, JobState::Finished);
+    (record.id, record.ended) = (JobId::new("random"), Some(ended));
+    record.result = Some(Payload::Object("result-1".into()));
+    record.set_imported(Completeness::Whole);
+    later(&mut world, 70);
+    let keys = [layout().done(&name), layout().imported(&record.id)];
+    let pointer = ImportedRecord::new(keys[0].clone());
+    world.other(|import| {
+        let import = import.create(keys[0].clone(), encode(&record));
+        import.create(keys[1].clone(), encode(&pointer))
+    });
+    later(&mut world, 1);
+    assert!(keys.iter().all(|key| is_there(&world, key)));
+    later(&mut world, 2);
+    assert!(!keys.iter().any(|key| is_there(&world, key)));
+    assert_eq!(objects(&world), ["result-1"]);
 }
 
 /// They lie by the hours of their ids, where no pass looks, and are found by the hour of their end.

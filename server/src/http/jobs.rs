@@ -12,6 +12,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
+use doyen_core::records::imported::ImportedRecord;
 use doyen_core::records::job::{JobContextRecord, JobError, JobRecord, JobState, Payload};
 use doyen_core::records::key::Key;
 use doyen_core::records::transaction::{Query, Stored};
@@ -135,8 +136,15 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
         app.places.forget(id);
     }
     // One that became final meanwhile was missed in both places.
-    let done = app.layout()?.done(&JobId::new(id));
-    let last = app.read(Query::keys([done.clone()])).await?;
+    let (layout, job) = (app.layout()?, JobId::new(id));
+    let (mut done, imported) = (layout.done(&job), layout.imported(&job));
+    let mut last = app
+        .read(Query::keys([done.clone(), imported.clone()]))
+        .await?;
+    if let Some(pointer) = record::<ImportedRecord>(&last, &imported, "an imported job") {
+        done = pointer.value.record;
+        last = app.read(Query::keys([done.clone()])).await?;
+    }
     let stored = last.records.get(&done);
     Ok(stored.map(|stored| Found::done(done.clone(), stored)))
 }

@@ -312,7 +312,7 @@ fn remove(mut transaction: Transaction, item: &Item, found: &Snapshot) -> Transa
         record.is_some_and(|record| record.value.context == *context)
     });
     let linked = key.map(|(key, _)| key).into_iter();
-    for key in linked.chain(last.map(|(key, _)| key)) {
+    for key in linked.chain(last.map(|(key, _)| key)).chain(&item.pointer) {
         if let Some(stored) = found.records.get(key) {
             transaction = transaction.delete(key.clone(), stored.version);
         }

@@ -47,6 +47,8 @@ pub(super) struct Item {
     pub(super) key: Option<(Key, KeyObject)>,
     /// The last name, goes only while it names this context.
     pub(super) last: Option<(Key, ContextId)>,
+    /// The pointer to an imported job, which goes with it.
+    pub(super) pointer: Option<Key>,
     /// Objects of the binary store that the record owns.
     pub(super) objects: Vec<String>,
     /// Where that lies to which the record points: a job of a `job-context`, or what lived for long.
@@ -62,7 +64,8 @@ impl Item {
     pub(super) fn links(&self) -> impl Iterator<Item = &Key> {
         let key = self.key.as_ref().map(|(key, _)| key);
         let last = self.last.as_ref().map(|(key, _)| key);
-        key.into_iter().chain(last).chain(self.place.as_ref())
+        let others = self.pointer.iter().chain(&self.place);
+        key.into_iter().chain(last).chain(others)
     }
 }
 
@@ -172,6 +175,16 @@ impl Rules {
         job: Versioned<JobRecord>,
     ) -> Option<Item> {
         let job = job.value;
+        if job.imported().is_some() {
+            // Its record is younger than its end, and passes look only at the hours near its end.
+            let is_past = job.ended.unwrap_or(job.started) <= self.ago(self.keep);
+            return is_past.then(|| Item {
+                record: Some((key.clone(), stored.version)),
+                pointer: Some(layout.imported(&job.id)),
+                objects: objects(&job),
+                ..Item::default()
+            });
+        }
         let mut item = self.item(key, stored, job_key(layout, &job))?;
         if item.record.is_some() {
             item.objects = objects(&job);
