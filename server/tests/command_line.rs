@@ -104,12 +104,12 @@ fn the_ha_snippets_are_printed_in_full() {
 #[test]
 fn a_server_refuses_what_is_not_built_by_its_place_with_2() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let class = "spark.jobserver.binarydao.class = spark.jobserver.io.SqlBinaryObjectsDAO";
+    let class = "spark.jobserver.binarydao.class = com.example.OwnBinaryDAO";
     let file = written(folder.path(), class);
     let output = doyen(&["server", "--config", &file]);
     assert_eq!(output.status.code(), Some(2));
     let said = err(&output);
-    for part in ["binarydao.class", "SqlBinaryObjectsDAO", ":1:35:"] {
+    for part in ["binarydao.class", "OwnBinaryDAO", ":1:35:"] {
         assert!(said.contains(part), "{part} in\n{said}");
     }
 }

@@ -3,6 +3,11 @@
 pub mod apart;
 pub mod cache;
 pub mod checked;
+mod chunks;
+pub(crate) mod environment;
 pub mod files;
 pub mod hdfs;
+mod monitor;
+pub mod postgres;
+pub mod s3;
 mod temporary;

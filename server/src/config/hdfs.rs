@@ -3,7 +3,7 @@
 use super::checks::{Context, readable_file};
 use crate::binaries::hdfs::HdfsOptions;
 
-const DIR: &str = "spark.jobserver.binarydao.dir";
+pub(super) const DIR: &str = "spark.jobserver.binarydao.dir";
 const PRINCIPAL: &str = "doyen.hdfs.kerberos-principal";
 const KEYTAB: &str = "doyen.hdfs.kerberos-keytab";
 

@@ -140,7 +140,7 @@ mod tests {
     fn the_longest_prefix_wins() {
         assert_eq!(row("akka.http.server.x").unwrap().key, "akka.*");
         assert_eq!(
-            row("spark.jobserver.sqldao.jdbc.url").unwrap().key,
+            row("spark.jobserver.sqldao.dbcp.enabled").unwrap().key,
             "spark.jobserver.sqldao.*"
         );
         assert!(row("spark.jobserver.prot").is_none());

@@ -11,9 +11,12 @@ mod fault;
 pub(crate) mod features;
 mod hdfs;
 mod hocon;
+mod jdbc;
 mod key;
 #[cfg(test)]
 mod mutation_tests;
+mod postgres;
+pub(crate) mod predecessor;
 mod protection;
 mod spray;
 mod stores;

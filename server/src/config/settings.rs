@@ -11,6 +11,7 @@ use super::times;
 use super::values::{Source, Values};
 use super::{defaults, protection, spray};
 use crate::binaries::hdfs::HdfsOptions;
+use crate::binaries::s3::S3Options;
 use crate::store::postgres::PostgresOptions;
 use crate::store::zookeeper::ZooKeeperOptions;
 use doyen_core::config::ValidConfig;
@@ -71,6 +72,18 @@ pub enum BinaryKind {
     Files,
     /// HDFS, reached so.
     Hdfs(HdfsOptions),
+    /// A bucket of S3 or a compatible service.
+    S3(S3Options),
+    /// Tables in PostgreSQL.
+    Postgres(PostgresOptions),
+}
+
+impl BinaryKind {
+    /// Whether they are in a service that other hosts can reach too. Files may be on a shared
+    /// mount, but nothing says so.
+    pub(crate) const fn is_remote(&self) -> bool {
+        !matches!(self, Self::Files)
+    }
 }
 
 /// Times and bounds of contexts and jobs.
@@ -99,7 +112,7 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// `--set KEY=VALUE` that were laid over it.
     pub overrides: Vec<String>,
-    /// Variables of the environment that the file or `--set` name.
+    /// Variables of the environment that the file or `--set` name, or that S3 is reached with.
     pub environment: BTreeMap<String, String>,
     /// The HTTP side.
     pub http: Http,
@@ -230,9 +243,12 @@ fn inspect_given(
     protection::check(&document, &mut report);
     spray::rename(&mut document, &mut report);
     let values = Values::read(Some(&document), &mut report);
-    let settings = build(&values, file, overrides, verify, &mut report).map(|settings| Settings {
-        environment: document.environment,
-        ..settings
+    let settings = build(&values, file, overrides, verify, &mut report).map(|mut settings| {
+        settings.environment = document.environment;
+        if let BinaryKind::S3(options) = &settings.binaries {
+            settings.environment.extend(options.credentials.variables());
+        }
+        settings
     });
     report.cut();
     (settings, report)

@@ -140,3 +140,86 @@ fn the_embedded_store_said_aloud_overrides_the_classes() {
         report.notes[0].contains("MetaDataZookeeperDAO is overridden by `doyen.store = embedded`")
     );
 }
+
+const SQL_CLASSES: &str = "spark.jobserver { metadatadao.class = spark.jobserver.io.MetaDataSqlDAO
+    binarydao.class = spark.jobserver.io.SqlBinaryObjectsDAO }\n";
+
+#[test]
+fn the_sql_classes_select_postgres_and_the_password_is_not_shown() {
+    let (settings, report) = good(&format!(
+        "{SQL_CLASSES}spark.jobserver.sqldao.jdbc {{ user = sjs, password = hunter1\n\
+         url = \"jdbc:postgresql://db/jobs?password=hunter2\" }}"
+    ));
+    let StoreKind::Postgres(options) = &settings.store else {
+        panic!("{:?}", settings.store);
+    };
+    let expected = "postgres://sjs:hunter2@db/jobs".parse().unwrap();
+    assert_eq!(options.config, expected);
+    assert_eq!(settings.binaries, BinaryKind::Postgres(options.clone()));
+    let shown = format!("{settings:?} {report:?}");
+    assert!(!shown.contains("hunter"), "{shown}");
+}
+
+#[test]
+fn an_h2_file_selects_the_embedded_store_and_other_databases_are_refused() {
+    let (settings, report) = good(SQL_CLASSES);
+    assert_eq!(settings.store, StoreKind::Embedded);
+    assert_eq!(settings.binaries, BinaryKind::Files);
+    assert!(report.notes[0].contains("the embedded store in place of H2"));
+    for (url, name) in [("mysql://db/j", "mysql"), ("h2:tcp://db/j", "an H2 server")] {
+        let text = format!("{SQL_CLASSES}spark.jobserver.sqldao.jdbc.url = \"jdbc:{url}\"");
+        let error = &inspected(&text).1.errors[0];
+        assert!(error.message.contains(name), "{error}");
+    }
+}
+
+#[test]
+fn a_file_that_release_0_1_accepted_keeps_its_stores() {
+    let url = "spark.jobserver.sqldao.jdbc.url = \"jdbc:postgresql://db/jobs\"";
+    let (settings, report) = good(url);
+    assert_eq!(settings.store, StoreKind::Embedded);
+    assert!(report.notes[0].contains("MetaDataSqlDAO"));
+    let (settings, _) = good("doyen { store = postgres, postgres.url = \"postgres://db/jobs\" }");
+    assert_eq!(settings.binaries, BinaryKind::Files);
+}
+
+/// Reading a configuration creates no client, so nothing here makes a request.
+#[test]
+fn what_cannot_reach_s3_is_told_by_its_key() {
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&keys, "aws_access_key_id = a\naws_secret_access_key = b").unwrap();
+    let keys = keys.path().display();
+    let bucket = "doyen.s3 { url = \"s3://jobs\", endpoint = \"http://127.0.0.1:1\" }\n";
+    let whole = format!("{bucket}doyen.s3.credentials-file = {keys}\ndoyen.s3");
+    for (text, key, part) in [
+        (
+            bucket.to_owned(),
+            "credentials-file",
+            "S3 needs credentials",
+        ),
+        (
+            format!("{whole}.profile = prod"),
+            "credentials-file",
+            "under [prod]",
+        ),
+        (format!("{whole}.url = jobs"), "url", "s3://BUCKET"),
+        (
+            format!("{whole}.endpoint = \"localhost:1\""),
+            "endpoint",
+            "https://HOST",
+        ),
+        (format!("{whole}.region = \"a/b\""), "region", "eu-west-1"),
+        (format!("{whole}.ca-file = {keys}"), "ca-file", "PEM"),
+    ] {
+        let error = &inspected(&text).1.errors[0];
+        assert_eq!(error.key, Some(format!("doyen.s3.{key}")), "{error}");
+        assert!(error.message.contains(part), "{error}");
+    }
+    let hadoop =
+        "spark.jobserver.binarydao { class = HdfsBinaryObjectsDAO, dir = \"s3a://old/b\" }";
+    let (settings, _) = good(&format!("{whole}.url = null\n{hadoop}"));
+    let BinaryKind::S3(options) = settings.binaries else {
+        panic!("{:?}", settings.binaries);
+    };
+    assert_eq!(options.location.to_string(), "s3://old/b");
+}

@@ -125,7 +125,7 @@ fn launcher(
     };
     let variables = match &settings.binaries {
         BinaryKind::Hdfs(options) => options.environment_of_jobs(),
-        BinaryKind::Files => Default::default(),
+        BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
     };
     DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)
 }

@@ -6,6 +6,8 @@ use crate::binaries::apart::Apart;
 use crate::binaries::checked::Checked;
 use crate::binaries::files::FileBinaries;
 use crate::binaries::hdfs::HdfsBinaries;
+use crate::binaries::postgres::PostgresBinaries;
+use crate::binaries::s3::S3Binaries;
 use crate::config::{BinaryKind, Settings, StoreKind};
 use crate::store::embedded::{EmbeddedStore, StoreError};
 use crate::store::postgres::PostgresStore;
@@ -29,13 +31,29 @@ pub(super) struct Stores {
 /// The reason of a rollback, should one happen.
 type Rollback = BoxFuture<'static, String>;
 
+/// Whether S3 or PostgreSQL is probed while no binary is used. Only a server has a `/readyz`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probing {
+    On,
+    Off,
+}
+
 impl Stores {
     /// Opens both; `data_dir` is the host's. A store that is out of reach is dialled for ever.
     pub(super) fn open(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
+        Self::open_with(settings, data_dir, Probing::On)
+    }
+
+    /// The same for a command that is no server.
+    pub(super) fn open_unprobed(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
+        Self::open_with(settings, data_dir, Probing::Off)
+    }
+
+    fn open_with(settings: &Settings, data_dir: &Path, probing: Probing) -> Result<Self, Failure> {
         let (metadata, rolled_back) = metadata(settings, data_dir)?;
         Ok(Self {
             metadata,
-            binaries: binaries(settings)?,
+            binaries: binaries(settings, probing)?,
             rolled_back,
         })
     }
@@ -53,7 +71,7 @@ impl Stores {
                 folder: heeded.jobs().clone(),
             };
         }
-        let stores = Self::open(&settings, data_dir)?;
+        let stores = Self::open_unprobed(&settings, data_dir)?;
         let store = stores.metadata;
         let metadata = Arc::new(HeededStore { store, heeded });
         Ok(Self { metadata, ..stores })
@@ -86,11 +104,25 @@ fn metadata(
     }
 }
 
-fn binaries(settings: &Settings) -> Result<Arc<dyn BinaryDao>, Failure> {
+fn binaries(settings: &Settings, probing: Probing) -> Result<Arc<dyn BinaryDao>, Failure> {
     match &settings.binaries {
         BinaryKind::Files => {
             let files = FileBinaries::open(&settings.binaries_dir).map_err(Failure::failed)?;
             Ok(Arc::new(Checked(files)))
+        }
+        BinaryKind::S3(options) => {
+            let store = S3Binaries::open(options).map_err(Failure::usage)?;
+            if probing == Probing::On {
+                store.keep_probing();
+            }
+            Ok(Arc::new(Checked(store)))
+        }
+        BinaryKind::Postgres(options) => {
+            let store = PostgresBinaries::open(options.clone());
+            if probing == Probing::On {
+                store.keep_probing();
+            }
+            Ok(Arc::new(Checked(store)))
         }
         BinaryKind::Hdfs(options) => {
             let open = || HdfsBinaries::open(options.clone()).map_err(Failure::usage);

@@ -20,6 +20,7 @@
 //! | the library of Kerberos stops its thread, for a minute when a KDC hangs | `apart.rs` beside this folder: threads of its own |
 //! | exceptions with their stack traces | `trouble.rs`: one line, the place, the remedy |
 
+mod folder;
 mod names;
 mod properties;
 mod reach;
@@ -28,9 +29,10 @@ mod store;
 mod trouble;
 mod upload;
 
+pub(crate) use super::environment::extend_environment;
+pub(crate) use folder::HdfsFolder;
 pub(crate) use properties::yarn_properties;
 pub use reach::ask;
-pub(crate) use site::extend_environment;
 pub use store::HdfsBinaries;
 
 use std::collections::BTreeMap;

@@ -2,9 +2,8 @@
 
 use super::properties::Properties;
 use super::{HdfsConfigError, HdfsOptions};
-use std::collections::BTreeMap;
+use crate::binaries::environment::variable;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use url::Url;
 
 /// A NameNode listens here when nothing else is said.
@@ -92,19 +91,6 @@ impl Site {
             properties,
         })
     }
-}
-
-/// Variables that count as part of this process's environment when Hadoop's files are read.
-static GIVEN: OnceLock<BTreeMap<String, String>> = OnceLock::new();
-
-/// A driver does not inherit the server's environment; it is given the variables that it needs.
-pub(crate) fn extend_environment(variables: &BTreeMap<String, String>) {
-    GIVEN.get_or_init(|| variables.clone());
-}
-
-fn variable(name: &str) -> Option<String> {
-    let given = GIVEN.get().and_then(|given| given.get(name).cloned());
-    given.or_else(|| std::env::var(name).ok())
 }
 
 /// As Hadoop's own programs find it.

@@ -9,6 +9,7 @@ use doyen_core::records::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage, Reach};
 use futures_util::{StreamExt, stream};
 use hdfs_native::client::{FileStatus, ListStatusIterator};
+use hdfs_native::file::FileReader;
 use hdfs_native::{Client, HdfsError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -205,21 +206,7 @@ impl BinaryDao for HdfsBinaries {
             found = there(self.names.read(&path).await).map_err(|e| at(&e))?;
         }
         let reader = found.ok_or_else(|| BinaryError::NotFound(name.to_owned()))?;
-        let pieces = reader.read_range_stream(0, reader.file_length()).boxed();
-        let limit = self.names.data_step();
-        let bounded = stream::unfold(Some(pieces), move |pieces| {
-            let at = at.clone();
-            async move {
-                let mut pieces = pieces?;
-                match timeout(limit, pieces.next()).await {
-                    Ok(None) => None,
-                    Ok(Some(Ok(piece))) => Some((Ok(piece), Some(pieces))),
-                    Ok(Some(Err(error))) => Some((Err(at(&Trouble::of_data(error))), None)),
-                    Err(_) => Some((Err(at(&Trouble::stalled(limit))), None)),
-                }
-            }
-        });
-        Ok(bounded.boxed())
+        Ok(stream_of(&reader, self.names.data_step(), at))
     }
 
     async fn delete(&self, name: &str) -> Result<(), BinaryError> {
@@ -290,8 +277,30 @@ async fn page(
     Ok((files, None))
 }
 
+/// The content of a file; each piece must come within `limit`.
+pub(super) fn stream_of(
+    reader: &FileReader,
+    limit: Duration,
+    at: impl Fn(&Trouble) -> BinaryError + Clone + Send + 'static,
+) -> Content {
+    let pieces = reader.read_range_stream(0, reader.file_length()).boxed();
+    let bounded = stream::unfold(Some(pieces), move |pieces| {
+        let at = at.clone();
+        async move {
+            let mut pieces = pieces?;
+            match timeout(limit, pieces.next()).await {
+                Ok(None) => None,
+                Ok(Some(Ok(piece))) => Some((Ok(piece), Some(pieces))),
+                Ok(Some(Err(error))) => Some((Err(at(&Trouble::of_data(error))), None)),
+                Err(_) => Some((Err(at(&Trouble::stalled(limit))), None)),
+            }
+        }
+    });
+    bounded.boxed()
+}
+
 /// `None` when nothing has this name.
-fn there<T>(found: Result<T, Trouble>) -> Result<Option<T>, Trouble> {
+pub(super) fn there<T>(found: Result<T, Trouble>) -> Result<Option<T>, Trouble> {
     match found {
         Ok(found) => Ok(Some(found)),
         Err(trouble) if trouble.kind == Kind::Missing => Ok(None),

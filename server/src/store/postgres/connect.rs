@@ -162,7 +162,7 @@ impl Connection {
 /// What the store relies on, whatever the defaults of server, database or role are. A commit is
 /// durable before it is acknowledged; it waits for the commits before it instead of failing; an idle
 /// driver keeps its connection (`idle_session_timeout` exists since PostgreSQL 14).
-const SETTINGS: &str = "
+pub(super) const SETTINGS: &str = "
     SELECT set_config(name, CASE WHEN setting IN ('off', 'local') THEN 'on' ELSE setting END, false)
         FROM pg_settings WHERE name = 'synchronous_commit';
     SET default_transaction_isolation = 'read committed';

@@ -6,6 +6,11 @@
 
 mod connect;
 mod history;
+#[cfg(feature = "server")]
+mod plain;
+
+#[cfg(feature = "server")]
+pub(crate) use plain::PlainConnection;
 
 use super::line::{Dial, Line, Session};
 use async_trait::async_trait;
@@ -42,6 +47,18 @@ pub struct PostgresOptions {
     pub password_file: Option<PathBuf>,
     /// The timeout of one store operation.
     pub store_call: Duration,
+}
+
+impl PostgresOptions {
+    async fn connect(&self, changes: &broadcast::Sender<Change>) -> Result<Connection, String> {
+        let mut config = self.config.clone();
+        if let Some(file) = &self.password_file {
+            let password = std::fs::read_to_string(file);
+            let password = password.map_err(|error| format!("{}: {error}", file.display()))?;
+            config.password(password.trim_end());
+        }
+        Connection::to_primary(&config, changes).await
+    }
 }
 
 /// The store in PostgreSQL.
@@ -90,13 +107,7 @@ impl PostgresSession {
         history: Arc<History>,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(Self, JoinHandle<String>), String> {
-        let mut config = options.config.clone();
-        if let Some(file) = &options.password_file {
-            let password = std::fs::read_to_string(file);
-            let password = password.map_err(|error| format!("{}: {error}", file.display()))?;
-            config.password(password.trim_end());
-        }
-        let connection = Connection::to_primary(&config, changes).await?;
+        let connection = options.connect(changes).await?;
         let at_host = |reason: String| format!("{}: {reason}", connection.host);
         let prepared = connection.prepare(options.store_call).await;
         prepared.map_err(at_host)?;

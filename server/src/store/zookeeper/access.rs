@@ -7,10 +7,10 @@
 //! identity. To change it, the file lists both for a while: we then log in with both, and new nodes
 //! admit both.
 
-use super::ZooKeeperError;
+use super::{ZooKeeperError, ZooKeeperOptions};
 use std::fs;
 use std::path::{Path, PathBuf};
-use zookeeper_client::{Client, Connector, SaslOptions, TlsOptions};
+use zookeeper_client::{Client, Connector, Error, SaslOptions, TlsOptions};
 
 /// How a user and a password are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,54 @@ pub struct Tls {
     pub ca: PathBuf,
     /// Our own certificate and its key, if the server wants one; PEM.
     pub identity: Option<(PathBuf, PathBuf)>,
+}
+
+impl ZooKeeperOptions {
+    /// Opens a session with our login and TLS settings.
+    pub(crate) async fn connect(&self, mut connector: Connector) -> Result<Client, String> {
+        if let Some(login) = &self.login {
+            connector = login.apply(connector).map_err(|error| error.to_string())?;
+        }
+        let servers = &self.servers;
+        let connected = match &self.tls {
+            Some(tls) => {
+                let options = tls.options().map_err(|error| error.to_string())?;
+                connector.with_tls(options).secure_connect(servers).await
+            }
+            None => connector.connect(servers).await,
+        };
+        connected.map_err(|error| match error {
+            Error::NoHosts | Error::Timeout => self.nobody(),
+            Error::AuthFailed => format!("ZooKeeper at {servers} refuses the credentials"),
+            other => format!("ZooKeeper at {servers}: {other}"),
+        })
+    }
+
+    /// Why no server took a session: a failed handshake of TLS looks like a server that is not there.
+    fn nobody(&self) -> String {
+        let servers = &self.servers;
+        let tls = self.tls.as_ref().map(|tls| {
+            let file = tls.ca.display();
+            let ours = match &tls.identity {
+                Some((ours, _)) => {
+                    format!("do not trust the client certificate `{}`", ours.display())
+                }
+                None => "require a client certificate (`doyen.zookeeper.tls.certificate-file`)"
+                    .to_owned(),
+            };
+            format!(", or `{file}` does not verify their certificate, or they {ours}")
+        });
+        let ticket = if self.login == Some(Login::Kerberos) {
+            ", or there is no Kerberos ticket for them (`klist`; KRB5_CLIENT_KTNAME names a keytab)"
+        } else {
+            ""
+        };
+        format!(
+            "no ZooKeeper server of {servers} accepts a session: none is listening, or they have no \
+             quorum{}{ticket}; see `spark.jobserver.zookeeperdao.connection-string`",
+            tls.unwrap_or_default()
+        )
+    }
 }
 
 impl Login {
@@ -127,7 +175,7 @@ impl Tls {
     pub(super) fn options(&self) -> Result<TlsOptions, ZooKeeperError> {
         let bad = |file: &Path| {
             let file = file.to_owned();
-            move |error: zookeeper_client::Error| ZooKeeperError::Certificate {
+            move |error: Error| ZooKeeperError::Certificate {
                 file,
                 reason: error.to_string(),
             }

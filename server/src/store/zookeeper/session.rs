@@ -226,26 +226,11 @@ impl Session {
     }
 
     async fn connect(&self, silence: Duration) -> Result<(Client, Watchers, String), String> {
-        let mut connector = Client::connector()
+        let connector = Client::connector()
             .with_session_timeout(self.options.session_timeout)
             .with_connection_timeout(silence)
             .with_fail_eagerly();
-        if let Some(login) = &self.options.login {
-            connector = login.apply(connector).map_err(|error| error.to_string())?;
-        }
-        let servers = &self.options.servers;
-        let connected = match &self.options.tls {
-            Some(tls) => {
-                let options = tls.options().map_err(|error| error.to_string())?;
-                connector.with_tls(options).secure_connect(servers).await
-            }
-            None => connector.connect(servers).await,
-        };
-        let client = connected.map_err(|error| match error {
-            Error::NoHosts | Error::Timeout => self.nobody(),
-            Error::AuthFailed => format!("ZooKeeper at {servers} refuses the credentials"),
-            other => format!("ZooKeeper at {servers}: {other}"),
-        })?;
+        let client = self.options.connect(connector).await?;
         let (watchers, store_id) = self.prepare(&client).await?;
         self.warn_if_open(&client).await;
         Ok((client, watchers, store_id))
@@ -265,32 +250,6 @@ impl Session {
                  with zkCli.sh and run `setAcl -R {dir} auth::cdrwa`"
             );
         }
-    }
-
-    /// Why no server took a session: a failed handshake of TLS looks like a server that is not there.
-    fn nobody(&self) -> String {
-        let servers = &self.options.servers;
-        let tls = self.options.tls.as_ref().map(|tls| {
-            let file = tls.ca.display();
-            let ours = match &tls.identity {
-                Some((ours, _)) => {
-                    format!("do not trust the client certificate `{}`", ours.display())
-                }
-                None => "require a client certificate (`doyen.zookeeper.tls.certificate-file`)"
-                    .to_owned(),
-            };
-            format!(", or `{file}` does not verify their certificate, or they {ours}")
-        });
-        let ticket = if self.options.login == Some(Login::Kerberos) {
-            ", or there is no Kerberos ticket for them (`klist`; KRB5_CLIENT_KTNAME names a keytab)"
-        } else {
-            ""
-        };
-        format!(
-            "no ZooKeeper server of {servers} accepts a session: none is listening, or they have no \
-             quorum{}{ticket}; see `spark.jobserver.zookeeperdao.connection-string`",
-            tls.unwrap_or_default()
-        )
     }
 
     /// Sets the watches, makes what must be there, and learns the store's id and time.
