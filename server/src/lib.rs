@@ -17,6 +17,8 @@ pub mod exit;
 pub mod fuzzing;
 #[cfg(feature = "server")]
 pub mod http;
+#[cfg(feature = "server")]
+mod login;
 pub mod rotated;
 #[cfg(feature = "server")]
 pub mod run;

@@ -158,6 +158,9 @@ pub(crate) enum Verb {
     /// Install the API of Scala and Java jobs, or print its class path
     #[command(subcommand, after_help = super::jvm_verbs::EXAMPLES)]
     Jvm(super::jvm_verbs::JvmVerb),
+    /// Create, list and revoke the tokens that clients log in with
+    #[command(subcommand, after_help = super::token_verbs::EXAMPLES)]
+    Token(super::token_verbs::TokenVerb),
     /// Show the version
     #[command(after_help = VERSION_EXAMPLES)]
     Version(JsonArgs),

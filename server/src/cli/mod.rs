@@ -7,6 +7,7 @@ mod config_verbs;
 mod jvm_verbs;
 pub mod logging;
 pub mod text;
+mod token_verbs;
 
 pub use args::{ConfigArgs, DriverArgs, KeeperArgs, StoreArgs};
 
@@ -61,6 +62,7 @@ pub fn main() -> ExitCode {
         Verb::Jvm(verb) => with_settings(&verb.arguments().config, BTreeMap::new(), |settings| {
             jvm_verbs::run(&verb, &settings)
         }),
+        Verb::Token(verb) => token_verbs::run(&verb),
         Verb::Version(args) => version(&args),
     }
 }

@@ -172,13 +172,6 @@ pub(super) fn http(context: &mut Context<'_>, http: &Http, cluster: &Cluster) {
     if http.bind.contains('<') {
         let message = format!("`{}` is a placeholder: write the real address", http.bind);
         context.refuse(key, message);
-    } else if !is_loopback(&http.bind) {
-        let message = format!(
-            "{} is beyond loopback and callers are not authenticated: whoever reaches this \
-             port runs code as this user",
-            http.bind
-        );
-        context.note(key, &message);
     }
 }
 
@@ -194,16 +187,6 @@ pub(super) fn features(context: &mut Context<'_>) {
         let message =
             "cluster mode is not supported yet: drivers run on the servers' hosts; set client";
         context.refuse("spark.submit.deployMode", message);
-    }
-    let provider = values.text("access-control.provider");
-    if provider != "spark.jobserver.auth.AllowAllAccessControl" {
-        let message = format!("{provider} is not supported yet, so anybody could call this server");
-        context.refuse("access-control.provider", message);
-    }
-    if values.maybe_text("doyen.token-file").is_some() {
-        let message =
-            "tokens are not supported yet, so anybody could call this server: remove the key";
-        context.refuse("doyen.token-file", message);
     }
     if values.text("doyen.arbitration") == "gossip" {
         let message = "arbitration by gossip is not supported yet: set store";

@@ -1,4 +1,4 @@
-//! Refuses a configuration that asks for authentication or TLS, which Doyen does not have yet.
+//! Refuses a configuration that asks for authentication or TLS with a key that Doyen does not read.
 //!
 //! An unknown key is only a warning, and for these keys a warning would leave the server open. So they
 //! are recognized in the spelling of every release of spark-jobserver, and also in a wrong block.
@@ -8,16 +8,23 @@ use super::report::{Problem, Report};
 use super::value::{Located, Tree};
 use doyen_core::config::switch;
 
-/// Keys that are not checked here: those of the table, which `checks` refuses, and Spark's settings.
-const SKIPPED: [&str; 4] = [
+/// Keys that are not checked here: those that are read, and Spark's settings.
+const SKIPPED: [&str; 7] = [
     "access-control.provider",
+    "access-control.shiro.use-as-proxy-user",
     "akka.http.server.ssl-encryption",
+    "doyen.access",
+    "doyen.token-file",
     "spark.context-settings",
     "spark.contexts",
 ];
 
-const AUTHENTICATION: &str = "authentication is not supported yet, so anybody could call this \
-    server: remove the key, and put a proxy that authenticates in front of the server";
+const AUTHENTICATION: &str = "this key is not supported, so anybody could call this server: use \
+    access-control.provider, with access-control.shiro.config.path or access-control.keycloak";
+const OWN_LOGIN: &str = "this key is not supported, so anybody could call this server: use \
+    doyen.token-file, doyen.access.oidc or doyen.access.client-certificates";
+const PROXY_USER: &str = "this key is not supported, so contexts would run as the server's user: use \
+    access-control.shiro.use-as-proxy-user";
 const HTTPS: &str = "this key is not supported, so HTTP would stay unencrypted: use \
     akka.http.server.ssl-encryption or doyen.tls.certificate-file";
 const CLUSTER_TLS: &str = "Akka's TLS settings are not supported, so the cluster port would stay \
@@ -73,7 +80,16 @@ fn refusal(path: &[&str], text: &str) -> Option<&'static str> {
     let is_provider = (is_block(parent) && is(key, "provider"))
         || (path.len() == 1 && (is_block(key) || key == "shiro"))
         || text.starts_with("spark.jobserver.auth.");
-    if is_on && (is_shiro || (is_provider && !allows_all)) {
+    // Libraries under `spark` and `akka` may have a token file of their own.
+    let is_ours = matches!(parent, "" | "doyen" | "jobserver" | "access-control");
+    let is_own_login = (is_ours && is(key, "token-file"))
+        || (parent == "oidc" && is(key, "issuer"))
+        || is(key, "client-certificates") && parent != "tls";
+    if is_on && is_own_login {
+        Some(OWN_LOGIN)
+    } else if is_on && is(key, "use-as-proxy-user") {
+        Some(PROXY_USER)
+    } else if is_on && (is_shiro || (is_provider && !allows_all)) {
         Some(AUTHENTICATION)
     } else if is_on && is(key, "ssl-encryption") && parent != "client" {
         Some(HTTPS)

@@ -266,15 +266,15 @@ fn times_that_do_not_fit_name_both_keys() {
 fn what_would_be_wrong_to_go_on_without_is_refused() {
     bad(
         "akka.http.server.ssl-encryption = on\naccess-control.provider = \
-         spark.jobserver.auth.ShiroAccessControl\ndoyen.arbitration = gossip\n\
+         org.example.Own\ndoyen.arbitration = gossip\n\
          akka.cluster.downing-provider-class = akka.cluster.sbr.SplitBrainResolverProvider\n\
          doyen.store = postgres",
         &[
             "doyen.postgres.url: expected postgres://USER@HOST/DATABASE",
             "site.conf:1:35: akka.http.server.ssl-encryption: TLS needs both doyen.tls.certificate-file and \
              doyen.tls.key-file, or akka.http.server.keystore",
-            "site.conf:2:27: access-control.provider: spark.jobserver.auth.ShiroAccessControl is \
-             not supported yet, so anybody could call this server",
+            "site.conf:2:27: access-control.provider: `org.example.Own` is not supported: expected \
+             spark.jobserver.auth.ShiroAccessControl or spark.jobserver.auth.KeycloakAccessControl",
             "site.conf:3:21: doyen.arbitration: arbitration by gossip is not supported yet: set store",
             "site.conf:4:39: akka.cluster.downing-provider-class: \
              `akka.cluster.sbr.SplitBrainResolverProvider` is not known: \
@@ -425,6 +425,9 @@ fn a_request_for_protection_is_refused_in_every_spelling() {
         "access_control.provider = org.example.Own",
         "access-control.class = spark.jobserver.auth.KeycloakAccessControl",
         "access-control = on",
+        "shiro.use-as-proxy-user = on",
+        "doyen.tokenfile = /etc/doyen/tokens",
+        "doyen.acess.oidc.issuer = x",
         "spark.jobserver.access-control.provider = org.example.Own",
         "spray.can.server.ssl-encryption = on\nakka.http.server.ssl-encryption = off",
         "akka.http.ssl-encryption = on",

@@ -5,6 +5,7 @@ use super::key::{Effect, KeyDoc, Kind, Typed};
 use super::keys::{all, current_name, lookup, nearest, older_name, row};
 use super::report::{Aside, Problem, Report, Understood, Unknown};
 use super::value::{Located, Tree};
+use crate::spark_settings::masked;
 use doyen_core::identity::Address;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,6 +18,39 @@ const HINTS_MAX: usize = 100;
 
 /// The most bytes of a key that a report shows.
 const NAME_SHOWN_MAX: usize = 256;
+
+/// What a report shows instead of a secret.
+const HIDDEN: &str = "(hidden)";
+
+/// Whether the value of a key is a secret. A key such as `password-file` only names one.
+fn is_secret(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let endings = [
+        "pw",
+        "password",
+        "secret",
+        "token",
+        "secret-key",
+        "secret-access-key",
+    ];
+    endings.iter().any(|end| key.ends_with(end))
+}
+
+/// Whether a value has a secret inside: under a key of an object, or as the password of a URL.
+fn holds_secret(value: &Value) -> bool {
+    masked("", value) != *value
+}
+
+/// A value as a report shows it.
+fn shown(key: &str, value: &Typed) -> String {
+    match value {
+        _ if is_secret(key) => HIDDEN.to_owned(),
+        Typed::Text(text) if holds_secret(&text.as_str().into()) => HIDDEN.to_owned(),
+        // The keys of the other objects are the names of users and roles.
+        Typed::Json(json) if key.starts_with("spark.") => masked("", json).to_string(),
+        _ => value.shown(),
+    }
+}
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -95,7 +129,11 @@ impl Values {
                     Err(expected) => report.errors.push(Problem {
                         place: Some(place),
                         key: Some(name.to_owned()),
-                        message: format!("found `{}`, expected {expected}", value.shown()),
+                        message: if is_secret(name) || holds_secret(&value.to_json()) {
+                            format!("expected {expected}")
+                        } else {
+                            format!("found `{}`, expected {expected}", value.shown())
+                        },
                     }),
                 }
             }
@@ -114,7 +152,7 @@ impl Values {
             if let Some(typed) = &setting.typed {
                 report.understood.push(Understood {
                     key: setting.name.to_owned(),
-                    value: typed.shown(),
+                    value: shown(setting.name, typed),
                     source: setting.source.clone(),
                 });
             }

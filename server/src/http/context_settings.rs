@@ -4,6 +4,7 @@
 mod restart;
 
 use super::App;
+use super::access::Caller;
 use super::context_class_path::class_path;
 use super::reply::{self, Failure};
 use super::request::Params;
@@ -24,6 +25,7 @@ const NAMED_MAX: usize = 10;
 
 const BLOCK: &str = "spark.context-settings";
 const ENGINES: [&str; 2] = ["spark", "process"];
+const PROXY_USER: &str = "spark.proxy.user";
 const FACTORY: &str = "context-factory";
 const STREAMING_FACTORY: &str = "spark.jobserver.context.StreamingContextFactory";
 const STOP_ON_ERROR: &str = "stop-context-on-job-error";
@@ -40,6 +42,8 @@ pub(crate) struct Layer {
     values: BTreeMap<String, (Vec<String>, Value)>,
     /// What the source said in vain.
     warnings: Vec<String>,
+    /// The user that the context runs as, whatever any layer says.
+    proxy_user: Option<String>,
 }
 
 /// A context's settings as its record holds them.
@@ -120,6 +124,12 @@ impl Layer {
             }
         }
         Ok(layer)
+    }
+
+    /// Makes this top layer enforce `use-as-proxy-user`.
+    pub(crate) fn for_caller(mut self, caller: &Caller) -> Self {
+        self.proxy_user = caller.proxy_user().map(str::to_owned);
+        self
     }
 
     pub(super) fn get(&self, path: &str) -> Option<&Value> {
@@ -255,7 +265,7 @@ pub(crate) async fn settled(app: &App, body: Layer, query: Layer) -> Result<Sett
             settings.set("doyen.class-path", Value::Array(path));
         }
     }
-    let proxy_user = settings.get("spark.proxy.user").and_then(Value::as_str);
+    let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
     Ok(Settled {
         text: bounded(&settings.to_json()).map_err(|text| refused(&text))?,
         proxy_user: proxy_user.map(str::to_owned),
@@ -285,6 +295,11 @@ fn merged(asked: &Layer, defaults: &Value) -> Layer {
         .collect();
     let defaulted = Value::from(defaulted);
     let mut settings = asked.clone().over(below);
+    if let Some(user) = &asked.proxy_user {
+        let is_other = |path: &str| spark_key(path).is_none_or(|found| found.key != PROXY_USER);
+        settings.values.retain(|path, _| is_other(path));
+        settings.set(PROXY_USER, user.as_str().into());
+    }
     for (name, list) in [
         (DEFAULTED, defaulted),
         (WARNINGS, asked.warnings.clone().into()),

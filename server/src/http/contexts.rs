@@ -1,5 +1,6 @@
 //! `/contexts`.
 
+use super::access::Caller;
 use super::context_settings::Layer;
 use super::format::instant;
 use super::reader::{not_ready, record, records};
@@ -23,8 +24,6 @@ use doyen_core::records::transaction::Query;
 use serde::Serialize;
 use serde_json::json;
 
-/// Who asks, while there is no authentication.
-pub(crate) const USER: &str = "anonymous";
 /// Seconds after which a client asks again for something that goes on.
 pub(crate) const GOES_ON_RETRY: u32 = 2;
 
@@ -55,7 +54,7 @@ struct ContextReport<'a> {
 }
 
 /// `GET /contexts`: names of those that run, stop or restart, newest start first.
-pub(crate) async fn list(app: &App) -> Outcome {
+pub(crate) async fn list(app: &App, caller: &Caller) -> Outcome {
     let folder = app.layout()?.contexts();
     let query = Query::default().with_folder(folder.clone());
     let snapshot = app.read(query).await?;
@@ -68,7 +67,10 @@ pub(crate) async fn list(app: &App) -> Outcome {
         | ContextState::Error => false,
     });
     contexts.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
-    let names: Vec<String> = contexts.into_iter().map(|context| context.name).collect();
+    let names = contexts
+        .iter()
+        .filter_map(|context| caller.visible_name(&context.name, &context.user));
+    let names: Vec<&str> = names.collect();
     Ok(reply::json(StatusCode::OK, &names))
 }
 
@@ -156,6 +158,7 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
         body::discard(body);
         return Ok(bad("context name must start with letters"));
     }
+    let name = &asked.caller.stored_name(name);
     if name.len() > NAME_BYTES_MAX {
         body::discard(body);
         let length = name.len();
@@ -163,17 +166,17 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
         return Ok(bad(&text));
     }
     let posted = body::text(app, &asked.headers, body).await?;
-    let key = idempotency::key_of(asked, USER, "POST /contexts", &posted.bytes)?;
+    let key = idempotency::key_of(asked, "POST /contexts", &posted.bytes)?;
     let configuration = body::configuration(app, &posted).await?;
     let from_query = Layer::of_query(&asked.query, context_settings::of_context)?;
-    let from_body = Layer::of_body(&configuration.settings)?;
+    let from_body = Layer::of_body(&configuration.settings)?.for_caller(&asked.caller);
     drop(configuration);
     let settings = context_settings::settled(app, from_body, from_query).await;
     let settings = idempotency::unless_known(app, key.as_ref(), settings).await?;
     drop(posted);
     let call = NewCall {
         id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user: USER.to_owned(),
+        user: asked.caller.owner().to_owned(),
         route: String::from("POST /contexts"),
         key,
         operation: CallOperation::CreateContext {
@@ -223,7 +226,7 @@ pub(crate) async fn delete(app: &App, name: &str, asked: &Asked) -> Outcome {
     };
     let call = NewCall {
         id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user: USER.to_owned(),
+        user: asked.caller.owner().to_owned(),
         route: route.to_owned(),
         key: None,
         operation: CallOperation::DeleteContext {

@@ -1,6 +1,6 @@
 //! What every request passes through, and the handler of each operation.
 
-use super::access::Caller;
+use super::access::{Caller, Connection, Refusal, owners};
 use super::operation::{self, Operation};
 use super::reply::{self, Failure, Outcome};
 use super::request::{Asked, Params, check_escapes, segments};
@@ -11,6 +11,7 @@ use super::{context_config, context_reset, data, metricz, observe, openapi, read
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN};
+use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt;
@@ -27,8 +28,9 @@ pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) 
     let (request, unread) = unread::watch(request);
     let response = match guard::refusal(&app, &request) {
         Some(refused) => {
-            drop(request);
-            refused
+            let refused = Refusal::mark(refused, "the Host or Origin header is not allowed");
+            let access = &app.services.access;
+            access.audit_unparsed(request.map(drop), refused).await
         }
         None => {
             let origin = request.headers().get(ORIGIN).cloned();
@@ -93,7 +95,7 @@ async fn as_task(app: Arc<App>, request: Request<Body>) -> Response {
 }
 
 async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
-    let peer = request.extensions().get::<Peer>().copied();
+    let connection = Connection::of(&request);
     let (parts, body) = request.into_parts();
     let query = Params::parse(parts.uri.query().unwrap_or(""));
     let method = match effective_method(&parts.method, &query) {
@@ -108,7 +110,7 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         drop(body);
         Body::empty()
     };
-    let asked = Asked {
+    let mut asked = Asked {
         method: if head { Method::GET } else { method },
         segments: segments(parts.uri.path()),
         uri: parts.uri,
@@ -116,11 +118,13 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         headers: parts.headers,
         caller: Caller::default(),
     };
-    let mut response = match Box::pin(route(app, &asked, body, peer)).await {
+    let response = match Box::pin(route(app, &mut asked, body, &connection)).await {
         Ok(response) => response,
         Err(Failure::Answer(response)) => *response,
         Err(Failure::StoreAway(reason)) => reply::store_away(&reason),
     };
+    let access = &app.services.access;
+    let mut response = access.audit(&asked, &connection, response).await;
     if head {
         // The answer to `POST …?_method=HEAD` must announce the empty body that it has.
         let length = response.body().size_hint().exact();
@@ -144,7 +148,7 @@ fn effective_method(method: &Method, query: &Params) -> Result<Method, Box<Respo
     }
 }
 
-async fn route(app: &Arc<App>, asked: &Asked, body: Body, peer: Option<Peer>) -> Outcome {
+async fn route(app: &Arc<App>, asked: &mut Asked, body: Body, connection: &Connection) -> Outcome {
     if asked.method == Method::OPTIONS
         && let Some(response) = guard::preflight(&asked.headers)
     {
@@ -160,6 +164,10 @@ async fn route(app: &Arc<App>, asked: &Asked, body: Body, peer: Option<Peer>) ->
     let Some((operation, _)) = found else {
         return Ok(no_operation(asked));
     };
+    app.services
+        .access
+        .admit(operation, asked, connection)
+        .await?;
     if operation.returns_json() && !accepts_json(&asked.headers) {
         let text = "Resource representation is only available with these types:\napplication/json";
         return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
@@ -168,7 +176,7 @@ async fn route(app: &Arc<App>, asked: &Asked, body: Body, peer: Option<Peer>) ->
     if operation.needs_cluster() {
         app.wait_until_joined(asked.method != Method::GET).await;
     }
-    let outcome = perform(app, operation, asked, body, peer).await;
+    let outcome = perform(app, operation, asked, body, connection.peer).await;
     app.services
         .meters
         .record(operation, &outcome, start.elapsed());
@@ -194,17 +202,17 @@ async fn perform(
     peer: Option<Peer>,
 ) -> Outcome {
     let segment = |index: usize| asked.segments.get(index).map_or("", String::as_str);
-    let name = segment(1);
-    let resource = asked
-        .uri
-        .path_and_query()
-        .map_or("/", |path_and_query| path_and_query.as_str());
+    let resource = asked.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let resource = &*asked.caller.cache_key(resource);
+    let name = &*owners::named_object(app, operation, asked, resource).await?;
     Ok(match operation {
         Operation::ListBinaries => reader::answer(app, resource, || binaries::list(app)).await,
         Operation::GetBinary => reader::answer(app, resource, || binaries::get(app, name)).await,
         Operation::UploadBinary => upload::post(app, name, asked, body).await?,
         Operation::DeleteBinary => binaries::delete(app, name).await?,
-        Operation::ListContexts => reader::answer(app, resource, || contexts::list(app)).await,
+        Operation::ListContexts => {
+            reader::answer(app, resource, || contexts::list(app, &asked.caller)).await
+        }
         Operation::ResetContexts => context_reset::put(app, asked).await?,
         Operation::GetContext => reader::answer(app, resource, || contexts::get(app, name)).await,
         Operation::CreateContext => contexts::post(app, name, asked, body).await?,

@@ -16,7 +16,6 @@ const KEY_BYTES_MAX: usize = 255;
 /// The key of a request, if it has one.
 pub(crate) fn key_of(
     asked: &Asked,
-    user: &str,
     route: &str,
     body: &[u8],
 ) -> Result<Option<RequestKey>, Failure> {
@@ -33,7 +32,7 @@ pub(crate) fn key_of(
     let path = asked.uri.path().as_bytes();
     let query = asked.uri.query().unwrap_or("").as_bytes();
     Ok(Some(RequestKey {
-        digest: digest(&[user.as_bytes(), route.as_bytes(), bytes]),
+        digest: digest(&[asked.caller.owner().as_bytes(), route.as_bytes(), bytes]),
         request: digest(&[method, path, query, body]),
     }))
 }

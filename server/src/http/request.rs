@@ -19,7 +19,6 @@ pub(crate) struct Asked {
     /// The headers.
     pub(crate) headers: HeaderMap,
     /// Who sent it.
-    #[allow(dead_code, reason = "handlers begin to use it with logins")]
     pub(crate) caller: Caller,
 }
 

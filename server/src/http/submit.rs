@@ -1,7 +1,8 @@
 //! `POST /jobs`, ad-hoc contexts included.
 
+use super::access::{Submitted, owners};
 use super::context_settings::Layer;
-use super::contexts::{GOES_ON_RETRY, USER, common, context_not_found};
+use super::contexts::{GOES_ON_RETRY, common, context_not_found};
 use super::jobs::{JobReport, error_of, with_result};
 use super::reply::{self, Failure, Outcome};
 use super::request::Asked;
@@ -32,7 +33,7 @@ const SETTINGS_IGNORED: HeaderValue = HeaderValue::from_static(
 /// Submits a job and answers as its request wants.
 pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
     let posted = body::text(app, &asked.headers, body).await?;
-    let key = idempotency::key_of(asked, USER, "POST /jobs", &posted.bytes)?;
+    let key = idempotency::key_of(asked, "POST /jobs", &posted.bytes)?;
     let (configuration, text) = body::job_configuration(app, &posted).await?;
     let share = posted.into_share();
     job_request::check_callback(&asked.query)?;
@@ -58,10 +59,14 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
     let ignores_settings =
         named.is_some() && context_settings::are_given(&asked.query, &configuration.settings);
     drop(configuration);
-    let class_path = job_request::class_path(app, &wanted.entries).await;
+    // Both read the store, and so they share one read.
+    let (class_path, stored_name) = tokio::join!(
+        job_request::class_path(app, &wanted.entries),
+        owners::context_of_job(app, &asked.caller, named, key.as_ref())
+    );
     let class_path = idempotency::unless_known(app, key.as_ref(), class_path).await?;
     let (context_name, adhoc) = match block {
-        None => (named.unwrap_or_default().to_owned(), None),
+        None => (stored_name?, None),
         Some(block) => {
             let (name, adhoc) = own_context(app, asked, &wanted.main_class, block).await?;
             (name, Some(adhoc))
@@ -80,7 +85,7 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
         class_path,
         config: config.clone(),
         sync,
-        user: USER.to_owned(),
+        user: asked.caller.owner().to_owned(),
         key,
         wait,
     };
@@ -92,7 +97,9 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
         own_context,
         wait,
     };
+    let submitted = Submitted::of(&answer, &context_name);
     let mut response = answered(app, &asked_for, answer).await;
+    response.extensions_mut().insert(submitted);
     if ignores_settings {
         response.headers_mut().insert(WARNING, SETTINGS_IGNORED);
     }
@@ -107,11 +114,10 @@ async fn own_context(
     block: Layer,
 ) -> Result<(String, NewAdhoc), Failure> {
     let from_query = Layer::of_query(&asked.query, context_settings::of_job)?;
-    let settings = context_settings::settled(app, block, from_query).await?;
-    let prefix = settings
-        .proxy_user
-        .map(|user| format!("{user}~"))
-        .unwrap_or_default();
+    let settings =
+        context_settings::settled(app, block.for_caller(&asked.caller), from_query).await?;
+    let chosen = settings.proxy_user.map(|user| format!("{user}~"));
+    let prefix = asked.caller.context_prefix().or(chosen).unwrap_or_default();
     let mut name = format!("{prefix}{}-{main_class}", uuid::Uuid::new_v4());
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
     let adhoc = NewAdhoc {

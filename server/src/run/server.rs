@@ -10,6 +10,7 @@ use crate::config::{BinaryKind, Settings, StoreKind, parse_untrusted};
 use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::leftovers::keep_removing;
 use crate::exit;
+use crate::http::access::Access;
 use crate::http::{self, Gateway, Http, HttpSettings, ServeLimits, Services};
 use crate::tls::cluster::ClusterTlsSettings;
 use crate::tls::https::Https;
@@ -49,9 +50,9 @@ pub(super) struct Site<'a> {
 }
 
 impl Site<'_> {
-    fn services(&self) -> Result<Services, Failure> {
+    fn services(&self, access: Access) -> Result<Services, Failure> {
         Ok(Services {
-            access: super::access::start(self)?,
+            access,
             data: super::data::start(self)?,
             observer: super::observe::start(self)?,
             configured: self.settings.contexts.clone(),
@@ -69,6 +70,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let http = listener.local_addr().map_err(Failure::failed)?;
     let data_dir = data_dir(&settings)?;
     check_cache(&settings.cache_dir)?;
+    let access = super::access::start(&settings, &features.access, &data_dir)?;
     let Stores {
         metadata,
         binaries,
@@ -111,12 +113,12 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
     };
-    let services = site.services()?;
+    let services = site.services(access)?;
     let parts = Http {
         gateway: Arc::new(HostGateway(handle.clone())),
         metadata,
         binaries,
-        settings: http_settings(&settings, &data_dir)?,
+        settings: http_settings(&settings, &features, &data_dir)?,
     };
     let router = http::router_with(parts, services);
     let limits = ServeLimits {
@@ -257,7 +259,11 @@ fn parts(
     }
 }
 
-fn http_settings(settings: &Settings, data_dir: &Path) -> Result<HttpSettings, Failure> {
+fn http_settings(
+    settings: &Settings,
+    features: &Features,
+    data_dir: &Path,
+) -> Result<HttpSettings, Failure> {
     let spool_dir = data_dir.join("spool");
     std::fs::create_dir_all(&spool_dir).map_err(|error| {
         Failure::failed(format!("cannot create {}: {error}", spool_dir.display()))
@@ -290,7 +296,7 @@ fn http_settings(settings: &Settings, data_dir: &Path) -> Result<HttpSettings, F
         tracing::warn!("{text}");
         http.warnings.push(text.to_owned());
     }
-    if !is_loopback(&settings.http.bind) {
+    if !is_loopback(&settings.http.bind) && !features.access.logins.is_on() {
         let text = format!(
             "HTTP listens on {} without authentication: anyone who reaches it can run code",
             settings.http.bind

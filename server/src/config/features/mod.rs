@@ -64,6 +64,7 @@ impl Features {
     /// Checks the files that only servers need; a driver's host may lack them.
     pub(super) fn verify(&self, context: &mut Context<'_>) {
         self.tls.verify(context);
+        self.access.verify(&self.tls, context);
     }
 
     /// Reads them from the file, overrides and variables that `settings` came from.

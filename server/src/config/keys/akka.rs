@@ -1,6 +1,6 @@
 //! spark-jobserver's keys outside `spark`: cluster, HTTP, downing, access control.
 
-use super::super::key::Effect::{None as NoEffect, NotYet};
+use super::super::key::Effect::None as NoEffect;
 use super::super::key::KeyDoc;
 use super::super::key::Kind::{Class, Duration, DurationOr, Name, Port, Size, Switch, Text};
 use super::{key, other};
@@ -98,17 +98,6 @@ pub(super) const KEYS: &[KeyDoc] = &[
     other(
         "custom-downing.down-removal-margin",
         NoEffect("fencing makes a margin unnecessary"),
-    ),
-    key(
-        "access-control.provider",
-        Class,
-        "spark.jobserver.auth.AllowAllAccessControl",
-        "Only the default is supported: there is no authentication yet.",
-    ),
-    other("access-control.*", NotYet("there is no authentication")),
-    other(
-        "shiro.*",
-        NotYet("there is no authentication; turning it on is refused"),
     ),
     other(
         "spray.*",

@@ -65,12 +65,6 @@ pub(super) const KEYS: &[KeyDoc] = &[
          binding beyond loopback, against DNS rebinding.",
     ),
     key(
-        "doyen.token-file",
-        Path,
-        "",
-        "Not supported yet: a server refuses to start with it.",
-    ),
-    key(
         "doyen.postgres.url",
         Text,
         "",

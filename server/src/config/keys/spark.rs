@@ -62,7 +62,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "spark.jobserver.bind-address",
         Name,
         "\"127.0.0.1\"",
-        "HTTP address. There is no authentication: bind beyond loopback only behind a firewall.",
+        "HTTP address. Before you bind beyond loopback, turn on authentication and TLS.",
     ),
     key(
         "spark.jobserver.ha.masters",

@@ -1,5 +1,6 @@
 //! The HTTP interface, with test doubles for the cluster and the stores.
 
+mod access;
 mod binaries;
 mod contexts;
 mod doubles;

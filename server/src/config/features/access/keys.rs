@@ -1,0 +1,169 @@
+//! The keys of authentication, permissions and the audit log.
+
+use crate::config::key::Effect::None as NoEffect;
+use crate::config::key::KeyDoc;
+use crate::config::key::Kind::{
+    Any, Class, Duration, DurationOr, Name, Object, Path, Size, Switch, Text,
+};
+use crate::config::keys::{key, other};
+
+pub(in crate::config::features) const KEYS: &[KeyDoc] = &[
+    key(
+        "doyen.token-file",
+        Path,
+        "",
+        "File with the hashes of tokens, written by `doyen token`. Turns authentication on.",
+    ),
+    key(
+        "access-control.provider",
+        Class,
+        "spark.jobserver.auth.AllowAllAccessControl",
+        "What checks passwords: spark.jobserver.auth.ShiroAccessControl or \
+         spark.jobserver.auth.KeycloakAccessControl. Either turns authentication on.",
+    ),
+    key(
+        "access-control.auth-timeout",
+        Duration,
+        "10s",
+        "A login that takes longer to check is answered with 503.",
+    ),
+    key(
+        "access-control.shiro.config.path",
+        Path,
+        "",
+        "The shiro.ini with users, roles and LDAP realms.",
+    ),
+    key(
+        "access-control.shiro.use-as-proxy-user",
+        Switch,
+        "off",
+        "Run each Spark context as the user who creates it, and give each user a namespace of \
+         contexts. Works with every kind of login.",
+    ),
+    key(
+        "access-control.keycloak.authServerUrl",
+        Text,
+        "",
+        "Base URL of Keycloak, e.g. https://sso.example.org.",
+    ),
+    key(
+        "access-control.keycloak.realmName",
+        Text,
+        "",
+        "The Keycloak realm.",
+    ),
+    key(
+        "access-control.keycloak.client",
+        Text,
+        "",
+        "The Keycloak client. Its roles are the user's roles.",
+    ),
+    key(
+        "access-control.keycloak.clientSecret",
+        Text,
+        "",
+        "Secret of a confidential client. Prefer doyen.access.keycloak-secret-file.",
+    ),
+    other(
+        "access-control.use-cache",
+        NoEffect("use doyen.access.cache-ttl"),
+    ),
+    other(
+        "access-control.akka.*",
+        NoEffect("use doyen.access.cache-ttl"),
+    ),
+    other("shiro.*", NoEffect("use access-control.shiro")),
+    key(
+        "doyen.access.keycloak-secret-file",
+        Path,
+        "",
+        "File with the secret of the Keycloak client. Drivers do not read it.",
+    ),
+    key(
+        "doyen.access.oidc.issuer",
+        Text,
+        "",
+        "Accept bearer tokens of this OpenID Connect issuer, spelled as in their iss claim. Turns \
+         authentication on.",
+    ),
+    key(
+        "doyen.access.oidc.audience",
+        Text,
+        "",
+        "A token's aud claim must contain this. Required for OIDC.",
+    ),
+    key(
+        "doyen.access.oidc.user-claim",
+        Name,
+        "sub",
+        "The claim with the user name. Choose one that users cannot change.",
+    ),
+    key(
+        "doyen.access.oidc.roles-claim",
+        Name,
+        "roles",
+        "The claim with the user's roles, e.g. groups or realm_access.roles.",
+    ),
+    key(
+        "doyen.access.client-certificates",
+        Switch,
+        "off",
+        "A verified client certificate logs in the user of its common name. Turns authentication on.",
+    ),
+    key(
+        "doyen.access.roles",
+        Object,
+        "{}",
+        "Permissions by role, e.g. { analyst = [\"jobs\", \"contexts:read\"] }.",
+    ),
+    key(
+        "doyen.access.users",
+        Object,
+        "{}",
+        "Roles and permissions by user name. Does not apply to tokens of the token file.",
+    ),
+    key(
+        "doyen.access.default-roles",
+        Any,
+        "[]",
+        "List of roles and permissions that every user has. Does not apply to tokens of the token file.",
+    ),
+    key(
+        "doyen.access.cache-ttl",
+        DurationOr("off"),
+        "30s",
+        "How long a login that LDAP, Keycloak or OIDC accepted is reused, at most 1 hour. A disabled \
+         user keeps access for this long.",
+    ),
+    key(
+        "doyen.access.ca-file",
+        Path,
+        "",
+        "PEM file with further authorities to trust for LDAP, Keycloak and OIDC.",
+    ),
+    key(
+        "doyen.access.trusted-proxies",
+        Any,
+        "[]",
+        "List of IP addresses of proxies whose X-Forwarded-For names the client, for the audit log and the \
+         limit on failed logins.",
+    ),
+    key(
+        "doyen.access.protect-metrics",
+        Switch,
+        "off",
+        "Require a login with metrics:read for /metricz.",
+    ),
+    key(
+        "doyen.access.audit-log",
+        Path,
+        "",
+        "The audit log. Unset: audit.log in the data directory if authentication is on, else none.",
+    ),
+    key(
+        "doyen.access.audit-log-max-size",
+        Size,
+        "256m",
+        "The audit log is rotated at this size, and three older files are kept. 0 leaves rotation to you.",
+    ),
+];

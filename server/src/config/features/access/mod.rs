@@ -1,0 +1,343 @@
+//! Authentication, permissions and the audit log: keys and settings.
+//!
+//! Only [`AccessSettings::verify`] opens files. Drivers read the same configuration, perhaps on hosts without those files.
+
+mod keys;
+
+pub(super) use keys::KEYS;
+
+use super::tls::TlsSettings;
+use crate::config::checks::{self, Context};
+use crate::config::report::Problem;
+use crate::config::values::Source;
+use crate::login::settings::{Grants, KeycloakSettings, LoginSettings, OidcSettings, Secret};
+use crate::login::{Logins, Permissions, is_confidential};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use url::Url;
+
+const PROVIDER: &str = "access-control.provider";
+const ALLOW_ALL: &str = "spark.jobserver.auth.AllowAllAccessControl";
+const SHIRO: &str = "spark.jobserver.auth.ShiroAccessControl";
+const KEYCLOAK: &str = "spark.jobserver.auth.KeycloakAccessControl";
+const PROXY_USER: &str = "access-control.shiro.use-as-proxy-user";
+const SHIRO_FILE: &str = "access-control.shiro.config.path";
+const KEYCLOAK_URL: &str = "access-control.keycloak.authServerUrl";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// A disabled user stays logged in for the time of the cache.
+const CACHE_TTL_MAX: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AccessSettings {
+    pub(crate) logins: LoginSettings,
+    pub(crate) use_as_proxy_user: bool,
+    pub(crate) protects_metrics: bool,
+    pub(crate) trusted_proxies: Vec<IpAddr>,
+    pub(crate) audit_log: Option<PathBuf>,
+    pub(crate) audit_log_bytes_max: u64,
+}
+
+impl AccessSettings {
+    /// Loads the files, as a starting server does, and compares the logins with the TLS settings.
+    pub(super) fn verify(&self, tls: &TlsSettings, context: &mut Context<'_>) {
+        if !self.logins.is_on() {
+            return;
+        }
+        if self.logins.client_certificates
+            && tls
+                .https
+                .as_ref()
+                .is_none_or(|https| https.clients.is_none())
+        {
+            let message = "needs TLS with doyen.tls.client-ca-file to verify the certificates";
+            context.refuse("doyen.access.client-certificates", message);
+        }
+        let key = "spark.jobserver.bind-address";
+        if tls.https.is_none() && !checks::is_loopback(&context.values.text(key)) {
+            context.note(
+                key,
+                "passwords and tokens reach this address without TLS: set doyen.tls",
+            );
+        }
+        if !context.report.errors.is_empty() {
+            return;
+        }
+        match Logins::open(&self.logins) {
+            Ok(logins) => context.report.notes.extend(logins.warnings),
+            Err(error) => context.refuse(error.key, error.message),
+        }
+    }
+}
+
+pub(super) fn read(context: &mut Context<'_>) -> AccessSettings {
+    let values = context.values;
+    let settings = AccessSettings {
+        logins: logins(context),
+        use_as_proxy_user: values.switch(PROXY_USER),
+        protects_metrics: values.switch("doyen.access.protect-metrics"),
+        trusted_proxies: trusted_proxies(context),
+        audit_log: checks::path(context, "doyen.access.audit-log"),
+        audit_log_bytes_max: match values.size("doyen.access.audit-log-max-size") {
+            0 => u64::MAX,
+            bytes => bytes,
+        },
+    };
+    if !settings.logins.is_on() {
+        check_open_server(context, &settings);
+    }
+    refuse_unknown_keys(context);
+    settings
+}
+
+fn logins(context: &mut Context<'_>) -> LoginSettings {
+    let values = context.values;
+    let provider = values.text(PROVIDER);
+    if ![ALLOW_ALL, SHIRO, KEYCLOAK].contains(&provider.as_str()) {
+        let message = format!("`{provider}` is not supported: expected {SHIRO} or {KEYCLOAK}");
+        context.refuse(PROVIDER, message);
+    }
+    for (class, key) in [(SHIRO, SHIRO_FILE), (KEYCLOAK, KEYCLOAK_URL)] {
+        if provider != class && values.maybe_text(key).is_some() {
+            context.note(key, &format!("ignored unless {PROVIDER} is {class}"));
+        }
+    }
+    let key = "doyen.access.cache-ttl";
+    let cache_ttl = values.maybe_time(key).unwrap_or_default();
+    if cache_ttl > CACHE_TTL_MAX {
+        context.refuse(key, "expected at most 1 hour");
+    }
+    LoginSettings {
+        token_file: token_file(context),
+        shiro_file: (provider == SHIRO).then(|| shiro_file(context)),
+        keycloak: (provider == KEYCLOAK).then(|| keycloak(context)),
+        oidc: oidc(context),
+        client_certificates: values.switch("doyen.access.client-certificates"),
+        ca_file: checks::path(context, "doyen.access.ca-file"),
+        timeout: values.time("access-control.auth-timeout"),
+        cache_ttl,
+        grants: grants(context),
+    }
+}
+
+/// The general settings read this key too, and report what is wrong with it.
+fn token_file(context: &Context<'_>) -> Option<PathBuf> {
+    let text = context.values.maybe_text("doyen.token-file")?;
+    Some(std::path::absolute(&text).unwrap_or_else(|_| text.into()))
+}
+
+fn required(context: &mut Context<'_>, key: &str, needed_by: &str) -> String {
+    let text = context.values.maybe_text(key).unwrap_or_default();
+    if text.trim().is_empty() {
+        context.refuse(key, format!("not set, and {needed_by} needs it"));
+    }
+    text
+}
+
+fn shiro_file(context: &mut Context<'_>) -> PathBuf {
+    let text = required(context, SHIRO_FILE, "the Shiro provider");
+    if text.starts_with("classpath:") {
+        context.refuse(
+            SHIRO_FILE,
+            "Doyen has no class path: give the path of the file",
+        );
+    }
+    match text.strip_prefix("file:") {
+        Some(path) => path.into(),
+        None => checks::path(context, SHIRO_FILE).unwrap_or_default(),
+    }
+}
+
+fn keycloak(context: &mut Context<'_>) -> KeycloakSettings {
+    let needed_by = "the Keycloak provider";
+    let server = required(context, KEYCLOAK_URL, needed_by);
+    if web_url(context, KEYCLOAK_URL).is_some_and(|url| !is_confidential(&url)) {
+        context.note(
+            KEYCLOAK_URL,
+            "passwords travel to Keycloak unencrypted: use https://",
+        );
+    }
+    let realm = required(context, "access-control.keycloak.realmName", needed_by);
+    let realm = utf8_percent_encode(&realm, ESCAPED);
+    let secret = context
+        .values
+        .maybe_text("access-control.keycloak.clientSecret");
+    let key = "doyen.access.keycloak-secret-file";
+    let secret_file = checks::path(context, key);
+    if secret.is_some() && secret_file.is_some() {
+        context.refuse(
+            key,
+            "access-control.keycloak.clientSecret is set too: remove one of them",
+        );
+    }
+    KeycloakSettings {
+        realm_url: format!("{}/realms/{realm}", server.trim_end_matches('/')),
+        client: required(context, "access-control.keycloak.client", needed_by),
+        secret: secret.filter(|secret| !secret.is_empty()).map(Secret),
+        secret_file,
+    }
+}
+
+fn oidc(context: &mut Context<'_>) -> Option<OidcSettings> {
+    let values = context.values;
+    let [issuer, audience, user_claim, roles_claim] =
+        ["issuer", "audience", "user-claim", "roles-claim"]
+            .map(|key| format!("doyen.access.oidc.{key}"));
+    if ![&issuer, &audience, &user_claim, &roles_claim]
+        .iter()
+        .any(|key| is_set(context, key))
+    {
+        return None;
+    }
+    if web_url(context, &issuer).is_some_and(|url| !is_confidential(&url)) {
+        context.refuse(
+            &issuer,
+            "expected https://, because the signing keys come from there",
+        );
+    }
+    Some(OidcSettings {
+        issuer: required(context, &issuer, "OIDC"),
+        audience: required(context, &audience, "OIDC"),
+        user_claim: values.text(&user_claim),
+        roles_claim: values.text(&roles_claim),
+    })
+}
+
+/// The value is not quoted in the error: it may contain a password.
+fn web_url(context: &mut Context<'_>, key: &str) -> Option<Url> {
+    let url = Url::parse(&context.values.maybe_text(key)?)
+        .ok()
+        .filter(|url| {
+            matches!(url.scheme(), "http" | "https")
+                && url.password().is_none()
+                && url.query().is_none()
+        });
+    if url.is_none() {
+        context.refuse(
+            key,
+            "expected https://HOST/PATH, without a password or a query",
+        );
+    }
+    url
+}
+
+fn grants(context: &mut Context<'_>) -> Grants {
+    let roles = table(context, "doyen.access.roles", &BTreeMap::new());
+    let key = "doyen.access.default-roles";
+    let everyone = granted(&context.values.json(key), &roles);
+    Grants {
+        users: table(context, "doyen.access.users", &roles),
+        everyone: everyone.unwrap_or_else(|message| {
+            context.refuse(key, message);
+            Permissions::default()
+        }),
+        roles,
+    }
+}
+
+/// An object whose values are lists of permissions and of the names of `roles`.
+fn table(
+    context: &mut Context<'_>,
+    key: &str,
+    roles: &BTreeMap<String, Permissions>,
+) -> BTreeMap<String, Permissions> {
+    let mut table = BTreeMap::new();
+    for (name, list) in context.values.json(key).as_object().into_iter().flatten() {
+        match granted(list, roles) {
+            Ok(permissions) => drop(table.insert(name.clone(), permissions)),
+            Err(_) if list.is_object() => {
+                context.refuse(
+                    key,
+                    format!("{name}: expected a list; put a name with dots in quotes"),
+                );
+            }
+            Err(message) => context.refuse(key, format!("{name}: {message}")),
+        }
+    }
+    table
+}
+
+fn granted(list: &Value, roles: &BTreeMap<String, Permissions>) -> Result<Permissions, String> {
+    let names = texts(list).ok_or("expected a list, e.g. [\"jobs\", \"contexts:read\"]")?;
+    let of_name = |name| {
+        roles
+            .get(name)
+            .map_or_else(|| Permissions::parse(name), |role| Ok(*role))
+    };
+    names.into_iter().map(of_name).collect()
+}
+
+fn texts(list: &Value) -> Option<Vec<&str>> {
+    list.as_array()?.iter().map(Value::as_str).collect()
+}
+
+fn trusted_proxies(context: &mut Context<'_>) -> Vec<IpAddr> {
+    let key = "doyen.access.trusted-proxies";
+    let address = |text: &str| {
+        text.parse()
+            .ok()
+            .map(|address: IpAddr| address.to_canonical())
+    };
+    let list = context.values.json(key);
+    let addresses = texts(&list).and_then(|texts| texts.into_iter().map(address).collect());
+    addresses.unwrap_or_else(|| {
+        context.refuse(key, "expected a list of IP addresses, e.g. [\"10.0.0.5\"]");
+        Vec::new()
+    })
+}
+
+fn is_set(context: &Context<'_>, key: &str) -> bool {
+    *context.values.source(key) != Source::Default
+}
+
+fn check_open_server(context: &mut Context<'_>, settings: &AccessSettings) {
+    let remedy = "set doyen.token-file, access-control.provider, doyen.access.oidc or \
+                  doyen.access.client-certificates";
+    let grants = ["roles", "users", "default-roles"].map(|key| format!("doyen.access.{key}"));
+    let metrics = settings
+        .protects_metrics
+        .then(|| "doyen.access.protect-metrics".to_owned());
+    for key in grants.into_iter().chain(metrics) {
+        if is_set(context, &key) {
+            context.refuse(
+                &key,
+                format!("has no effect while anybody may call: {remedy}"),
+            );
+        }
+    }
+    if settings.use_as_proxy_user {
+        context.note(
+            PROXY_USER,
+            &format!("ignored while callers do not log in: {remedy}"),
+        );
+    }
+    let key = "spark.jobserver.bind-address";
+    let bind = context.values.text(key);
+    if !checks::is_loopback(&bind) && !bind.contains('<') {
+        let message = format!(
+            "{bind} is beyond loopback and callers are not authenticated: whoever reaches this \
+             port runs code as this user"
+        );
+        context.note(key, &message);
+    }
+}
+
+/// Elsewhere an unknown key is a warning. Here a misspelt key could leave the server open.
+fn refuse_unknown_keys(context: &mut Context<'_>) {
+    let report = &mut *context.report;
+    let is_ours = |key: &str| key == "doyen.access" || key.starts_with("doyen.access.");
+    for unknown in report
+        .unknown
+        .extract_if(.., |unknown| is_ours(&unknown.key))
+    {
+        let hint = unknown.hint.map(|hint| format!("; did you mean {hint}?"));
+        report.errors.push(Problem {
+            place: Some(unknown.place),
+            key: Some(unknown.key),
+            message: format!("unknown key{}", hint.unwrap_or_default()),
+        });
+    }
+}

@@ -1,0 +1,191 @@
+//! Keeps callers away from the contexts and jobs of other users, which get the 404 of a missing object.
+
+use super::Caller;
+use super::audit::Refusal;
+use super::rules::{self, Owned};
+use crate::http::operation::Operation;
+use crate::http::reader::record;
+use crate::http::reply::Failure;
+use crate::http::request::Asked;
+use crate::http::{App, contexts, idempotency, jobs, reader};
+use crate::login::Permission;
+use axum::http::Method;
+use axum::response::Response;
+use doyen_core::identity::ContextId;
+use doyen_core::input::RequestKey;
+use doyen_core::records::context::{ContextRecord, NameRecord};
+use doyen_core::records::transaction::Query;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const CACHED_MAX: usize = 4_096;
+/// The names of contexts begin with a letter.
+const NO_CONTEXT: &str = "~";
+
+/// Owners by id. An owner never changes, so polling a job costs no further read of the store.
+#[derive(Default)]
+pub(super) struct OwnerCache(Mutex<BTreeMap<String, Arc<str>>>);
+
+impl OwnerCache {
+    fn get(&self, id: &str) -> Option<Arc<str>> {
+        self.lock().get(id).cloned()
+    }
+
+    fn insert(&self, id: &str, owner: &str) -> Arc<str> {
+        let (mut owners, owner) = (self.lock(), Arc::from(owner));
+        if owners.len() >= CACHED_MAX {
+            // Ids begin with their time, so this is the oldest.
+            owners.pop_first();
+        }
+        owners.insert(id.to_owned(), Arc::clone(&owner));
+        owner
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<str>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The second segment of the path as the store knows it.
+///
+/// # Errors
+/// It names a context or job that is missing or not the caller's. While the store is unavailable, a
+/// read gets this caller's last response for `resource`.
+pub(crate) async fn named_object<'a>(
+    app: &App,
+    operation: Operation,
+    asked: &'a Asked,
+    resource: &str,
+) -> Result<Cow<'a, str>, Failure> {
+    match checked_name(app, operation, asked).await {
+        Err(Failure::StoreAway(reason)) if asked.method == Method::GET => {
+            let unavailable = || std::future::ready(Err(Failure::StoreAway(reason.clone())));
+            Err(reader::answer(app, resource, unavailable).await.into())
+        }
+        checked => checked,
+    }
+}
+
+async fn checked_name<'a>(
+    app: &App,
+    operation: Operation,
+    asked: &'a Asked,
+) -> Result<Cow<'a, str>, Failure> {
+    let name = asked.segments.get(1).map_or("", String::as_str);
+    let writes = asked.method != Method::GET;
+    match rules::owned(operation) {
+        Some(Owned::Context) => Box::pin(context(app, &asked.caller, name, writes)).await,
+        Some(Owned::Job) if !asked.caller.has(Permission::AllUsers) => {
+            let owner = match app.services.access.job_owners.get(name) {
+                Some(owner) => owner,
+                None => Box::pin(job_owner(app, name, writes)).await?,
+            };
+            match asked.caller.may_access(&owner) {
+                true => Ok(name.into()),
+                false => Err(not_the_owner(jobs::no_such_job(name))),
+            }
+        }
+        _ => Ok(name.into()),
+    }
+}
+
+/// The stored name of the context in which a caller wants to run a job; empty if none is named.
+///
+/// A retry must find its job by its key, even if the context is gone or has passed to another user. It
+/// then gets a name that no context has, in case the key is freed before the gateway reads it.
+pub(crate) async fn context_of_job(
+    app: &App,
+    caller: &Caller,
+    name: Option<&str>,
+    key: Option<&RequestKey>,
+) -> Result<String, Failure> {
+    let Some(name) = name else {
+        return Ok(String::new());
+    };
+    let found = context(app, caller, name, true).await.map(Some);
+    let found = idempotency::unless_known(app, key, found).await?;
+    Ok(found.map_or_else(|| NO_CONTEXT.to_owned(), Cow::into_owned))
+}
+
+async fn job_owner(app: &App, id: &str, writes: bool) -> Result<Arc<str>, Failure> {
+    let job = app
+        .patiently(patience(app, writes), || jobs::find(app, id))
+        .await?;
+    let job = job.ok_or_else(|| jobs::no_such_job(id))?;
+    Ok(app.services.access.job_owners.insert(id, &job.user))
+}
+
+/// With proxy users, the caller's own namespace comes first. The stored name works too, because
+/// the reports of jobs show it.
+async fn context<'a>(
+    app: &App,
+    caller: &Caller,
+    name: &'a str,
+    writes: bool,
+) -> Result<Cow<'a, str>, Failure> {
+    if caller.has(Permission::AllUsers) && !caller.is_proxied {
+        return Ok(name.into());
+    }
+    let prefixed = caller
+        .context_prefix()
+        .map(|prefix| Cow::Owned(prefix + name));
+    let mut is_foreign = false;
+    for stored in prefixed.into_iter().chain([Cow::Borrowed(name)]) {
+        let owner = || context_owner(app, &stored, writes);
+        let Some(owner) = app.patiently(patience(app, writes), owner).await? else {
+            continue;
+        };
+        if caller.visible_name(&stored, &owner).is_some() {
+            return Ok(stored);
+        }
+        is_foreign = true;
+    }
+    let missing = match writes {
+        true => contexts::context_not_found(name),
+        false => contexts::unknown(name),
+    };
+    Err(if is_foreign {
+        not_the_owner(missing)
+    } else {
+        missing.into()
+    })
+}
+
+/// A write needs a live context: the name of one that has ended is free for any user.
+async fn context_owner(app: &App, name: &str, writes: bool) -> Result<Option<Arc<str>>, Failure> {
+    let layout = app.layout()?;
+    let mut keys = vec![layout.context_name(name)];
+    keys.extend((!writes).then(|| layout.last_context(name)));
+    let names = app.read(Query::keys(keys.clone())).await?;
+    let mut found = keys
+        .iter()
+        .filter_map(|key| record::<NameRecord>(&names, key, "a context's name"));
+    let Some(id): Option<ContextId> = found.next().map(|name| name.value.context) else {
+        return Ok(None);
+    };
+    let cache = &app.services.access.context_owners;
+    if let Some(owner) = cache.get(id.as_str()) {
+        return Ok(Some(owner));
+    }
+    let keys = [layout.context(&id), layout.ended(&id)];
+    let records = app.read(Query::keys(keys.clone())).await?;
+    let mut found = keys
+        .iter()
+        .filter_map(|key| record::<ContextRecord>(&records, key, "a context"));
+    Ok(found
+        .next()
+        .map(|context| cache.insert(id.as_str(), &context.value.user)))
+}
+
+/// How long the check waits for a store that is unavailable: as long as the request itself would.
+fn patience(app: &App, writes: bool) -> std::time::Duration {
+    match writes {
+        true => app.settings.gateway_hold,
+        false => app.settings.read_deadline,
+    }
+}
+
+fn not_the_owner(response: Response) -> Failure {
+    Refusal::mark(response, "the object belongs to another user").into()
+}

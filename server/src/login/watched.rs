@@ -1,0 +1,112 @@
+//! A file whose changes take effect without a restart.
+
+use super::Rejection;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+
+/// A change takes effect within this time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// An editor may be in the middle of writing, so an invalid file gets a second look.
+const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// Parses a file. An error begins with the number of the line.
+type Parse<T> = fn(&str) -> Result<T, String>;
+
+/// While the file is missing or invalid, nobody logs in with it. Keeping its last content would
+/// keep a revoked login alive.
+pub(super) struct Watched<T>(Arc<Mutex<State<T>>>);
+
+struct State<T> {
+    path: PathBuf,
+    parse: Parse<T>,
+    text: String,
+    content: Result<Arc<T>, String>,
+    checked: Instant,
+}
+
+impl<T: Send + Sync + 'static> Watched<T> {
+    pub(super) fn open(path: &Path, parse: Parse<T>) -> Result<Self, String> {
+        let text = read(path)?;
+        let content = parse(&text).map_err(|error| format!("{}:{error}", path.display()))?;
+        Ok(Self(Arc::new(Mutex::new(State {
+            path: path.to_owned(),
+            parse,
+            text,
+            content: Ok(Arc::new(content)),
+            checked: Instant::now(),
+        }))))
+    }
+
+    /// The content that was read last, unless it is being read now.
+    pub(super) fn peek(&self) -> Option<Arc<T>> {
+        self.0.try_lock().ok()?.content.clone().ok()
+    }
+
+    /// The content as it was a moment ago.
+    pub(super) async fn recent(&self) -> Result<Arc<T>, Rejection> {
+        self.within(CHECK_INTERVAL).await
+    }
+
+    /// The content as it is now.
+    pub(super) async fn latest(&self) -> Result<Arc<T>, Rejection> {
+        self.within(Duration::ZERO).await
+    }
+
+    async fn within(&self, age_max: Duration) -> Result<Arc<T>, Rejection> {
+        let now = Instant::now();
+        let mut state = Arc::clone(&self.0).lock_owned().await;
+        if now <= state.checked + age_max {
+            return state.content.clone().map_err(Rejection::Unavailable);
+        }
+        // The thread holds the lock, so a file system that hangs blocks one thread only.
+        let reloaded = tokio::task::spawn_blocking(move || {
+            let was_valid = state.content.is_ok();
+            state.reload();
+            if was_valid && state.content.is_err() {
+                std::thread::sleep(SECOND_LOOK_AFTER);
+                state.reload();
+            }
+            state.content.clone()
+        });
+        let content = reloaded
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
+        content.map_err(Rejection::Unavailable)
+    }
+}
+
+impl<T> State<T> {
+    fn reload(&mut self) {
+        self.checked = Instant::now();
+        match read(&self.path) {
+            Ok(text) if text == self.text && self.content.is_ok() => {}
+            Ok(text) => {
+                let parsed = (self.parse)(&text).map(Arc::new);
+                self.content = parsed.map_err(|error| format!("{}:{error}", self.path.display()));
+                self.text = text;
+                if self.content.is_ok() {
+                    tracing::info!(file = %self.path.display(), "logins were reloaded");
+                }
+            }
+            Err(error) => self.content = Err(error),
+        }
+    }
+}
+
+/// A text file without its byte order mark.
+pub(super) fn read(path: &Path) -> Result<String, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
+    let mut text = String::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
+        .map_err(|error| failed(&error))?;
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(failed(&"it is larger than 16 MiB"));
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
