@@ -42,6 +42,10 @@ pub struct Options {
     pub environment: Vec<(String, String)>,
     /// Where each of them runs; those that have no host here run on this machine's loopback.
     pub hosts: Vec<Host>,
+    /// The authority that clients trust, if `extra` turns TLS on.
+    pub ca_file: Option<PathBuf>,
+    /// The `Authorization` header of clients, if `extra` turns authentication on.
+    pub authorization: Option<String>,
 }
 
 impl Options {
@@ -55,6 +59,8 @@ impl Options {
             extra: String::new(),
             environment: Vec::new(),
             hosts: Vec::new(),
+            ca_file: None,
+            authorization: None,
         }
     }
 }
@@ -257,9 +263,19 @@ impl Cluster {
     }
 
     /// A fresh client of a server.
+    ///
+    /// # Panics
+    /// [`Options::ca_file`] cannot be read.
     #[must_use]
     pub fn api(&self, index: usize) -> Api {
-        Api::new(Client::new(self.servers[index].http_address()))
+        let mut client = Client::new(self.servers[index].http_address());
+        if let Some(file) = &self.options.ca_file {
+            client = client.trusting(file).expect("the test wrote this file");
+        }
+        if let Some(header) = &self.options.authorization {
+            client = client.authorized(header);
+        }
+        Api::new(client)
     }
 
     /// These servers with their HTTP addresses, as [`crate::load::Load`] calls them.

@@ -9,6 +9,7 @@ use hyper_util::client::legacy::{Client as Pool, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 /// Longer than a server holds a request (`request-timeout`, 40 s): it always answers first.
@@ -19,6 +20,9 @@ const DEADLINE: Duration = Duration::from_secs(45);
 pub struct Client {
     pool: Pool<HttpConnector, Full<Bytes>>,
     server: SocketAddr,
+    /// Replaces the pool if the server speaks TLS.
+    tls: Option<reqwest::Client>,
+    authorization: Option<String>,
 }
 
 /// A call: what goes to the server.
@@ -130,6 +134,15 @@ impl Reply {
     }
 }
 
+async fn over_tls(client: &reqwest::Client, request: Request<Bytes>) -> reqwest::Result<Reply> {
+    let response = client.execute(request.try_into()?).await?;
+    Ok(Reply {
+        status: response.status().as_u16(),
+        headers: response.headers().clone(),
+        body: response.bytes().await?,
+    })
+}
+
 impl Client {
     /// A client of this address. A call is sent once and never repeated behind the caller's back, so
     /// that each failure is seen.
@@ -143,13 +156,38 @@ impl Client {
             .pool_idle_timeout(Duration::from_secs(20))
             .pool_timer(hyper_util::rt::TokioTimer::new())
             .build(connector);
-        Self { pool, server }
+        Self {
+            pool,
+            server,
+            tls: None,
+            authorization: None,
+        }
+    }
+
+    /// The same client over TLS, trusting the authority in this file.
+    ///
+    /// # Errors
+    /// The file holds no certificate.
+    pub fn trusting(mut self, ca_file: &Path) -> Outcome<Self> {
+        let roots = reqwest::Certificate::from_pem_bundle(&std::fs::read(ca_file)?);
+        let client =
+            roots.and_then(|roots| reqwest::Client::builder().tls_certs_only(roots).build());
+        self.tls = Some(client.map_err(std::io::Error::other)?);
+        Ok(self)
+    }
+
+    /// The same client with this `Authorization` header on every call.
+    #[must_use]
+    pub fn authorized(mut self, authorization: &str) -> Self {
+        self.authorization = Some(authorization.to_owned());
+        self
     }
 
     /// The address with this path.
     #[must_use]
     pub fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.server)
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{path}", self.server)
     }
 
     /// Makes a call.
@@ -169,17 +207,29 @@ impl Client {
         let mut request = Request::builder()
             .method(call.method)
             .uri(self.url(&call.path));
-        for (name, value) in call.headers {
+        let login = self
+            .authorization
+            .clone()
+            .map(|value| ("authorization", value));
+        for (name, value) in call.headers.into_iter().chain(login) {
             request = request.header(name, value);
         }
         let request = request
-            .body(Full::new(call.body))
+            .body(call.body)
             .map_err(|e| trouble(format!("{what}: {e}")))?;
         let exchange = async {
-            let response = self.pool.request(request).await.map_err(|error| {
-                let cause = std::error::Error::source(&error).map(ToString::to_string);
-                trouble(format!("{what}: {error}: {}", cause.unwrap_or_default()))
-            })?;
+            if let Some(client) = &self.tls {
+                let reply = over_tls(client, request).await;
+                return reply.map_err(|error| trouble(format!("{what}: {error:?}")));
+            }
+            let response = self
+                .pool
+                .request(request.map(Full::new))
+                .await
+                .map_err(|error| {
+                    let cause = std::error::Error::source(&error).map(ToString::to_string);
+                    trouble(format!("{what}: {error}: {}", cause.unwrap_or_default()))
+                })?;
             let (parts, body) = response.into_parts();
             let body = body
                 .collect()

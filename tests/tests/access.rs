@@ -1,1 +1,12 @@
 //! Authentication, permissions and the audit log.
+
+mod certificates;
+mod configuration;
+mod keycloak;
+mod ldap;
+mod oidc;
+mod owners;
+mod passwords;
+mod routes;
+mod support;
+mod tokens;

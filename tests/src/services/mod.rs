@@ -7,6 +7,8 @@ pub mod haproxy;
 pub mod hdfs;
 pub mod jars;
 pub mod kerberos;
+pub mod keycloak;
+pub mod ldap;
 pub mod monit;
 pub mod postgres;
 pub mod proxy;

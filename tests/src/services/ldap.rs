@@ -1,0 +1,81 @@
+//! OpenLDAP with the suffix `dc=example,dc=org`, over plain LDAP and over TLS.
+
+use super::debian::tool;
+use crate::certificates::Issued;
+use crate::running::{Running, run};
+use crate::{Outcome, ports};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+const UP_WITHIN: Duration = Duration::from_secs(60);
+
+/// The server, which ends when this is dropped.
+#[derive(Debug)]
+pub struct OpenLdap {
+    /// `ldap://HOST:PORT`.
+    pub url: String,
+    /// `ldaps://HOST:PORT`.
+    pub secure_url: String,
+    /// Its process, for faults.
+    pub running: Running,
+}
+
+impl OpenLdap {
+    /// Starts it with these entries (LDIF) in an empty folder. Like Active Directory, it accepts a
+    /// bind with a name and an empty password as an anonymous one.
+    ///
+    /// # Errors
+    /// It cannot be fetched, or refuses the entries.
+    pub async fn start(folder: &Path, entries: &str, certificate: &Issued) -> Outcome<Self> {
+        let slapd = tool("slapd", "slapd", &mut |text| eprintln!("{text}"))?;
+        // The program is `ROOT/usr/sbin/slapd`.
+        let root = slapd.program().ancestors().nth(3).unwrap_or(Path::new("/"));
+        let (config, ldif) = (folder.join("slapd.conf"), folder.join("entries.ldif"));
+        fs::create_dir_all(folder.join("ldap"))?;
+        fs::write(&ldif, entries)?;
+        let text = format!(
+            "include {root}/etc/ldap/schema/core.schema\n\
+             include {root}/etc/ldap/schema/cosine.schema\n\
+             include {root}/etc/ldap/schema/nis.schema\n\
+             modulepath {root}/usr/lib/ldap\n\
+             moduleload back_mdb\n\
+             allow bind_anon_dn\n\
+             TLSCertificateFile {}\n\
+             TLSCertificateKeyFile {}\n\
+             database mdb\n\
+             suffix dc=example,dc=org\n\
+             directory {}/ldap\n",
+            certificate.certificate_file.display(),
+            certificate.key_file.display(),
+            folder.display(),
+            root = root.display(),
+        );
+        fs::write(&config, text)?;
+        let mut load = slapd.command();
+        run(load
+            .args(["-T", "add", "-f"])
+            .arg(&config)
+            .arg("-l")
+            .arg(&ldif))?;
+        let free = ports::free(2)?;
+        let [plain, secure] =
+            [0, 1].map(|index| SocketAddr::from((Ipv4Addr::LOCALHOST, free[index])));
+        let (url, secure_url) = (format!("ldap://{plain}"), format!("ldaps://{secure}"));
+        let mut command = slapd.command();
+        command
+            .args(["-d", "0", "-h", &format!("{url} {secure_url}"), "-f"])
+            .arg(&config);
+        let mut running = Running::start(command, folder, "slapd")?;
+        super::serving("OpenLDAP", &mut running, UP_WITHIN, async || {
+            super::listens(secure).await
+        })
+        .await?;
+        Ok(Self {
+            url,
+            secure_url,
+            running,
+        })
+    }
+}

@@ -1,0 +1,166 @@
+//! What `config check` and a starting server say about logins.
+
+use super::support::{Server, TokenFile, doyen, shiro_settings};
+use serde_json::Value;
+use std::fs;
+
+/// The exit code, the report as JSON, and everything that was printed in either format.
+fn check(settings: &str) -> (Option<i32>, Value, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, settings).unwrap();
+    let run = |format| {
+        doyen(&[
+            "config",
+            "check",
+            format,
+            "--config",
+            file.path().to_str().unwrap(),
+        ])
+    };
+    let (json, text) = (run("--json"), run("--all"));
+    let report = serde_json::from_slice(&json.stdout).unwrap();
+    let printed = [json.stdout, json.stderr, text.stdout, text.stderr].concat();
+    (
+        json.status.code(),
+        report,
+        String::from_utf8(printed).unwrap(),
+    )
+}
+
+#[test]
+fn a_request_for_protection_that_cannot_be_met_is_an_error() {
+    let ini = tempfile::NamedTempFile::new().unwrap();
+    fs::write(
+        &ini,
+        "[main]\nmatcher = org.apache.shiro.authc.credential.PasswordMatcher",
+    )
+    .unwrap();
+    let provider = "access-control.provider = spark.jobserver.auth";
+    for (settings, expected) in [
+        (
+            "doyen.token-file = /no/such/file".to_owned(),
+            "doyen token create",
+        ),
+        (
+            "spark.jobserver.token-file = /x".to_owned(),
+            "doyen.token-file",
+        ),
+        (
+            "doyen.access.oidc.isuer = x".to_owned(),
+            "did you mean doyen.access.oidc.issuer",
+        ),
+        ("doyen.oidc.issuer = x".to_owned(), "doyen.access.oidc"),
+        (
+            "doyen.access.oidc.issuer = \"https://sso.example\"".to_owned(),
+            "oidc.audience",
+        ),
+        (
+            "doyen.access.oidc { issuer = \"http://sso.example\", audience = a }".to_owned(),
+            "https://",
+        ),
+        (
+            "doyen.access.users.alice = [jobs]".to_owned(),
+            "anybody may call",
+        ),
+        (
+            "doyen.access { client-certificates = on }".to_owned(),
+            "client-ca-file",
+        ),
+        (
+            "doyen.access.roles.r = [job]".to_owned(),
+            "`job` is not a permission",
+        ),
+        (
+            format!("{provider}.ShiroAccessControl"),
+            "shiro.config.path",
+        ),
+        (
+            format!("{provider}.KeycloakAccessControl"),
+            "keycloak.realmName",
+        ),
+        (
+            shiro_settings(ini.path()),
+            ":2: matcher: this class is not supported",
+        ),
+    ] {
+        let (code, report, _) = check(&settings);
+        let errors = report["errors"].to_string();
+        assert!(
+            code == Some(2) && errors.contains(expected),
+            "{settings}: {errors}"
+        );
+    }
+}
+
+#[test]
+fn no_secret_is_printed() {
+    let keycloak = |url: &str, secret: &str| {
+        format!(
+            "access-control {{ provider = spark.jobserver.auth.KeycloakAccessControl, keycloak {{ \
+             authServerUrl = {url:?}, realmName = r, client = c, clientSecret = {secret} }} }}"
+        )
+    };
+    for (settings, expected) in [
+        (keycloak("https://sso.example", "hunter2"), 0),
+        (keycloak("https://sso.example", "[hunter2]"), 2),
+        (keycloak("https://u:hunter2@sso.example", "x"), 2),
+        (
+            "spark.context-settings.hadoop.fs.s3a.secret.key = hunter2".to_owned(),
+            0,
+        ),
+        (
+            "spark.contexts.c { url = \"jdbc:x://h/db?password=hunter2\" }".to_owned(),
+            0,
+        ),
+        (
+            "akka.http.server { keystorePW = hunter2, truststorePW = hunter2 }".to_owned(),
+            0,
+        ),
+        (
+            "doyen { store = postgres, postgres.url = \"postgres://u:hunter2@h/db\" }".to_owned(),
+            2,
+        ),
+    ] {
+        let (code, _, printed) = check(&settings);
+        assert!(
+            code == Some(expected) && !printed.contains("hunter2"),
+            "{settings}: {printed}"
+        );
+    }
+}
+
+#[test]
+fn an_open_server_beyond_loopback_is_reported() {
+    let (bind, tokens) = (
+        "spark.jobserver.bind-address = \"192.0.2.1\"\n",
+        TokenFile::new(),
+    );
+    let notes = |settings: &str| {
+        let (code, report, _) = check(settings);
+        assert_eq!(code, Some(0));
+        report["notes"].to_string()
+    };
+    assert!(notes(bind).contains("callers are not authenticated"));
+    let protected = notes(&(tokens.settings() + bind));
+    assert!(
+        !protected.contains("not authenticated") && protected.contains("without TLS"),
+        "{protected}"
+    );
+    assert_eq!(notes(&tokens.settings()), "[]");
+}
+
+#[tokio::test]
+async fn an_open_server_warns_at_start_and_in_readyz() {
+    // The short form of 127.0.0.1: the test stays on loopback, and the server takes it for a host name.
+    let (bind, tokens) = (
+        "spark.jobserver.bind-address = \"127.1\"\n",
+        TokenFile::new(),
+    );
+    for (settings, is_open) in [(bind.to_owned(), true), (tokens.settings() + bind, false)] {
+        let server = Server::start(&settings).await;
+        let ready = server.stranger().get("/readyz").await.unwrap().json();
+        for text in [ready["warnings"].to_string(), server.cluster.logs(200)] {
+            assert_eq!(text.contains("without authentication"), is_open, "{text}");
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Bearer tokens of an OpenID provider that the test controls.
+
+use super::support::{Server, status, wait_for_status};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+#[derive(Clone)]
+enum Behavior {
+    Serves(Vec<Value>),
+    Hangs,
+    Closes,
+}
+
+struct Provider {
+    issuer: String,
+    behavior: watch::Sender<Behavior>,
+}
+
+impl Provider {
+    async fn start(behavior: Behavior) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        let (behavior, current) = watch::channel(behavior);
+        let own = issuer.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(answer(stream, own.clone(), current.borrow().clone()));
+            }
+        });
+        Self { issuer, behavior }
+    }
+
+    async fn server(&self) -> Server {
+        Server::start(&format!(
+            "access-control.auth-timeout = 4s\n\
+             doyen.access.oidc {{ issuer = {:?}, audience = doyen, roles-claim = realm.roles }}\n\
+             doyen.access.roles.analyst = [\"jobs:read\"]",
+            self.issuer
+        ))
+        .await
+    }
+
+    /// The claims of a valid token, with these changes. Null removes a claim.
+    fn claims(&self, changes: &Value) -> Value {
+        let mut claims = json!({
+            "iss": self.issuer, "aud": ["other", "doyen"], "sub": "alice",
+            "exp": get_current_timestamp() + 3_600, "realm": {"roles": ["analyst"]},
+        });
+        let fields = claims.as_object_mut().unwrap();
+        fields.extend(changes.as_object().unwrap().clone());
+        fields.retain(|_, value| !value.is_null());
+        claims
+    }
+}
+
+async fn answer(stream: TcpStream, issuer: String, behavior: Behavior) {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await.unwrap_or(0) > "\r\n".len() {}
+    let body = match behavior {
+        Behavior::Hangs => std::future::pending().await,
+        Behavior::Closes => return,
+        Behavior::Serves(keys) if head.starts_with("GET /keys ") => json!({"keys": keys}),
+        Behavior::Serves(_) => json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")}),
+    };
+    let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}");
+    let _ = stream.write_all(response.as_bytes()).await;
+}
+
+struct Key {
+    header: Header,
+    secret: EncodingKey,
+}
+
+impl Key {
+    fn new(id: &str) -> Self {
+        let pair = rcgen::KeyPair::generate().unwrap();
+        Self::of(
+            id,
+            Algorithm::ES256,
+            EncodingKey::from_ec_der(&pair.serialize_der()),
+        )
+    }
+
+    fn of(id: &str, algorithm: Algorithm, secret: EncodingKey) -> Self {
+        let mut header = Header::new(algorithm);
+        header.kid = Some(id.to_owned());
+        Self { header, secret }
+    }
+
+    fn published(&self) -> Value {
+        let mut jwk = json!(Jwk::from_encoding_key(&self.secret, self.header.alg).unwrap());
+        jwk["kid"] = json!(self.header.kid);
+        jwk
+    }
+
+    fn sign(&self, claims: &Value) -> String {
+        jsonwebtoken::encode(&self.header, claims, &self.secret).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn only_a_current_token_of_the_issuer_for_this_audience_passes() {
+    let key = Key::new("1");
+    let symmetric = Key::of(
+        "2",
+        Algorithm::HS256,
+        EncodingKey::from_secret(&[7; 32]).unwrap(),
+    );
+    let keys = vec![
+        json!({"kty": "future"}),
+        key.published(),
+        symmetric.published(),
+    ];
+    let provider = Provider::start(Behavior::Serves(keys)).await;
+    let server = provider.server().await;
+    let now = get_current_timestamp();
+    for (changes, expected) in [
+        (json!({}), 200),
+        (json!({"aud": "doyen"}), 200),
+        (json!({"realm": {"roles": ["unknown"]}}), 403),
+        (json!({"aud": "other"}), 401),
+        (json!({"aud": null, "azp": "doyen"}), 401),
+        (json!({"iss": "https://other.example"}), 401),
+        (json!({"iss": null}), 401),
+        (json!({"exp": now - 600}), 401),
+        (json!({"exp": null}), 401),
+        (json!({"nbf": now + 3_000}), 401),
+        (json!({"sub": null}), 401),
+        (json!({"sub": "anonymous"}), 401),
+        (json!({"sub": "a\nb"}), 401),
+    ] {
+        let token = key.sign(&provider.claims(&changes));
+        assert_eq!(status(&server.bearer(&token)).await, expected, "{changes}");
+    }
+    let claims = provider.claims(&json!({}));
+    let part = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
+    let valid = key.sign(&claims);
+    let raised = provider.claims(&json!({"realm": {"roles": ["*"]}}));
+    for (what, token) in [
+        (
+            "alg none",
+            format!(
+                "{}.{}.",
+                part(&json!({"alg": "none", "kid": "1"})),
+                part(&claims)
+            ),
+        ),
+        ("a published symmetric key", symmetric.sign(&claims)),
+        ("another key of the same id", Key::new("1").sign(&claims)),
+        (
+            "changed claims",
+            valid.replace(&part(&claims), &part(&raised)),
+        ),
+    ] {
+        assert_eq!(status(&server.bearer(&token)).await, 401, "{what}");
+    }
+    server.assert_nowhere(&[valid.rsplit('.').next().unwrap(), &part(&claims)]);
+}
+
+#[tokio::test]
+async fn keys_rotate_and_a_provider_that_fails_gives_503() {
+    let provider = Provider::start(Behavior::Closes).await;
+    let server = provider.server().await;
+    let (old, new) = (Key::new("old"), Key::new("new"));
+    let login =
+        |key: &Key, user: &str| server.bearer(&key.sign(&provider.claims(&json!({"sub": user}))));
+    assert_eq!(status(&login(&old, "alice")).await, 503);
+
+    provider
+        .behavior
+        .send_replace(Behavior::Serves(vec![old.published()]));
+    assert_eq!(status(&login(&old, "alice")).await, 200);
+
+    provider.behavior.send_replace(Behavior::Hangs);
+    assert_eq!(status(&login(&new, "bob")).await, 503);
+    assert_eq!(
+        status(&login(&old, "bob")).await,
+        200,
+        "known keys need no provider"
+    );
+
+    provider
+        .behavior
+        .send_replace(Behavior::Serves(vec![new.published()]));
+    wait_for_status(&login(&new, "carol"), 200).await;
+    assert_eq!(
+        status(&login(&old, "carol")).await,
+        401,
+        "the old key is withdrawn"
+    );
+}

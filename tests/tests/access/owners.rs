@@ -1,0 +1,196 @@
+//! Owners of contexts and jobs, proxy users, idempotency keys, and the audit log of changes.
+
+use super::support::{Server, TokenFile};
+use doyen_tests::api::{Api, path};
+use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::http::{Call, Reply};
+use serde_json::{Value, json};
+
+const USER: &[&str] = &["binaries", "contexts", "jobs"];
+
+async fn submit(api: &Api, context: &str, key: &str) -> Reply {
+    let query = [
+        ("cp", "quick"),
+        ("mainClass", "quick"),
+        ("context", context),
+    ];
+    let call = Call::post(path("/jobs", &query), "").header("idempotency-key", key);
+    api.call(call).await.unwrap()
+}
+
+async fn get(api: &Api, path: &str) -> Value {
+    api.get(path).await.unwrap().expect(&[200]).unwrap().json()
+}
+
+async fn upload(api: &Api) {
+    api.upload_executable("quick", executable("quick_job").unwrap())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn users_share_configured_contexts_and_nothing_else() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&(tokens.settings() + "spark.contexts.shared { a = 1 }")).await;
+    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, USER)));
+    let auditor = server.bearer(&tokens.add("auditor", &["jobs:read", "all-users"]));
+    upload(&alice).await;
+    alice
+        .wait_context("shared", &["RUNNING"], SOON)
+        .await
+        .unwrap();
+
+    let job = |reply: Reply| reply.expect(&[202]).unwrap().json()["jobId"].clone();
+    let hers = job(submit(&alice, "shared", "key").await);
+    let line = server.last_audited();
+    let shown = [
+        "user", "method", "path", "context", "jobId", "status", "outcome",
+    ]
+    .map(|name| &line[name]);
+    assert_eq!(
+        json!(shown),
+        json!(["alice", "POST", "/jobs", "shared", hers, 202, "ok"])
+    );
+    let his = job(submit(&bob, "shared", "key").await);
+    assert_ne!(hers, his, "a key belongs to its user");
+    assert_eq!(job(submit(&alice, "shared", "key").await), hers);
+    let listed = get(&bob, "/jobs").await;
+    assert_eq!(
+        (listed.as_array().unwrap().len(), &listed[0]["jobId"]),
+        (1, &his)
+    );
+    assert_eq!(get(&auditor, "/jobs").await.as_array().unwrap().len(), 2);
+    auditor.job(hers.as_str().unwrap()).await.unwrap();
+
+    // A name passes from one user to another.
+    alice.create_process_context("work").await.unwrap();
+    assert_eq!(bob.create_context("work", &[]).await.unwrap().status, 400);
+    let first = job(submit(&alice, "work", "once").await);
+    alice
+        .wait_job(first.as_str().unwrap(), "FINISHED", SOON)
+        .await
+        .unwrap();
+    alice
+        .delete_context("work")
+        .await
+        .unwrap()
+        .expect(&[200, 202])
+        .unwrap();
+    alice
+        .wait_context("work", &["FINISHED"], SOON)
+        .await
+        .unwrap();
+    assert_eq!(bob.get("/contexts/work").await.unwrap().status, 404);
+    bob.create_process_context("work").await.unwrap();
+    assert_eq!(submit(&alice, "work", "twice").await.status, 404);
+    assert_eq!(
+        server.last_audited()["reason"],
+        "the object belongs to another user"
+    );
+    assert_eq!(
+        job(submit(&alice, "work", "once").await),
+        first,
+        "a retry finds its job"
+    );
+    assert_eq!(get(&alice, "/contexts").await, json!(["shared"]));
+}
+
+#[tokio::test]
+async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_identity() {
+    let tokens = TokenFile::new();
+    let settings = "access-control.shiro.use-as-proxy-user = on\nspark.contexts.shared { a = 1 }";
+    let server = Server::start(&(tokens.settings() + settings)).await;
+    let [short, long] = ["a", "a~b"].map(|user| server.bearer(&tokens.add(user, USER)));
+    let admin = server.bearer(&tokens.add("admin", &["*"]));
+    upload(&short).await;
+    admin
+        .wait_context("shared", &["RUNNING"], SOON)
+        .await
+        .unwrap();
+    let body =
+        json!({"spark": {"context-settings": {"passthrough": {"spark.proxy.user": "root"}}}});
+    let create = Call::post(
+        "/contexts/work?spark.proxy.user=root&launcher.spark.proxy.user=root",
+        body.to_string(),
+    );
+    short.call(create).await.unwrap().expect(&[200]).unwrap();
+    long.create_process_context("work").await.unwrap();
+
+    let config = get(&short, "/contexts/work/config").await;
+    assert_eq!(config["settings"]["spark"]["proxy"]["user"], "a");
+    assert!(!config["settings"].to_string().contains("root"), "{config}");
+    for api in [&short, &long] {
+        assert_eq!(get(api, "/contexts").await, json!(["work"]));
+    }
+    assert_eq!(
+        get(&admin, "/contexts").await,
+        json!(["a~~b~work", "a~work", "shared"])
+    );
+    let report = submit(&long, "work", "1")
+        .await
+        .expect(&[202])
+        .unwrap()
+        .json();
+    assert_eq!(report["context"], "a~~b~work");
+    assert_eq!(
+        get(&long, "/contexts/a~~b~work").await["id"],
+        report["contextId"]
+    );
+    for name in ["a~~b~work", "~b~work", "shared"] {
+        assert_eq!(
+            short.get(format!("/contexts/{name}")).await.unwrap().status,
+            404,
+            "{name}"
+        );
+        assert_eq!(submit(&short, name, "2").await.status, 404, "{name}");
+        assert_eq!(
+            short.delete_context(name).await.unwrap().status,
+            404,
+            "{name}"
+        );
+    }
+
+    let query = [
+        ("cp", "quick"),
+        ("mainClass", "quick"),
+        ("spark.proxy.user", "root"),
+    ];
+    let adhoc = long
+        .submit(&query, &Value::Null)
+        .await
+        .unwrap()
+        .expect(&[202])
+        .unwrap()
+        .json();
+    let name = adhoc["context"].as_str().unwrap();
+    assert!(name.starts_with("a~~b~"), "{name}");
+    let config = get(&long, &format!("/contexts/{name}/config")).await;
+    assert_eq!(config["settings"]["spark"]["proxy"]["user"], "a~b");
+
+    short
+        .delete_context("work")
+        .await
+        .unwrap()
+        .expect(&[200, 202])
+        .unwrap();
+    short
+        .wait_context("work", &["FINISHED"], SOON)
+        .await
+        .unwrap();
+    assert_eq!(long.context_state("work").await.unwrap(), "RUNNING");
+}
+
+#[tokio::test]
+async fn a_driver_needs_no_file_of_the_logins() {
+    let tokens = TokenFile::new();
+    let token = tokens.add("alice", USER);
+    let ini = tempfile::NamedTempFile::new().unwrap();
+    let server =
+        Server::start(&(tokens.settings() + &super::support::shiro_settings(ini.path()))).await;
+    drop(ini);
+    server
+        .bearer(&token)
+        .create_process_context("work")
+        .await
+        .unwrap();
+}

@@ -1,0 +1,95 @@
+//! Users of a `shiro.ini`, the limit on guessing, and what the audit log makes of odd names.
+
+use super::support::{Server, shiro_settings, status, wait_for_status};
+use doyen_tests::http::Call;
+use serde_json::json;
+use std::fs;
+
+const INI: &str = "\u{feff}[users]\r\nalice = grün:hunter2, reader\r\nbob = hunter3, jobs:read\r\n\
+                   carol = hunter4, unknown\r\n[roles]\r\nreader = *:read\r\n";
+
+async fn start(settings: &str) -> (Server, tempfile::NamedTempFile) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, INI).unwrap();
+    (
+        Server::start(&(shiro_settings(file.path()) + settings)).await,
+        file,
+    )
+}
+
+#[tokio::test]
+async fn users_log_in_with_the_permissions_of_their_roles() {
+    let (server, file) = start("").await;
+    let refused = server.stranger().get("/jobs").await.unwrap();
+    assert_eq!(
+        (refused.status, refused.text().as_str()),
+        (
+            401,
+            "The resource requires authentication, which was not supplied with the request"
+        )
+    );
+    assert_eq!(
+        refused.headers["www-authenticate"],
+        "Basic realm=\"Sparkjobserver Private\",charset=UTF-8"
+    );
+    let alice = server.basic("alice", "grün:hunter2");
+    assert_eq!(status(&alice).await, 200);
+    assert_eq!(alice.delete_context("c").await.unwrap().status, 403);
+    assert_eq!(status(&server.basic("alice", "grün:hunter")).await, 401);
+    assert_eq!(status(&server.basic("bob", "hunter3")).await, 200);
+    assert_eq!(
+        status(&server.basic("carol", "hunter4")).await,
+        403,
+        "no known permission is none"
+    );
+    for header in ["Basic", "Basic !", "Basic YWxpY2U=", "Bearer ", "Digest x"] {
+        assert_eq!(status(&server.with(header)).await, 401, "{header}");
+    }
+    fs::write(&file, INI.replace("hunter3", "hunter5")).unwrap();
+    wait_for_status(&server.basic("bob", "hunter5"), 200).await;
+    assert_eq!(status(&server.basic("bob", "hunter3")).await, 401);
+    server.assert_nowhere(&["hunter"]);
+}
+
+#[tokio::test]
+async fn guessing_is_throttled_for_one_user_at_one_address() {
+    let (server, _file) = start("doyen.access.trusted-proxies = [\"127.0.0.1\"]").await;
+    let from = async |address: &str, user: &str, password: &str| {
+        let call = Call::get("/jobs").header("x-forwarded-for", address);
+        server.basic(user, password).call(call).await.unwrap()
+    };
+    let right = (0..40).map(|_| from("192.0.2.1", "bob", "hunter3"));
+    let replies = futures_util::future::join_all(right).await;
+    assert!(
+        replies.iter().all(|reply| reply.status == 200),
+        "right passwords are not counted"
+    );
+    let guesses = (0..40).map(|_| from("192.0.2.1", "bob", "guess"));
+    let replies = futures_util::future::join_all(guesses).await;
+    let throttled: Vec<_> = replies.iter().filter(|reply| reply.status == 429).collect();
+    assert!((20..=30).contains(&throttled.len()), "{}", throttled.len());
+    assert!(throttled[0].headers.contains_key("retry-after"));
+    assert_eq!(server.last_audited()["address"], "192.0.2.1");
+    assert_eq!(from("192.0.2.2", "bob", "hunter3").await.status, 200);
+    assert_eq!(from("192.0.2.1", "alice", "grün:hunter2").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_user_name_cannot_forge_a_line_of_the_audit_log() {
+    let (server, _file) = start("").await;
+    let names = ["x\"}\n{\"user\"=\"admin\"}", "a\r\u{1b}[2J\\", "%s{}\0"];
+    for name in names {
+        assert_eq!(status(&server.basic(name, "hunter2")).await, 401);
+    }
+    let foreign = Call::get("/jobs?password=hunter2").header("origin", "https://other.example");
+    assert_eq!(server.stranger().call(foreign).await.unwrap().status, 403);
+    let lines = server.audit();
+    let claimed: Vec<_> = lines.iter().map(|line| &line["claimedUser"]).collect();
+    assert_eq!(json!(claimed), json!([names[0], names[1], names[2], null]));
+    assert!(
+        lines
+            .iter()
+            .all(|line| line["user"].is_null() && line["outcome"] == "refused")
+    );
+    server.assert_nowhere(&["hunter2"]);
+}

@@ -1,0 +1,228 @@
+//! Every route of the OpenAPI document against no login, a wrong one, an expired one, too few
+//! permissions and another user's object.
+
+use super::support::{Server, TokenFile};
+use doyen_tests::api::{Api, encode};
+use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::http::{Call, Reply};
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// What a user with the permission gets from a route when all objects are somebody else's.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Other {
+    /// The route concerns no object that has an owner.
+    NoOwner,
+    NotFound,
+    /// A success that neither shows nor changes those objects.
+    Filtered,
+}
+use Other::{Filtered, NoOwner, NotFound};
+
+/// The route with a query, its permission, the case of another user, and the owner's status. What
+/// destroys an object comes after what needs it.
+#[rustfmt::skip]
+const ROUTES: &[(&str, &str, Other, u16)] = &[
+    ("GET /healthz", "", NoOwner, 200),
+    ("GET /livez", "", NoOwner, 200),
+    ("GET /readyz", "", NoOwner, 200),
+    ("GET /openapi.json", "", NoOwner, 200),
+    ("GET /metricz", "metrics:read", NoOwner, 200),
+    ("GET /cluster", "cluster:read", NoOwner, 200),
+    ("GET /events", "events:read", Filtered, 200),
+    ("POST /binaries/{name}", "binaries:upload", NoOwner, 201),
+    ("GET /binaries", "binaries:read", NoOwner, 200),
+    ("GET /binaries/{name}", "binaries:read", NoOwner, 200),
+    ("DELETE /binaries/{name}", "binaries:delete", NoOwner, 200),
+    ("GET /data", "data:read", Filtered, 200),
+    ("GET /data/{name}", "data:read", NotFound, 200),
+    ("DELETE /data/{name}", "data:delete", NotFound, 200),
+    ("POST /data/{name}", "data:upload", NoOwner, 200),
+    ("PUT /data?reset=reboot", "data:reset", Filtered, 200),
+    ("GET /jobs", "jobs:read", Filtered, 200),
+    ("POST /jobs?cp=long&mainClass=long&context=private", "jobs:start", NotFound, 202),
+    ("GET /jobs/{id}", "jobs:read", NotFound, 200),
+    ("GET /jobs/{id}/config", "jobs:read", NotFound, 200),
+    ("GET /jobs/{id}/log", "jobs:log", NotFound, 200),
+    ("DELETE /jobs/{id}", "jobs:delete", NotFound, 200),
+    ("GET /contexts", "contexts:read", Filtered, 200),
+    ("GET /contexts/{name}", "contexts:read", NotFound, 200),
+    ("GET /contexts/{name}/config", "contexts:read", NotFound, 200),
+    ("GET /contexts/{name}/log", "contexts:log", NotFound, 200),
+    ("GET /contexts/{name}/objects", "objects:read", NotFound, 200),
+    ("DELETE /contexts/{name}/objects/{object}", "objects:delete", NotFound, 404),
+    ("DELETE /contexts/{name}", "contexts:delete", NotFound, 200),
+    ("POST /contexts/{name}", "contexts:start", NoOwner, 200),
+    ("PUT /contexts?reset=reboot", "contexts:reset", Filtered, 200),
+    ("POST /cluster/leave", "cluster:leave", NoOwner, 202),
+];
+
+/// Alice's objects. Her context and her file have `private` in their names.
+struct Objects {
+    job: String,
+    file: String,
+}
+
+impl Objects {
+    async fn create(alice: &Api) -> Self {
+        alice
+            .upload_executable("long", executable("long_job").unwrap())
+            .await
+            .unwrap();
+        alice.create_process_context("private").await.unwrap();
+        let config = json!({"seconds": 3_600});
+        let job = alice
+            .start_job("private", "long", "long", &config)
+            .await
+            .unwrap();
+        alice.wait_job(&job, "RUNNING", SOON).await.unwrap();
+        let stored = alice.call(Call::post("/data/private", "x")).await.unwrap();
+        let file = stored.json()["result"]["filename"].as_str().map(encode);
+        Self {
+            job,
+            file: file.unwrap_or_else(|| panic!("{}", stored.brief())),
+        }
+    }
+
+    async fn call(&self, api: &Api, route: &str) -> Reply {
+        let (method, path) = route.split_once(' ').unwrap();
+        let is_file = path.starts_with("/data") && method != "POST";
+        let path = path
+            .replace("{name}", if is_file { &self.file } else { "private" })
+            .replace("{id}", &self.job)
+            .replace("{object}", "none");
+        let mut call = Call::new(method.parse().unwrap(), path);
+        if route == "POST /binaries/{name}" {
+            call = call.header("content-type", "application/x-executable");
+            call.body = executable("quick_job").unwrap().into();
+        } else if route == "POST /data/{name}" {
+            call.body = "x".into();
+        } else if route == "GET /events" {
+            // The stream has no end; a test of its own reads it.
+            call.method = hyper::Method::HEAD;
+        }
+        api.call(call).await.unwrap()
+    }
+}
+
+fn without_query(route: &str) -> String {
+    route.split('?').next().unwrap().to_owned()
+}
+
+async fn documented(api: &Api) -> BTreeSet<String> {
+    let document = api.get("/openapi.json").await.unwrap().json();
+    let mut routes = BTreeSet::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let operations = item.as_object().unwrap().iter();
+        let operations = operations.filter(|(_, operation)| operation.get("responses").is_some());
+        routes.extend(operations.map(|(method, _)| format!("{} {path}", method.to_uppercase())));
+    }
+    routes
+}
+
+#[tokio::test]
+async fn every_route_checks_the_login_the_permission_and_the_owner() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&(tokens.settings() + "doyen.access.protect-metrics = on")).await;
+    let tested: BTreeSet<_> = ROUTES.iter().map(|row| without_query(row.0)).collect();
+    assert_eq!(
+        documented(&server.stranger()).await,
+        tested,
+        "every route needs a row"
+    );
+    let alice = server.bearer(&tokens.add("alice", &["*"]));
+    let objects = Objects::create(&alice).await;
+    let expired = server.bearer(&tokens.add_until("alice", &["*"], "2020-01-01T00:00:00Z"));
+    let strangers = [server.stranger(), server.bearer("doyen_wrong"), expired];
+    let refused = async |api: &Api, route: &str, status: u16| {
+        let before = server.audit().len();
+        assert_eq!(objects.call(api, route).await.status, status, "{route}");
+        let lines = server.audit().split_off(before);
+        assert!(
+            lines.len() == 1 && lines[0]["outcome"] == "refused",
+            "{route}: {lines:?}"
+        );
+    };
+
+    for &(route, permission, other, _) in ROUTES.iter().filter(|row| !row.1.is_empty()) {
+        for stranger in &strangers {
+            refused(stranger, route, 401).await;
+        }
+        let others = ROUTES.iter().map(|row| row.1).chain(["all-users"]);
+        let others: Vec<_> = others
+            .filter(|name| !["", permission].contains(name))
+            .collect();
+        refused(&server.bearer(&tokens.add("alice", &others)), route, 403).await;
+        let bob = server.bearer(&tokens.add("bob", &[permission]));
+        match other {
+            NoOwner => {}
+            NotFound => refused(&bob, route, 404).await,
+            Filtered => {
+                let reply = objects.call(&bob, route).await;
+                assert!(
+                    reply.status == 200 && !reply.text().contains("private"),
+                    "{route}: {}",
+                    reply.brief()
+                );
+            }
+        }
+    }
+
+    // All objects have survived, and the one permission is enough.
+    for &(route, permission, _, status) in ROUTES {
+        let api = match permission {
+            "" => server.stranger(),
+            _ => server.bearer(&tokens.add("alice", &[permission])),
+        };
+        let before = server.audit().len();
+        let reply = objects.call(&api, route).await;
+        if route == "DELETE /contexts/{name}" && reply.status == 202 {
+            alice
+                .wait_context("private", &["FINISHED", "KILLED"], SOON)
+                .await
+                .unwrap();
+        } else {
+            assert_eq!(reply.status, status, "{route}: {}", reply.brief());
+        }
+        let lines = server.audit().split_off(before);
+        assert_eq!(
+            lines.len(),
+            usize::from(!route.starts_with("GET")),
+            "{route}"
+        );
+        assert!(
+            lines
+                .iter()
+                .all(|line| line["user"] == "alice" && line["outcome"] != "refused")
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_event_stream_shows_only_own_objects() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let [alice, bob] = ["alice", "bob"].map(|user| tokens.add(user, &["contexts", "events"]));
+    let request = reqwest::Client::new().get(server.stranger().client().url("/events"));
+    let mut stream = request
+        .bearer_auth(&bob)
+        .timeout(SOON)
+        .send()
+        .await
+        .unwrap();
+    server
+        .bearer(&alice)
+        .create_process_context("private")
+        .await
+        .unwrap();
+    server
+        .bearer(&bob)
+        .create_process_context("own-of-bob")
+        .await
+        .unwrap();
+    let mut text = String::new();
+    while !text.contains("own-of-bob") {
+        text += &String::from_utf8_lossy(&stream.chunk().await.unwrap().unwrap());
+    }
+    assert!(!text.contains("private"), "{text}");
+}
