@@ -1,10 +1,11 @@
 //! A client that takes little of the machine that it measures: one request, written once and sent
 //! again and again on a connection of its own.
 
+use super::secure::Secure;
 use super::stats::Times;
 use doyen_tests::load::millis;
 use doyen_tests::{Outcome, trouble};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +21,8 @@ const BODY_MAX: usize = 1024 * 1024;
 pub(super) struct Post {
     /// The server.
     pub(super) to: SocketAddr,
+    /// The token and the TLS settings, if the server needs them.
+    pub(super) secure: Option<Arc<Secure>>,
     /// Its path and query.
     pub(super) path: String,
     /// The status of a good answer, and what it says.
@@ -71,19 +74,34 @@ impl Post {
     }
 
     fn ask_alone(&self, goes_on: impl Fn(usize) -> bool) -> Outcome<Vec<f64>> {
-        let mut stream = TcpStream::connect(self.to)?;
+        let stream = TcpStream::connect(self.to)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(ANSWER_MAX))?;
-        let mut answers = BufReader::new(stream.try_clone()?);
+        match &self.secure {
+            Some(secure) => {
+                let login = format!("Authorization: {}\r\n", secure.authorization);
+                self.ask_on(secure.connect(stream)?, &login, goes_on)
+            }
+            None => self.ask_on(stream, "", goes_on),
+        }
+    }
+
+    fn ask_on(
+        &self,
+        stream: impl Read + Write,
+        headers: &str,
+        goes_on: impl Fn(usize) -> bool,
+    ) -> Outcome<Vec<f64>> {
+        let mut stream = BufReader::new(stream);
         let request = format!(
-            "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Length: 0\r\n\r\n",
+            "POST {} HTTP/1.1\r\nHost: {}\r\n{headers}Content-Length: 0\r\n\r\n",
             self.path, self.to
         );
         let mut times = Vec::new();
         while goes_on(times.len()) {
             let sent = Instant::now();
-            stream.write_all(request.as_bytes())?;
-            let (status, body) = answer(&mut answers)?;
+            stream.get_mut().write_all(request.as_bytes())?;
+            let (status, body) = answer(&mut stream)?;
             times.push(millis(sent.elapsed()));
             if status != self.expects.0 || !body.contains(self.expects.1) {
                 let path = &self.path;

@@ -11,6 +11,7 @@ mod machine;
 pub(crate) mod rest;
 pub(crate) mod restart;
 pub(crate) mod scale;
+mod secure;
 mod shared;
 pub(crate) mod spark;
 mod spin;

@@ -3,6 +3,7 @@
 use super::asker::{Asked, Post};
 use super::machine::Machine;
 use super::report;
+use super::secure::Secure;
 use super::shared::{Ground, StoreKind, name};
 use super::stats::rounded;
 use crate::say::{self, Step};
@@ -14,8 +15,11 @@ use doyen_tests::program::{Profile, build_doyen, root};
 use doyen_tests::services::debian;
 use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, Value, json};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// What is measured, as the names of the results have it.
+const KINDS: [&str; 3] = ["read", "submit", "life"];
 const CONNECTIONS: usize = 16;
 /// Jobs that run at a time in one context, and that wait behind them.
 const SLOTS: usize = 8;
@@ -33,6 +37,9 @@ pub(crate) struct Options {
     /// How long reads, and whole jobs, are asked for.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Measure again with tokens, TLS and the audit log, and report the ratios.
+    #[arg(long)]
+    secure: bool,
 }
 
 /// What one kind of request gave.
@@ -52,6 +59,32 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         "spark.jobserver.max-jobs-per-context = {SLOTS}\n\
          doyen.max-queued-jobs-per-context = {QUEUED}\n"
     );
+    let machine = Machine::before();
+    let mut result = Map::new();
+    result.insert("store".to_owned(), name(&options.store).into());
+    let plain = measure(&options, &wrk, servers.clone(), None).await?;
+    add_rates(&mut result, "", &plain);
+    if options.secure {
+        let secure = Arc::new(Secure::turn_on(&mut servers)?);
+        let rates = measure(&options, &wrk, servers, Some(&secure)).await?;
+        add_rates(&mut result, "secure_", &rates);
+        for ((what, plain), secure) in KINDS.iter().zip(&plain).zip(&rates) {
+            let ratio = (100.0 * secure.per_second / plain.per_second).round() / 100.0;
+            result.insert(format!("secure_{what}_ratio"), ratio.into());
+        }
+    }
+    machine.after(&options.common, &mut result);
+    report(&options.common, result);
+    Ok(Verdict::Good)
+}
+
+/// Starts a server, and measures each of [`KINDS`].
+async fn measure(
+    options: &Options,
+    wrk: &debian::Tool,
+    servers: Servers,
+    secure: Option<&Arc<Secure>>,
+) -> Outcome<[Rate; 3]> {
     let (cluster, beside) = Ground::Loopback(options.store).start(servers).await?;
     let api = cluster.api(0);
     for (job, file) in [("quick", "quick_job"), ("long", "long_job")] {
@@ -60,30 +93,32 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     }
     api.create_process_context("free").await?;
     let running = fill_slots(&api, "read").await?;
-    let machine = Machine::before();
-    let url = format!("http://{}/jobs/{running}", cluster.server(0).http_address());
-    let reads = say::step("reads of a running job", reads(&wrk, &url, options.seconds)).await?;
+    let url = api.client().url(&format!("/jobs/{running}"));
+    let reads = say::step(
+        "reads of a running job",
+        reads(wrk, &url, secure, options.seconds),
+    )
+    .await?;
     let span = Duration::from_secs(options.seconds);
-    let submits = say::step("submits into a queue", submits(&cluster, span)).await?;
-    let lives = say::step("whole jobs", lives(&cluster, span)).await?;
-    let mut result = Map::new();
-    result.insert("store".to_owned(), name(&options.store).into());
-    for (what, rate) in [("read", reads), ("submit", submits), ("life", lives)] {
-        let per_second = match what {
-            "life" => "life_per_second".to_owned(),
-            _ => format!("{what}s_per_second"),
-        };
-        result.insert(per_second, rounded(rate.per_second).into());
-        result.insert(format!("{what}_p99_ms"), rate.p99_ms);
-    }
-    machine.after(&options.common, &mut result);
+    let submits = say::step("submits into a queue", submits(&cluster, secure, span)).await?;
+    let lives = say::step("whole jobs", lives(&cluster, secure, span)).await?;
     for context in ["read", "free"] {
         api.delete_context(context).await?.expect(&[200, 202])?;
     }
     super::stop_cluster(cluster).await?;
     drop(beside);
-    report(&options.common, result);
-    Ok(Verdict::Good)
+    Ok([reads, submits, lives])
+}
+
+fn add_rates(result: &mut Map<String, Value>, prefix: &str, rates: &[Rate; 3]) {
+    for (what, rate) in KINDS.into_iter().zip(rates) {
+        let per_second = match what {
+            "life" => format!("{prefix}life_per_second"),
+            _ => format!("{prefix}{what}s_per_second"),
+        };
+        result.insert(per_second, rounded(rate.per_second).into());
+        result.insert(format!("{prefix}{what}_p99_ms"), rate.p99_ms.clone());
+    }
 }
 
 impl Rate {
@@ -97,9 +132,17 @@ impl Rate {
 }
 
 /// `wrk` asks: a client of ours would need more of the machine than the server.
-async fn reads(wrk: &debian::Tool, url: &str, seconds: u64) -> Outcome<Rate> {
+async fn reads(
+    wrk: &debian::Tool,
+    url: &str,
+    secure: Option<&Arc<Secure>>,
+    seconds: u64,
+) -> Outcome<Rate> {
     let mut command = tokio::process::Command::from(wrk.command());
     command.args(["-t1", "--latency", "-c", &CONNECTIONS.to_string()]);
+    if let Some(secure) = secure {
+        command.args(["-H", &format!("Authorization: {}", secure.authorization)]);
+    }
     command.args(["-d", &format!("{seconds}s"), url]);
     let said = command.output().await?;
     let said = String::from_utf8_lossy(&said.stdout).into_owned();
@@ -135,7 +178,7 @@ fn in_millis(text: &str) -> Option<f64> {
 
 /// Fills queues of contexts whose slots are taken, one after the other. The first one warms up the
 /// store: ZooKeeper compiles what it does often.
-async fn submits(cluster: &Cluster, span: Duration) -> Outcome<Rate> {
+async fn submits(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Outcome<Rate> {
     let mut all = Asked::default();
     for round in 0.. {
         let context = format!("full-{round}");
@@ -153,6 +196,7 @@ async fn submits(cluster: &Cluster, span: Duration) -> Outcome<Rate> {
             ("context", &context),
         ];
         let submit = Post {
+            secure: secure.cloned(),
             to: cluster.server(0).http_address(),
             path: path("/jobs", &query),
             expects: (202, "jobId"),
@@ -182,7 +226,7 @@ async fn fill_slots(api: &Api, context: &str) -> Outcome<String> {
 }
 
 /// Jobs that do nothing, from the request to its result, on all slots.
-async fn lives(cluster: &Cluster, span: Duration) -> Outcome<Rate> {
+async fn lives(cluster: &Cluster, secure: Option<&Arc<Secure>>, span: Duration) -> Outcome<Rate> {
     let query = [
         ("cp", "quick"),
         ("mainClass", "quick"),
@@ -191,6 +235,7 @@ async fn lives(cluster: &Cluster, span: Duration) -> Outcome<Rate> {
         ("timeout", "35"),
     ];
     let run = Post {
+        secure: secure.cloned(),
         to: cluster.server(0).http_address(),
         path: path("/jobs", &query),
         expects: (200, "{\"ok\": true}"),

@@ -1,0 +1,68 @@
+//! Tokens and TLS for the servers of a benchmark.
+
+use doyen_tests::Outcome;
+use doyen_tests::certificates::Authority;
+use doyen_tests::cluster::Options;
+use doyen_tests::running::run;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use std::io::Error;
+use std::net::TcpStream;
+use std::process::Command;
+use std::sync::Arc;
+use tempfile::TempDir;
+
+/// What clients need to call such a server.
+#[derive(Debug)]
+pub(super) struct Secure {
+    /// The value of the `Authorization` header.
+    pub(super) authorization: String,
+    tls: Arc<ClientConfig>,
+    _folder: TempDir,
+}
+
+impl Secure {
+    /// The token lacks `all-users`, so that the server checks owners as it does for ordinary users.
+    pub(super) fn turn_on(servers: &mut Options) -> Outcome<Self> {
+        let folder = tempfile::tempdir()?;
+        let tokens = folder.path().join("tokens");
+        let mut create = Command::new(&servers.program);
+        create.args([
+            "token",
+            "create",
+            "bench",
+            "-p",
+            "binaries,contexts,jobs,cluster:read",
+        ]);
+        let authorization = format!("Bearer {}", run(create.arg("--file").arg(&tokens))?.trim());
+        let authority = Authority::new(folder.path(), "ca")?;
+        servers.extra += &authority.issue("server")?.https_settings();
+        servers.extra += &format!("doyen.token-file = {tokens:?}\n");
+        servers.ca_file = Some(authority.ca_file().to_owned());
+        servers.authorization = Some(authorization.clone());
+
+        let mut roots = RootCertStore::empty();
+        let root = CertificateDer::from_pem_file(authority.ca_file()).map_err(Error::other)?;
+        roots.add(root).map_err(Error::other)?;
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let tls =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let tls = tls.map_err(Error::other)?.with_root_certificates(roots);
+        Ok(Self {
+            authorization,
+            tls: Arc::new(tls.with_no_client_auth()),
+            _folder: folder,
+        })
+    }
+
+    pub(super) fn connect(
+        &self,
+        stream: TcpStream,
+    ) -> Outcome<StreamOwned<ClientConnection, TcpStream>> {
+        let name = stream.peer_addr()?.ip().into();
+        let connection =
+            ClientConnection::new(Arc::clone(&self.tls), name).map_err(Error::other)?;
+        Ok(StreamOwned::new(connection, stream))
+    }
+}
