@@ -223,9 +223,7 @@ async fn perform(
         Operation::GetContextLog => observe::context_log(app, name, asked).await?,
         Operation::ListNamedObjects => observe::list_objects(app, name, asked).await?,
         Operation::DropNamedObject => observe::drop_object(app, name, segment(3), asked).await?,
-        Operation::ListJobs => {
-            reader::answer(app, resource, || job_list::list(app, &asked.query)).await
-        }
+        Operation::ListJobs => reader::answer(app, resource, || job_list::list(app, asked)).await,
         Operation::SubmitJob => submit::post(app, asked, body).await?,
         Operation::GetJob => reader::answer(app, resource, || jobs::get(app, name)).await,
         Operation::KillJob => jobs::delete(app, name).await?,

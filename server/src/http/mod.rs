@@ -25,6 +25,7 @@ mod gateway;
 mod guard;
 mod idempotency;
 mod job_config;
+mod job_filter;
 mod job_list;
 mod job_request;
 mod jobs;

@@ -252,13 +252,15 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
         (0, JobState::Submitted),
     ] {
         let mut one = job(&etl, state);
-        one.id = id_hours_ago(hours);
-        one.started = Stamp(THEN + 3_600_000 * (1_000 - hours) + u64::try_from(ids.len()).unwrap());
+        let number = u64::try_from(ids.len()).unwrap();
+        one.id = id_seconds_ago(hours * 3_600 + 100 - 10 * number);
+        one.started = Stamp(THEN + 3_600_000 * (1_000 - hours) + number);
         world.put_job(&one);
         ids.push(one.id.to_string());
     }
     // Seen twice while it moves: the final one counts.
     let mut moving = job(&etl, JobState::Running);
+    moving.id = id_seconds_ago(100);
     moving.started = Stamp(THEN + 3_600_000 * 1_000 - 1);
     world.put_job(&moving);
     moving.state = JobState::Finished;
@@ -311,7 +313,12 @@ async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {
         world.put(name, encode(&named));
         ids.push(one.id.to_string());
     }
-    for (query, expected) in [("", vec![0, 1, 3]), ("?limit=2", vec![0, 1])] {
+    let behind = format!("?cursor={}", ids[1]);
+    for (query, expected) in [
+        ("", vec![0, 1, 3]),
+        ("?limit=2", vec![0, 1]),
+        (&behind, vec![3]),
+    ] {
         let seen = world.get(&format!("/jobs{query}")).await.json();
         let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
         let expected = expected.iter().map(|index: &usize| &ids[*index]);
@@ -339,6 +346,54 @@ async fn a_list_reads_on_in_a_full_hour_until_it_has_what_is_wanted() {
         let seen = world.get(&format!("/jobs{query}")).await.json();
         let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
         assert!(found.eq(&ids[expected]), "{query}: {seen}");
+    }
+}
+
+#[tokio::test]
+async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
+    let world = World::new();
+    let contexts = ["etl", "ad\"hoc"].map(|name| context(name, ContextState::Running));
+    contexts.iter().for_each(|each| world.put_context(each));
+    let now = u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    let mut jobs = Vec::new();
+    for number in 0..60_u8 {
+        let state = match number % 5 {
+            0 => JobState::Running,
+            1 => JobState::Error,
+            _ => JobState::Finished,
+        };
+        let mut one = job(&contexts[usize::from(number % 2)], state);
+        let age = u64::from(number) * 700;
+        (one.id, one.started) = (id_seconds_ago(age), Stamp(now - age * 1_000));
+        one.user = format!("user{}", number % 3);
+        world.put_job(&one);
+        jobs.push(one);
+    }
+    let time = |index: usize| crate::http::format::instant(jobs[index].started);
+    let between = format!("since={}&until={}", time(40), time(9));
+    let by_id = format!("context={}", contexts[0].id);
+    let those = |is_wanted: fn(&usize) -> bool| (0..60).filter(is_wanted).collect::<Vec<_>>();
+    for (filter, expected) in [
+        ("", those(|_| true)),
+        ("status=running,ERROR", those(|number| number % 5 < 2)),
+        (
+            "context=ad%22hoc&user=user0",
+            those(|number| number % 6 == 3),
+        ),
+        (&by_id, those(|number| number % 2 == 0)),
+        (&between, (10..=40).collect()),
+        ("user=etl", Vec::new()),
+    ] {
+        let (mut found, mut next) = (Vec::new(), Some(format!("/jobs?limit=4&{filter}")));
+        while let Some(path) = next {
+            let page = world.get(&path).await;
+            let listed = page.json().as_array().unwrap().clone();
+            found.extend(listed.iter().map(|job| job["jobId"].clone()));
+            let link = page.headers.get("link").map(|link| link.to_str().unwrap());
+            next = link.map(|link| link[1..link.find('>').unwrap()].to_owned());
+        }
+        let expected: Vec<&str> = expected.iter().map(|at| jobs[*at].id.as_str()).collect();
+        assert_eq!(found, expected, "{filter}");
     }
 }
 
