@@ -19,6 +19,8 @@ pub mod fuzzing;
 pub mod http;
 #[cfg(feature = "server")]
 mod login;
+#[cfg(feature = "server")]
+mod observe;
 pub mod rotated;
 #[cfg(feature = "server")]
 pub mod run;

@@ -7,6 +7,7 @@ pub mod certificates;
 pub mod cluster;
 pub mod events;
 pub mod fixtures;
+pub mod follow;
 pub mod hosts;
 pub mod http;
 pub mod jvm;

@@ -20,6 +20,7 @@ use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::SparkEngine;
 use super::{environment, held};
+use crate::observe::status::Inspection;
 use async_trait::async_trait;
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;
@@ -28,7 +29,7 @@ use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord};
 use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -94,6 +95,16 @@ impl DriverLauncher {
                 lease: watch::Sender::new(None),
             }),
         })
+    }
+
+    /// Drops these named objects, and asks the engine for the others and for the progress of jobs.
+    /// `None` if it ends before it answers.
+    pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
+        let engine = self.shared.engine.borrow().clone();
+        match engine.as_ref().and_then(|engine| engine.spark.as_ref()) {
+            Some(spark) => spark.inspect(drop).await,
+            None => Some(Inspection::default()),
+        }
     }
 }
 

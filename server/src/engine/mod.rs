@@ -24,6 +24,7 @@ mod keeper_client;
 pub mod launcher;
 pub mod leftovers;
 pub mod lock;
+pub(crate) mod observed;
 pub mod paths;
 mod process_engine;
 pub mod process_table;

@@ -1,6 +1,7 @@
 //! What this server remembers: the last answers to reads, for while the store is unavailable
 //! (rule B3), and where jobs lie.
 
+use crate::observe::status::progress_key;
 use axum::body::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::Versioned;
@@ -86,6 +87,8 @@ const PLACES_MAX: usize = 2_048;
 pub(crate) struct JobPlace {
     /// The key of its record.
     pub(crate) live: Key,
+    /// The key of its context's record of progress.
+    pub(crate) progress: Key,
     /// The report of the live record, with the write that it was made from.
     report: Mutex<Option<Versioned<Bytes>>>,
 }
@@ -94,6 +97,7 @@ impl JobPlace {
     pub(crate) fn new(layout: &Layout, context: &ContextId, job: &JobId) -> Self {
         Self {
             live: layout.job(context, job),
+            progress: progress_key(layout, context),
             report: Mutex::default(),
         }
     }

@@ -4,6 +4,7 @@ use super::App;
 use super::cache::JobPlace;
 use super::contexts::common;
 use super::format::{duration, instant};
+use super::observe::progress;
 use super::reader::record;
 use super::reply::{self, Failure, Outcome, Remembered};
 use axum::body::{Body, Bytes};
@@ -96,6 +97,8 @@ struct Found {
     stored: Arc<Stored>,
     /// Where it lies, if it is live.
     place: Option<Arc<JobPlace>>,
+    /// The record of its context's progress, if it is live and there is one.
+    progress: Option<Arc<Stored>>,
 }
 
 /// A job by its id: the final record wins over the live one.
@@ -124,12 +127,14 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
         place = found.map(|found| Arc::new(JobPlace::new(&layout, &found.value.context, &job)));
     }
     if let Some(place) = place {
-        let second = app.read(Query::keys([place.live.clone()])).await?;
+        let keys = [place.live.clone(), place.progress.clone()];
+        let second = app.read(Query::keys(keys)).await?;
         if let Some(stored) = second.records.get(&place.live) {
             app.places.remember(id, &place);
             return Ok(Some(Found {
                 key: place.live.clone(),
                 stored: Arc::clone(stored),
+                progress: second.records.get(&place.progress).cloned(),
                 place: Some(place),
             }));
         }
@@ -155,6 +160,7 @@ impl Found {
             key,
             stored: Arc::clone(stored),
             place: None,
+            progress: None,
         }
     }
 }
@@ -170,8 +176,12 @@ pub(crate) async fn get(app: &App, id: &str) -> Outcome {
         return Ok(no_such_job(id));
     };
     let place = found.place.as_ref();
+    let with_progress = |report| {
+        let report = progress::add(report, id, found.progress.as_deref());
+        reply::json_bytes(StatusCode::OK, report)
+    };
     if let Some(report) = place.and_then(|place| place.report_of(&found.stored)) {
-        return Ok(reply::json_bytes(StatusCode::OK, report));
+        return Ok(with_progress(report));
     }
     let Some(job) = shown(&found) else {
         return Ok(no_such_job(id));
@@ -181,6 +191,7 @@ pub(crate) async fn get(app: &App, id: &str) -> Outcome {
         let response = reply::json(StatusCode::OK, &report);
         if let (Some(place), Some(Remembered(bytes))) = (place, response.extensions().get()) {
             place.keep_report(bytes.clone(), &found.stored);
+            return Ok(with_progress(bytes.clone()));
         }
         return Ok(response);
     }

@@ -11,14 +11,17 @@ use crate::config::{BinaryKind, Settings};
 use crate::engine::driver_launcher::KeeperCommand;
 use crate::engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults};
 use crate::engine::lock::DriverLock;
+use crate::engine::observed::{ObservedLauncher, Publication};
 use crate::engine::paths::DriverFolder;
 use crate::engine::process_table::process_id_of_self;
 use crate::exit;
+use crate::observe::SharedStores;
 use doyen_core::driver::{DriverLaunch, DriverProcess, Heeded};
 use doyen_core::identity::{Address, ClusterId, ContextId, Role};
 use doyen_core::output::StopReason;
 use doyen_core::process::Process;
 use doyen_core::records::context::IntentNumber;
+use doyen_core::records::key::Layout;
 use doyen_runtime::host::HostParts;
 use doyen_runtime::store::BinaryDao;
 use std::sync::Arc;
@@ -37,7 +40,15 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
         binaries,
         mut rolled_back,
     } = Stores::open_for(heeded, settings.clone(), &args.data_dir)?;
+    let publication = Publication {
+        stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
+        attempt: IntentNumber(args.intent),
+        log_bytes_max: features.observe.log_bytes_max,
+        folder: folder.clone(),
+        context: context.clone(),
+    };
     let launcher = launcher(&settings, &args, &folder, lock, binaries)?;
+    let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
     let core = settings.core.clone();
@@ -63,7 +74,7 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
         role: Role::Driver,
         cluster_name: settings.cluster.name.clone(),
         metadata,
-        launcher: Arc::new(launcher),
+        launcher: Arc::new(launcher.clone()),
         store_call: settings.core.times().store_call,
     };
     let (handle, mut stopped) = start_host(parts, &features).await?;
@@ -86,6 +97,7 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
     if let StopReason::DriverFenced { what } = &reason {
         tracing::warn!("{what}");
     }
+    launcher.finish().await;
     Ok(exit::STOPPED)
 }
 

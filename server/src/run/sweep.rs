@@ -4,6 +4,8 @@
 //! and waits. A round takes a bounded number of objects and reads records page by page. Two
 //! holders that sweep at once do no harm: what may go does not depend on who asks.
 
+use crate::observe::SharedStores;
+use crate::observe::cleanup::unnamed_segments;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::decode;
@@ -67,7 +69,7 @@ pub(super) async fn sweep(sweeper: Sweeper, handle: HostHandle) {
 }
 
 /// The cluster's layout while this server is the holder.
-fn office(handle: &HostHandle) -> Option<Layout> {
+pub(super) fn office(handle: &HostHandle) -> Option<Layout> {
     let view = handle.view();
     let is_holder = view.holder.as_ref() == Some(&view.identity);
     view.cluster.as_ref().filter(|_| is_holder).map(Layout::new)
@@ -119,6 +121,8 @@ impl Sweeper {
 
     /// Those of the objects that no record names now.
     async fn unnamed(&self, layout: &Layout, objects: Vec<String>) -> Given<Vec<String>> {
+        let stores = SharedStores::new(layout.clone(), &self.metadata, &self.binaries);
+        let segments = unnamed_segments(&stores, &objects).await?;
         let mut left = Suspects::of(objects);
         for query in left.jobs(layout) {
             let found = self.read(query).await?;
@@ -128,7 +132,7 @@ impl Sweeper {
             left.see_contexts(layout, &self.read(query).await?);
         }
         if left.is_empty() {
-            return Ok(Vec::new());
+            return Ok(segments);
         }
         let mut contexts: Vec<ContextId> = Vec::new();
         self.read_all(layout.contexts(), |folder, found| {
@@ -150,7 +154,7 @@ impl Sweeper {
             left.see_binaries(folder, found).map_err(|e| e.to_string())
         })
         .await?;
-        Ok(left.into_names().collect())
+        Ok(left.into_names().chain(segments).collect())
     }
 
     /// Deletes those that are still without a name, unless they are young again.

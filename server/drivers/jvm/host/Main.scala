@@ -84,6 +84,7 @@ private final class Host(channel: Channel, start: Message) {
   private val output = new JobOutput(channel)
   private val jvmJobs = new JvmJobs(shared, output, new Results(start.number("result_bytes_max")))
   private val pythonJobs = new PythonJobs(shared)
+  private val inspection = new Inspection(shared)
   SparkSettings.addPythonFiles(context)
 
   def serve(): Unit = {
@@ -114,6 +115,7 @@ private final class Host(channel: Channel, start: Message) {
     case "open" => pythonJobs.open(command.number("process"))
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
+    case "inspect" => inspection.answer(command)
     case "cancel" =>
       val job = command.text("job")
       channel.send("cancelled", "job" -> job, "active" -> Jobs.cancel(context, job))

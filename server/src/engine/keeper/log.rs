@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// How much of a child's first output is kept.
@@ -12,6 +13,10 @@ pub(super) const TAIL_FILE_BYTES: u64 = 2 * 1024 * 1024;
 /// How much of a child's last output goes into errors.
 pub(in crate::engine) const LAST_BYTES: usize = 4 * 1024;
 
+/// A tail file begins with this, the offset of its content in 20 digits, and `]\n`.
+const TAIL_HEADER: &str = "[doyen: from byte ";
+const TAIL_HEADER_BYTES: usize = TAIL_HEADER.len() + 22;
+
 /// The bounded log of one child: `<name>.log`, then in turn `<name>.log.tail-a` and `-b`.
 ///
 /// What cannot be written (a full disk) is dropped: a child must not stop for its log.
@@ -19,6 +24,8 @@ pub(in crate::engine) struct BoundedLog {
     path: PathBuf,
     file: Option<File>,
     part: Part,
+    /// The offset of this part in the whole output.
+    start: u64,
     written: u64,
     bounds: Bounds,
     last: VecDeque<u8>,
@@ -62,6 +69,7 @@ impl BoundedLog {
             path: path.to_owned(),
             file: Some(file),
             part: Part::Head,
+            start: 0,
             written: 0,
             bounds,
             last: VecDeque::with_capacity(LAST_BYTES),
@@ -127,9 +135,36 @@ impl BoundedLog {
             Part::Head | Part::TailB => Part::TailA,
             Part::TailA => Part::TailB,
         };
-        self.file = File::create(path_of(&self.path, self.part)).ok();
-        self.written = 0;
+        self.start += std::mem::take(&mut self.written);
+        // A new file, since a reader may have the old one open.
+        let path = path_of(&self.path, self.part);
+        let _ = std::fs::remove_file(&path);
+        let header = format!("{TAIL_HEADER}{:020}]\n", self.start);
+        let file = File::create(path).ok();
+        self.file = file.filter(|mut file| file.write_all(header.as_bytes()).is_ok());
     }
+}
+
+/// The output from `offset` to the end of the file that holds it, while the log is being written. If
+/// that part is gone, the next one that is not. Returns the offset at which it really begins.
+pub(in crate::engine) fn open_at(path: &Path, offset: u64) -> Option<(u64, impl Read + use<>)> {
+    if offset < HEAD_BYTES {
+        let mut head = File::open(path).ok()?;
+        head.seek(SeekFrom::Start(offset)).ok()?;
+        return Some((offset, head.take(HEAD_BYTES - offset)));
+    }
+    let tails = [Part::TailA, Part::TailB].into_iter().filter_map(|part| {
+        let file = File::open(path_of(path, part)).ok()?;
+        let mut header = [0; TAIL_HEADER_BYTES];
+        file.read_exact_at(&mut header, 0).ok()?;
+        let digits = str::from_utf8(&header).ok()?.strip_prefix(TAIL_HEADER)?;
+        let start: u64 = digits.strip_suffix("]\n")?.parse().ok()?;
+        (offset < start.saturating_add(TAIL_FILE_BYTES)).then_some((start, file))
+    });
+    let (start, mut tail) = tails.min_by_key(|(start, _)| *start)?;
+    let skip = TAIL_HEADER_BYTES as u64 + offset.saturating_sub(start);
+    tail.seek(SeekFrom::Start(skip)).ok()?;
+    Some((start.max(offset), tail.take(TAIL_FILE_BYTES)))
 }
 
 /// The file of a log that was written last: its head, or one of its tails.
@@ -178,7 +213,11 @@ mod tests {
         let tail = |part| std::fs::read_to_string(path_of(&path, part)).unwrap();
         let tails = [tail(Part::TailA), tail(Part::TailB)];
         assert!(tails.iter().any(|tail| tail.ends_with("line 999\n")));
-        assert!(tails.iter().all(|tail| tail.len() <= 50));
+        assert!(
+            tails
+                .iter()
+                .all(|tail| tail.len() <= 50 + TAIL_HEADER_BYTES)
+        );
         assert!(log.last().ends_with("line 999\n"));
         let newest = std::fs::read_to_string(newest_of(&path)).unwrap();
         assert!(newest.ends_with("line 999\n"));

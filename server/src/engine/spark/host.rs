@@ -6,12 +6,13 @@ use crate::engine::keeper::protocol::{Exit, LINE_BYTES_MAX};
 use crate::engine::keeper_client::ChildHandle;
 use crate::engine::paths::{DriverFolder, tail_of};
 use crate::engine::{held, job};
+use crate::observe::status::Inspection;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobError, JobRefusal};
 use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -91,6 +92,7 @@ enum HostEvent {
         error: JobError,
     },
     Opened(Gateway),
+    Inspected(Inspection),
     Cancelled {
         job: JobId,
         active: bool,
@@ -109,6 +111,7 @@ struct Waiting {
     jobs: BTreeMap<JobId, mpsc::Sender<JobEvent>>,
     opened: BTreeMap<u64, oneshot::Sender<Gateway>>,
     cancelled: Vec<(JobId, oneshot::Sender<bool>)>,
+    inspected: VecDeque<oneshot::Sender<Inspection>>,
 }
 
 /// Where the JVM finds the driver. It listens until the JVM has shown the secret.
@@ -239,6 +242,15 @@ impl Host {
         matches!(timeout(ANSWER_WITHIN, answered).await, Ok(Ok(true)))
     }
 
+    /// Drops these named objects, and asks for the others and for the progress of jobs.
+    pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(json!({"command": "inspect", "drop": drop}), |waiting| {
+            waiting.inspected.push_back(answer);
+        });
+        answered.await.ok()
+    }
+
     /// A command without an answer. A host that is gone needs none.
     pub(super) fn send(&self, command: Value) {
         let _ = self.commands.send(command);
@@ -289,6 +301,9 @@ impl Follower {
             }
             HostEvent::Opened(gateway) => {
                 let _ = waiting.opened.remove(&gateway.process)?.send(gateway);
+            }
+            HostEvent::Inspected(inspection) => {
+                let _ = waiting.inspected.pop_front()?.send(inspection);
             }
             HostEvent::Cancelled { job, active } => {
                 let at = waiting.cancelled.iter().position(|(id, _)| *id == job)?;

@@ -46,6 +46,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "host/ClassCheck.scala",
     "host/Errors.scala",
     "host/HostPlugin.scala",
+    "host/Inspection.scala",
     "host/Internals.scala",
     "host/JarSet.scala",
     "host/JobJars.scala",

@@ -22,6 +22,7 @@ pub(crate) use jvm_part::{JvmFolders, JvmPart};
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::job::{JobControl, JobEnd, JobFiles, unless_over};
+use crate::observe::status::Inspection;
 use crate::spark_settings::masked;
 use conf::SparkConf;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
@@ -30,6 +31,7 @@ use host::{Host, Ready, Rendezvous};
 use placed::Placed;
 use python::{Python, PythonJobs};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,6 +126,11 @@ impl SparkEngine {
             error if self.is_placed => placed::without_exit_code(error),
             error => error,
         }
+    }
+
+    /// Drops these named objects, and asks for the others and for the progress of jobs.
+    pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
+        self.host.inspect(drop).await
     }
 
     /// Frees the room of a copy that no job will use again.

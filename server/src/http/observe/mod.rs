@@ -1,34 +1,97 @@
-//! Logs, events and named objects.
+//! Logs, progress, events and named objects: the routes that show work from any server.
 
-use super::App;
-use super::reply::{self, Outcome};
-use super::request::Asked;
-use std::sync::Arc;
+mod events;
+mod log;
+mod log_reader;
+mod objects;
+pub(super) mod progress;
+mod transitions;
 
-#[derive(Default)]
-pub(crate) struct Observer {}
+pub(crate) use events::events;
+pub(crate) use log::{context_log, job_log};
+pub(crate) use objects::{drop_object, list_objects};
 
-pub(crate) async fn context_log(_app: &Arc<App>, _name: &str, _asked: &Asked) -> Outcome {
-    Ok(reply::not_built("this route is"))
+use super::reply::{self, Failure};
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderName, HeaderValue};
+use axum::response::Response;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+/// For a router that is made without settings.
+const FOLLOWERS_DEFAULT: usize = 512;
+/// Seconds after which a follower that was refused may try again.
+const FULL_RETRY: u32 = 5;
+
+/// What the followers of one server share.
+pub(crate) struct Observer {
+    /// Followers must leave connections for other requests.
+    slots: Arc<Semaphore>,
+    stopped: watch::Receiver<bool>,
+    logs: log_reader::LogCache,
+    transitions: transitions::Transitions,
 }
 
-pub(crate) async fn job_log(_app: &Arc<App>, _name: &str, _asked: &Asked) -> Outcome {
-    Ok(reply::not_built("this route is"))
+impl Observer {
+    /// Long responses end when `stopped` becomes true.
+    pub(crate) fn new(followers_max: usize, stopped: watch::Receiver<bool>) -> Self {
+        Self {
+            slots: Arc::new(Semaphore::new(followers_max)),
+            stopped,
+            logs: log_reader::LogCache::default(),
+            transitions: transitions::Transitions::default(),
+        }
+    }
+
+    fn admit(&self) -> Result<Follower, Failure> {
+        let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
+            let text = "too many clients follow logs and events at this server; try another one, \
+                        or raise doyen.max-followers";
+            return Err(reply::unavailable("ERROR", text, FULL_RETRY).into());
+        };
+        Ok(Follower {
+            _slot: slot,
+            stopped: self.stopped.clone(),
+        })
+    }
 }
 
-pub(crate) async fn events(_app: &Arc<App>, _asked: &Asked) -> Outcome {
-    Ok(reply::not_built("this route is"))
+impl Default for Observer {
+    fn default() -> Self {
+        Self::new(FOLLOWERS_DEFAULT, watch::channel(false).1)
+    }
 }
 
-pub(crate) async fn list_objects(_app: &Arc<App>, _name: &str, _asked: &Asked) -> Outcome {
-    Ok(reply::not_built("this route is"))
+/// The slot of a response without a known end.
+struct Follower {
+    _slot: OwnedSemaphorePermit,
+    stopped: watch::Receiver<bool>,
 }
 
-pub(crate) async fn drop_object(
-    _app: &Arc<App>,
-    _name: &str,
-    _object: &str,
-    _asked: &Asked,
-) -> Outcome {
-    Ok(reply::not_built("this route is"))
+impl Follower {
+    /// Returns when the server shuts down.
+    async fn stopped(&mut self) {
+        if self.stopped.wait_for(|stopped| *stopped).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// A response that proxies pass on as it comes, and that browsers never take for HTML.
+fn streamed(content_type: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    let headers = [
+        (CONTENT_TYPE, content_type),
+        (CACHE_CONTROL, "no-store"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
+    response
+}
+
+fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
