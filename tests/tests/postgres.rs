@@ -4,6 +4,8 @@
 mod failover;
 #[path = "postgres/settings.rs"]
 mod settings;
+#[path = "postgres/tls.rs"]
+mod tls;
 
 use doyen::store::postgres::{PostgresOptions, PostgresStore};
 use doyen_core::records::key::Key;

@@ -4,9 +4,8 @@ use super::checks::{self, Context};
 use super::features::object_stores::{JDBC_PASSWORD, JDBC_URL, JDBC_USER};
 use super::jdbc::{self, Database, PostgresUrl};
 use super::values::Values;
-use crate::store::postgres::PostgresOptions;
+use crate::store::postgres::{PostgresOptions, tls};
 use tokio_postgres::Config;
-use tokio_postgres::config::SslMode;
 
 pub(super) const URL: &str = "doyen.postgres.url";
 
@@ -58,7 +57,7 @@ pub(super) fn hide_passwords(context: &mut Context<'_>) {
 }
 
 fn from_url(context: &mut Context<'_>, key: &str, url: &str) -> PostgresOptions {
-    let config = parse_url(url).unwrap_or_else(|cause| {
+    let config = tls::parse_with(url, parse_url).unwrap_or_else(|cause| {
         let form = match key {
             JDBC_URL => "jdbc:postgresql://HOST/DATABASE",
             _ => "postgres://USER@HOST/DATABASE",
@@ -69,10 +68,6 @@ fn from_url(context: &mut Context<'_>, key: &str, url: &str) -> PostgresOptions 
     if config.get_password().is_some() {
         let message = "a password in the URL would be displayed: put it into a file, and name that file \
                        in doyen.postgres.password-file";
-        context.refuse(key, message);
-    }
-    if config.get_ssl_mode() == SslMode::Require {
-        let message = "sslmode=require: TLS to PostgreSQL is not supported; remove it, or connect through a local TLS tunnel";
         context.refuse(key, message);
     }
     PostgresOptions {

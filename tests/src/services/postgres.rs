@@ -1,6 +1,7 @@
 //! PostgreSQL: a server with a fresh database, its standby and PgBouncer, on loopback.
 
 use super::debian::{Tool, tool, tool_below};
+use crate::certificates::Authority;
 use crate::running::{Running, run, tail};
 use crate::{Outcome, ports, trouble, wait};
 use std::fs;
@@ -47,6 +48,7 @@ pub fn initdb(say: &mut dyn FnMut(&str)) -> Outcome<Tool> {
 fn command(initdb: &Tool, program: &str, folder: &Path) -> Command {
     let mut command = Command::new(initdb.program().with_file_name(program));
     command.envs(initdb.environment()).current_dir(folder);
+    command.env("HOME", folder);
     if is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }
@@ -155,6 +157,31 @@ impl Postgres {
             self.sql("").map_err(|error| error.to_string())
         })
         .await
+    }
+
+    /// Restarts the server with a certificate of this authority, and these rules as `pg_hba.conf`.
+    ///
+    /// # Errors
+    /// The files cannot be written, or it does not come up.
+    pub async fn use_tls(&mut self, authority: &Authority, rules: &str) -> Outcome<()> {
+        let issued = authority.issue("postgres")?;
+        for (from, name) in [
+            (&*issued.certificate_file, "server.crt"),
+            (&issued.key_file, "server.key"),
+            (authority.ca_file(), "root.crt"),
+        ] {
+            let to = self.data().join(name);
+            fs::copy(from, &to)?;
+            fs::set_permissions(&to, fs::Permissions::from_mode(0o600))?;
+            if is_root() {
+                chown(&to, Some(NOBODY), Some(NOBODY))?;
+            }
+        }
+        self.sql("ALTER SYSTEM SET ssl = on")?;
+        self.sql("ALTER SYSTEM SET ssl_ca_file = 'root.crt'")?;
+        fs::write(self.data().join("pg_hba.conf"), rules)?;
+        self.kill();
+        self.restart().await
     }
 
     /// Carries out some SQL.

@@ -1,5 +1,6 @@
 //! Finds the primary among the hosts of the URL, and sets up a connection to it.
 
+use super::tls::{Stream, Tls, own_options};
 use doyen_core::records::key::Key;
 use doyen_core::records::transaction::Change;
 use futures_util::StreamExt;
@@ -11,8 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_postgres::config::{Host, TargetSessionAttrs};
 use tokio_postgres::error::SqlState;
-use tokio_postgres::tls::NoTlsStream;
-use tokio_postgres::{AsyncMessage, Client, Config, Error, NoTls, SimpleQueryMessage, Socket};
+use tokio_postgres::{AsyncMessage, Client, Config, Error, SimpleQueryMessage, Socket};
 
 const SCHEMA: &str = include_str!("schema.sql");
 const DEFAULT_PORT: u16 = 5432;
@@ -38,6 +38,7 @@ pub(super) struct Connection {
     /// Drives the connection; returns why it ended.
     pub(super) task: JoinHandle<String>,
     config: Config,
+    tls: Tls,
     test_notification: Arc<Notify>,
 }
 
@@ -48,14 +49,14 @@ impl Connection {
         config: &Config,
         changes: &broadcast::Sender<Change>,
     ) -> Result<Self, String> {
-        let hosts = each_host(config)?;
+        let (hosts, tls) = (each_host(config)?, Tls::of(config)?);
         if let [(host, config)] = hosts.as_slice() {
-            return Self::open(host, config, changes).await;
+            return Self::open(host, config, &tls, changes).await;
         }
         let limit = *config.get_connect_timeout().unwrap_or(&LOGIN_TIMEOUT);
         let attempt = async |index: usize| {
             let (host, config) = &hosts[index];
-            let opened = timeout(limit, Self::open(host, config, changes)).await;
+            let opened = timeout(limit, Self::open(host, config, &tls, changes)).await;
             let late = |_| Err(format!("{host}: no answer within {limit:?}"));
             (index, opened.unwrap_or_else(late))
         };
@@ -86,9 +87,10 @@ impl Connection {
     async fn open(
         host: &str,
         config: &Config,
+        tls: &Tls,
         changes: &broadcast::Sender<Change>,
     ) -> Result<Self, String> {
-        let connected = config.connect(NoTls).await;
+        let connected = tls.connect(config).await;
         let (client, socket) = connected.map_err(|error| format!("{host}: {}", explain(&error)))?;
         let (close, closed) = mpsc::channel(1);
         let test_notification = Arc::new(Notify::new());
@@ -104,6 +106,7 @@ impl Connection {
             close,
             task,
             config: config.clone(),
+            tls: tls.clone(),
             test_notification,
         })
     }
@@ -141,7 +144,7 @@ impl Connection {
     /// Has a second connection send a notification. It cannot arrive through a pooler that lends us
     /// a session only for each transaction, and then our settings would not last either.
     async fn receives_notifications(&self) -> Result<bool, Error> {
-        let second = timeout(NOTIFICATION_TIMEOUT, self.config.connect(NoTls)).await;
+        let second = timeout(NOTIFICATION_TIMEOUT, self.tls.connect(&self.config)).await;
         // We may have taken the last free connection, which is no reason to refuse.
         let Ok(Ok((second, socket))) = second else {
             return Ok(true);
@@ -228,7 +231,7 @@ fn without_hosts(all: &Config) -> Config {
     if let Some(database) = all.get_dbname() {
         config.dbname(database);
     }
-    if let Some(options) = all.get_options() {
+    if let Some(options) = own_options(all) {
         config.options(options);
     }
     if let Some(interval) = all.get_keepalives_interval() {
@@ -252,7 +255,7 @@ pub(super) async fn text(client: &Client, query: &str) -> Result<String, Error> 
 
 /// Drives a connection and passes its notifications on; returns why it ended.
 async fn drive(
-    mut socket: tokio_postgres::Connection<Socket, NoTlsStream>,
+    mut socket: tokio_postgres::Connection<Socket, Stream>,
     mut closed: mpsc::Receiver<String>,
     changes: broadcast::Sender<Change>,
     test_notification: Arc<Notify>,

@@ -8,6 +8,7 @@ mod connect;
 mod history;
 #[cfg(feature = "server")]
 mod plain;
+pub(crate) mod tls;
 
 #[cfg(feature = "server")]
 pub(crate) use plain::PlainConnection;
