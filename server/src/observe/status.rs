@@ -5,6 +5,7 @@ use doyen_core::records::context::IntentNumber;
 use doyen_core::records::key::{Key, Layout};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use utoipa::ToSchema;
 
 pub(crate) fn progress_key(layout: &Layout, context: &ContextId) -> Key {
     super::key(layout, context.as_str(), "progress")
@@ -22,13 +23,13 @@ pub(crate) struct ProgressRecord {
 }
 
 /// What a job has submitted to Spark so far, without the stages that Spark skipped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Progress {
     stages: Counts,
     tasks: Counts,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 struct Counts {
     total: u64,
     active: u64,
@@ -46,13 +47,13 @@ pub(crate) struct ObjectsRecord {
 }
 
 /// The first named objects by name, and how many there are.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ObjectList {
     pub(crate) objects: Vec<NamedObject>,
     pub(crate) total: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct NamedObject {
     pub(crate) name: String,
     #[serde(rename = "type")]

@@ -69,6 +69,9 @@ impl Client {
                 Ok(response) => match verdict(&response, request.idempotency_key.is_some()) {
                     Verdict::Retry(failure) => failure,
                     Verdict::InProgress => {
+                        let note =
+                            format!("still waiting; the server says: {}", response.message());
+                        self.progress.note(&note);
                         retries.reset();
                         tokio::time::sleep(IN_PROGRESS_PAUSE).await;
                         continue;

@@ -85,7 +85,7 @@ pub(super) async fn list_or_show(
             cell(&job["status"]),
             time(&job["startTime"]),
             duration(job),
-            cell(&job["context"]),
+            context(job),
             cell(&job["classPath"]),
         ]
     });
@@ -122,6 +122,16 @@ fn ago(age: Duration) -> Option<String> {
     let time = OffsetDateTime::now_utc().checked_sub(age.try_into().ok()?)?;
     let time = Some(time).filter(|time| *time > OffsetDateTime::UNIX_EPOCH)?;
     time.format(&Rfc3339).ok()
+}
+
+/// The name of an ad-hoc context, `<uuid>-<class>`, would take up most of a row.
+fn context(job: &Value) -> String {
+    let name = cell(&job["context"]);
+    let id = name.strip_suffix(&format!("-{}", cell(&job["classPath"])));
+    match id.map(uuid::Uuid::try_parse) {
+        Some(Ok(_)) => "(ad-hoc)".to_owned(),
+        _ => name,
+    }
 }
 
 /// Empty while the job runs.

@@ -8,7 +8,7 @@ use super::message::Request;
 use super::{output, settings};
 use crate::cli::text;
 use reqwest::Method;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -30,13 +30,18 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
         Some(_) => "submitting the job",
         None => "starting an ad-hoc context",
     });
-    let response = client.call(&request).await.map_err(|error| match error {
-        Error::Unavailable(reasons) => Error::Unavailable(format!(
-            "{reasons}\ndoyen: to try again without running the job twice, use --idempotency-key {}",
-            request.idempotency_key.as_deref().unwrap_or_default()
-        )),
-        other => other,
-    })?;
+    let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
+    let key = request.idempotency_key.as_deref().unwrap_or_default();
+    let remedy = format!("to try again without running the job twice, use --idempotency-key {key}");
+    let response = match tokio::time::timeout(timeout, client.call(&request)).await {
+        Ok(Err(Error::Unavailable(why))) => {
+            Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
+        }
+        Ok(answered) => answered,
+        Err(_) => Err(Error::TimedOut(format!(
+            "the job is not accepted yet; {remedy}"
+        ))),
+    }?;
     if let Some(warning) = response.header("warning") {
         let warning = warning.split('"').nth(1).unwrap_or(warning);
         client.progress.note(&format!("warning: {warning}"));
@@ -44,7 +49,8 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
     let job: Job = response.json()?;
     if args.wait {
         client.progress.note(&format!("submitted job {}", job.id));
-        return finish(client, &job.id, args.timeout, json).await;
+        let left = timeout.saturating_sub(start.elapsed());
+        return finish(client, &job.id, left, json).await;
     }
     client.progress.clear();
     if json {
@@ -56,16 +62,12 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
 }
 
 pub(super) async fn wait(client: &Client, args: &WaitArgs, json: bool) -> Result<(), Error> {
-    finish(client, &args.job, args.timeout, json).await
+    let timeout = args.timeout.unwrap_or(Duration::MAX);
+    finish(client, &args.job, timeout, json).await
 }
 
 /// Waits for a job to end, and prints its result or, for programs, the whole job.
-async fn finish(
-    client: &Client,
-    id: &str,
-    timeout: Option<Duration>,
-    json: bool,
-) -> Result<(), Error> {
+async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Result<(), Error> {
     let request = Request::get(&["jobs", id]);
     let ended = async {
         let mut interval = POLL_INTERVAL_MIN;
@@ -81,10 +83,10 @@ async fn finish(
             interval = (interval * 3 / 2).min(POLL_INTERVAL_MAX);
         }
     };
-    let ended = tokio::time::timeout(timeout.unwrap_or(Duration::MAX), ended).await;
+    let ended = tokio::time::timeout(timeout, ended).await;
     let (job, response) = ended.map_err(|_| {
         Error::TimedOut(format!(
-            "job {id} has not ended yet; `doyen wait` waits on, `doyen kill` ends it"
+            "job {id} has not ended yet; use `doyen wait` to keep waiting, or `doyen kill`"
         ))
     })??;
     client.progress.clear();

@@ -5,7 +5,7 @@ mod caller;
 mod credentials;
 pub(super) mod owners;
 mod refusals;
-mod rules;
+pub(super) mod rules;
 
 pub(crate) use audit::{AuditLog, Refusal, Submitted};
 pub(crate) use caller::Caller;

@@ -4,7 +4,7 @@ use crate::http::operation::Operation;
 use crate::login::Permission;
 
 /// The permission of an operation; `None` if it needs no login.
-pub(super) const fn permission(operation: Operation) -> Option<Permission> {
+pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
     Some(match operation {
         Operation::ListBinaries | Operation::GetBinary => Permission::BinariesRead,
         Operation::UploadBinary => Permission::BinariesUpload,

@@ -1,6 +1,7 @@
 //! What several operations share: logins, general errors and recurring parameters.
 
 use super::description::{Description, JSON, TEXT, boolean, string};
+use crate::http::access::rules::permission;
 use crate::http::operation::Operation;
 use crate::http::upload::NAME_BYTES_MAX;
 use axum::http::Method;
@@ -37,9 +38,10 @@ pub(super) fn complete(own: Description, operation: Operation, method: &Method) 
     if operation.returns_json() {
         all = all.content(406, TEXT, &string(), "`Accept` excludes JSON.");
     }
-    if is_public(operation) {
+    let Some(permission) = permission(operation) else {
         return all.field("security", json!([]));
-    }
+    };
+    let forbidden = format!("The user lacks the permission `{}`.", permission.name());
     if operation.needs_cluster() {
         all = all
             .error(500, "The request has timed out, or the server has failed.")
@@ -54,22 +56,11 @@ pub(super) fn complete(own: Description, operation: Operation, method: &Method) 
     }
     all.error(401, "The login is missing or wrong.")
         .header(401, "WWW-Authenticate", &string(), "The accepted schemes.")
-        .error(403, "The user lacks the permission.")
+        .error(403, &forbidden)
         .error(429, "There were too many wrong logins.")
         .header(429, "Retry-After", &seconds, "Seconds to wait.")
         .error(503, "The login cannot be verified now.")
         .header(503, "Retry-After", &seconds, "Seconds to wait.")
-}
-
-const fn is_public(operation: Operation) -> bool {
-    matches!(
-        operation,
-        Operation::Health
-            | Operation::Live
-            | Operation::Ready
-            | Operation::Metricz
-            | Operation::OpenApi
-    )
 }
 
 /// A name or id in a path. The limit is in bytes, so it is lower for text that is not ASCII.

@@ -113,7 +113,7 @@ pub(super) fn log() -> Description {
 }
 
 pub(super) fn list_objects() -> Description {
-    let objects = schema("NamedObjects");
+    let objects = schema("ObjectList");
     of_existing("List a context's named objects").json(200, &objects, "Their names and types.")
 }
 

@@ -1,6 +1,7 @@
 //! The JSON bodies of responses. Doc comments become descriptions.
 #![allow(dead_code, reason = "only the schemas of these types are used")]
 
+use crate::observe::status::{ObjectList, Progress};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use utoipa::{OpenApi, ToSchema};
@@ -17,7 +18,7 @@ use utoipa::{OpenApi, ToSchema};
     Job,
     JobOutcome,
     KillOutcome,
-    NamedObjects,
+    ObjectList,
     Readiness,
     StoredData,
     Success,
@@ -147,19 +148,6 @@ struct ContextConfig {
     spark_conf: Option<BTreeMap<String, String>>,
 }
 
-/// The named objects of a context.
-#[derive(ToSchema)]
-struct NamedObjects {
-    objects: Vec<NamedObject>,
-    total: u64,
-}
-
-#[derive(ToSchema)]
-struct NamedObject {
-    name: String,
-    r#type: String,
-}
-
 #[derive(ToSchema)]
 #[schema(rename_all = "UPPERCASE")]
 enum JobStatus {
@@ -196,21 +184,6 @@ struct Job {
     /// Of a job with a `callbackUrl`, except in lists.
     #[schema(nullable = false)]
     callback: Option<Callback>,
-}
-
-/// How far a job's Spark jobs are. Totals grow as it starts more.
-#[derive(ToSchema)]
-struct Progress {
-    stages: Counts,
-    tasks: Counts,
-}
-
-#[derive(ToSchema)]
-struct Counts {
-    total: u64,
-    active: u64,
-    completed: u64,
-    failed: u64,
 }
 
 /// The delivery of a job's callback.
