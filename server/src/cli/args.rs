@@ -143,6 +143,17 @@ pub(crate) enum Verb {
     /// Supervise the child processes of a driver (started by drivers)
     #[command(hide = true, disable_help_flag = true)]
     Keeper(KeeperArgs),
+    /// Start a driver beside Spark's JVM in cluster mode (started by that JVM)
+    #[command(hide = true)]
+    Sidecar(crate::engine::cluster::sidecar::SidecarArgs),
+    /// Stand for Spark's JVM in cluster mode (started by keepers)
+    #[command(hide = true)]
+    StandIn {
+        /// The sidecar's socket
+        socket: PathBuf,
+        /// The file that tells the JVM where its driver listens
+        address_file: PathBuf,
+    },
     /// Run the embedded store of a data directory (servers start it on demand)
     #[command(after_help = STORE_EXAMPLES)]
     Store(StoreArgs),

@@ -53,6 +53,11 @@ pub fn main() -> ExitCode {
             ),
         },
         Verb::Keeper(args) => run::keeper(args),
+        Verb::Sidecar(args) => run::sidecar(args),
+        Verb::StandIn {
+            socket,
+            address_file,
+        } => run::stand_in(&socket, &address_file),
         Verb::Store(args) => run::store(args),
         Verb::Client(verb) => client::run(&verb),
         Verb::Members(args) => cluster_verbs::members(&args),

@@ -183,11 +183,6 @@ pub(super) fn is_loopback(host: &str) -> bool {
 /// Features that a configuration may ask for and that are refused, since going on would be wrong.
 pub(super) fn features(context: &mut Context<'_>) {
     let values = context.values;
-    if values.text("spark.submit.deployMode") == "cluster" {
-        let message =
-            "cluster mode is not supported yet: drivers run on the servers' hosts; set client";
-        context.refuse("spark.submit.deployMode", message);
-    }
     if values.text("doyen.arbitration") == "gossip" {
         let message = "arbitration by gossip is not supported yet: set store";
         context.refuse("doyen.arbitration", message);

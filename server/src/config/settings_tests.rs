@@ -364,7 +364,7 @@ fn the_complete_example_is_understood() {
         .iter()
         .filter_map(|one| one.key.as_deref())
         .collect();
-    assert_eq!(keys, ["spark.submit.deployMode"]);
+    assert_eq!(keys, [""; 0], "cluster mode is accepted");
     assert!(report.unknown.is_empty(), "{:?}", report.unknown);
 }
 

@@ -51,6 +51,9 @@ struct ContextReport<'a> {
     /// Why the previous attempt ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     restart_cause: Option<String>,
+    /// In cluster mode, what its driver's start waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_for: Option<String>,
 }
 
 /// `GET /contexts`: names of those that run, stop or restart, newest start first.
@@ -80,6 +83,7 @@ pub(crate) async fn get(app: &App, name: &str) -> Outcome {
         return Ok(unknown(name));
     };
     let live = !context.state.is_final();
+    let waiting_for = app.gateway.waiting_for(&context).await;
     let server = context.server().map(str::to_owned);
     let attempt = context.restart_policy().map(|_| context.attempt());
     let restart_cause = Some(context.restarts().cause).filter(|cause| !cause.is_empty());
@@ -108,6 +112,7 @@ pub(crate) async fn get(app: &App, name: &str) -> Outcome {
         server,
         attempt,
         restart_cause,
+        waiting_for,
     };
     Ok(reply::json(StatusCode::OK, &report))
 }
@@ -187,6 +192,15 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
         wait: app.settings.context_creation_timeout,
     };
     let answer = app.gateway.call(call).await;
+    if let Answer::CallInProgress { context: id } = &answer
+        && let Ok(Some((context, _))) = find(app, name).await
+        && let Some(what) = app.gateway.waiting_for(&context).await
+    {
+        let text = format!(
+            "in progress: context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
+        );
+        return Ok(reply::unavailable("ERROR", &text, GOES_ON_RETRY));
+    }
     Ok(created(app, name, answer, &settings.warnings))
 }
 

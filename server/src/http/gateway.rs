@@ -5,6 +5,7 @@ use doyen_core::identity::JobId;
 use doyen_core::input::{NewCall, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
+use doyen_core::records::context::ContextRecord;
 use std::sync::Arc;
 
 /// Hands requests to core and waits for its answers. Dropping a future means that the client is
@@ -25,4 +26,9 @@ pub trait Gateway: Send + Sync + 'static {
 
     /// Leave the cluster gracefully and stop (rule S3).
     fn leave(&self);
+
+    /// In cluster mode, what the start of a context's driver waits for, as a noun phrase.
+    async fn waiting_for(&self, _context: &ContextRecord) -> Option<String> {
+        None
+    }
 }

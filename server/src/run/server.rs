@@ -7,6 +7,7 @@ use super::sweep::{Sweeper, sweep};
 use crate::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use crate::config::features::Features;
 use crate::config::{BinaryKind, Settings, StoreKind, parse_untrusted};
+use crate::engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::leftovers::keep_removing;
 use crate::exit;
@@ -20,6 +21,7 @@ use doyen_core::input::{EffectReport, NewCall, NewJob};
 use doyen_core::output::{Answer, Effect, StopReason};
 use doyen_core::process::{ClusterView, Process};
 use doyen_core::records::cluster::Secret;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::server::{Founding, ServerProcess};
 use doyen_core::time::Time;
 use doyen_runtime::host::{self, HostHandle, HostParts};
@@ -77,13 +79,9 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         rolled_back,
     } = Stores::open(&settings, &data_dir)?;
 
-    let program = std::env::current_exe().map_err(Failure::failed)?;
     let (surroundings, seen) = watch::channel(Surroundings::default());
-    let launcher = ServerLauncher::new(&program, settings.config_file.as_deref(), &data_dir, seen);
-    let launcher = launcher.map_err(Failure::failed)?.with_overrides(
-        settings.overrides_of_drivers(),
-        environment_of_drivers(&settings),
-    );
+    let launcher = launcher(&settings, &features, &data_dir, &metadata, seen)?;
+    let cluster_mode = Arc::clone(&launcher.mode);
     let effects: Arc<dyn Launcher> = Arc::new(Effects {
         launcher,
         binaries: Arc::clone(&binaries),
@@ -102,9 +100,9 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let kept = settings.jobs.dao_cleanup_after;
     tokio::spawn(keep_removing(data_dir.clone(), kept));
     let killer = Killer::new(&data_dir, Arc::clone(&metadata), effects);
+    tokio::spawn(Arc::clone(&cluster_mode).keep_reaping(handle.clone()));
     tokio::spawn(keep_killing(killer, handle.clone()));
 
-    let (stop_http, http_stops) = oneshot::channel::<()>();
     let site = Site {
         settings: &settings,
         features: &features,
@@ -115,33 +113,76 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     };
     let services = site.services(access)?;
     let parts = Http {
-        gateway: Arc::new(HostGateway(handle.clone())),
+        gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
         metadata,
         binaries,
         settings: http_settings(&settings, &features, &data_dir)?,
     };
     let router = http::router_with(parts, services);
+    let stopped = async {
+        tokio::select! {
+            biased;
+            reason = stopped => Ok(reason),
+            what = rolled_back => Ok(Ok(StopReason::ClusterChanged { what })),
+            failure = leave_on_signal(&handle, Signals::new()?) => Err(failure),
+        }
+    };
+    let idle_timeout = settings.http.idle_timeout;
+    let reason = serve_until(stopped, listener, https, router, idle_timeout).await?;
+    let reason =
+        reason.map_err(|error| Failure::failed(format!("the process host died: {error}")))?;
+    Ok(exit_code(&reason))
+}
+
+/// What starts, verifies and kills drivers: on this host, or through a cluster manager.
+fn launcher(
+    settings: &Settings,
+    features: &Features,
+    data_dir: &Path,
+    metadata: &Arc<dyn MetaDataDao>,
+    surroundings: watch::Receiver<Surroundings>,
+) -> Result<ClusterLauncher, Failure> {
+    let program = std::env::current_exe().map_err(Failure::failed)?;
+    let config = settings.config_file.as_deref();
+    let local = ServerLauncher::new(&program, config, data_dir, surroundings.clone());
+    let local = local.map_err(Failure::failed)?.with_overrides(
+        settings.overrides_of_drivers(),
+        environment_of_drivers(settings),
+    );
+    let mode = ClusterMode::new(ClusterSetup {
+        settings: settings.clone(),
+        own: features.cluster_mode.clone(),
+        data_dir: data_dir.to_owned(),
+        variables: environment_of_drivers(settings),
+        metadata: Arc::clone(metadata),
+        surroundings,
+    });
+    let local = Arc::new(local);
+    Ok(ClusterLauncher { mode, local })
+}
+
+/// Serves HTTP until the process has stopped, and a little longer.
+async fn serve_until<T>(
+    stopped: impl Future<Output = Result<T, Failure>>,
+    listener: TcpListener,
+    https: Option<Https>,
+    router: axum::Router,
+    idle_timeout: Duration,
+) -> Result<T, Failure> {
     let limits = ServeLimits {
-        idle_timeout: settings.http.idle_timeout,
+        idle_timeout,
         drain: DRAIN,
         ..ServeLimits::default()
     };
+    let (stop_http, http_stops) = oneshot::channel::<()>();
     let http_stops = async move {
         let _ = http_stops.await;
     };
     let serving = tokio::spawn(http::serve_on(listener, https, router, limits, http_stops));
-
-    let reason = tokio::select! {
-        biased;
-        reason = stopped => reason,
-        what = rolled_back => Ok(StopReason::ClusterChanged { what }),
-        failure = leave_on_signal(&handle, Signals::new()?) => return Err(failure),
-    };
+    let reason = stopped.await?;
     let _ = stop_http.send(());
     let _ = tokio::time::timeout(DRAIN.saturating_mul(2), serving).await;
-    let reason =
-        reason.map_err(|error| Failure::failed(format!("the process host died: {error}")))?;
-    Ok(exit_code(&reason))
+    Ok(reason)
 }
 
 /// Starts the process of a server or driver, with TLS to the other members if that is configured.
@@ -356,7 +397,7 @@ async fn follow(handle: HostHandle, surroundings: watch::Sender<Surroundings>) {
 
 /// A server's effects: processes by the launcher, objects by the binary store.
 struct Effects {
-    launcher: ServerLauncher,
+    launcher: ClusterLauncher,
     binaries: Arc<dyn BinaryDao>,
 }
 
@@ -379,7 +420,7 @@ impl Launcher for Effects {
 }
 
 /// The gateway of the REST layer: the process's host.
-struct HostGateway(HostHandle);
+struct HostGateway(HostHandle, Arc<ClusterMode>);
 
 #[async_trait]
 impl Gateway for HostGateway {
@@ -401,6 +442,10 @@ impl Gateway for HostGateway {
 
     fn leave(&self) {
         self.0.leave();
+    }
+
+    async fn waiting_for(&self, context: &ContextRecord) -> Option<String> {
+        self.1.waiting_for(context).await
     }
 }
 

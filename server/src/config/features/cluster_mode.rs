@@ -3,7 +3,7 @@
 use crate::config::checks::{self, Context};
 use crate::config::key::{KeyDoc, Kind};
 use crate::config::keys::{key, key_table};
-use crate::config::{Settings, defaults, parse_file};
+use crate::config::{Report, Settings, defaults, parse_file, spray};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,15 +12,27 @@ const STAGING_PORT: &str = "doyen.cluster-mode.staging-port";
 const WORK_DIR: &str = "doyen.cluster-mode.work-dir";
 const PROGRAMS_DIR: &str = "doyen.cluster-mode.programs-dir";
 
-/// What only servers use. These keys, and the files that they name, never leave a server's host.
+/// What a driver gets of the configuration, besides the paths in [`JOB_ROOTS`].
+const SHIPPED: &[&str] = &[
+    "akka.cluster",
+    "akka.http.server.idle-timeout",
+    "akka.http.server.request-timeout",
+    "akka.remote",
+    "custom-downing",
+    "doyen",
+    "spark",
+];
+const JOB_ROOTS: &str = "doyen.job-config-roots";
+/// What only servers use of that. These keys, and the files that they name, stay on their hosts.
 const SERVERS_ONLY: &[&str] = &[
-    "akka.http.server.ssl-encryption",
+    "doyen.access",
+    "doyen.callbacks",
     "doyen.cluster-mode",
+    "doyen.tls",
     "doyen.token-file",
     "spark.contexts",
+    "spark.jobserver.bind-address",
 ];
-/// The blocks that a driver reads; any other one stays on the server.
-const SHIPPED_BLOCKS: [&str; 4] = ["akka", "custom-downing", "doyen", "spark"];
 
 pub(super) const KEYS: &[KeyDoc] = &[
     key(
@@ -95,12 +107,20 @@ impl DriverConfig {
         let mut environment = defaults::variables();
         environment.extend(settings.environment.clone());
         let overrides = settings.overrides_of_drivers();
-        let document = parse_file(settings.config_file.as_deref(), &overrides, &environment)
+        let mut document = parse_file(settings.config_file.as_deref(), &overrides, &environment)
             .map_err(|(_, fault)| format!("cannot read the configuration: {}", fault.message))?;
+        spray::rename(&mut document, &mut Report::default());
         let mut tree = document.root.to_json();
-        if let Some(blocks) = tree.as_object_mut() {
-            blocks.retain(|name, _| SHIPPED_BLOCKS.contains(&name.as_str()));
-        }
+        let roots: Vec<String> = match tree.pointer(&pointer(JOB_ROOTS)) {
+            Some(Value::String(roots)) => roots.split(',').map(str::to_owned).collect(),
+            Some(roots) => serde_json::from_value(roots.clone()).unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let paths = SHIPPED
+            .iter()
+            .copied()
+            .chain(roots.iter().map(|root| root.trim()));
+        keep(&mut tree, &paths.collect::<Vec<_>>());
         for (block, name) in SERVERS_ONLY.iter().filter_map(|key| key.rsplit_once('.')) {
             if let Some(Value::Object(block)) = tree.pointer_mut(&pointer(block)) {
                 block.remove(name);
@@ -114,6 +134,22 @@ impl DriverConfig {
         let files = files.collect();
         Ok(Self { tree, files })
     }
+}
+
+/// Removes what lies outside these dotted paths.
+fn keep(tree: &mut Value, paths: &[&str]) {
+    let Value::Object(fields) = tree else { return };
+    fields.retain(|name, value| {
+        let below = paths
+            .iter()
+            .filter_map(|path| path.strip_prefix(name.as_str())?.strip_prefix('.'));
+        let below: Vec<&str> = below.collect();
+        let is_whole = paths.contains(&name.as_str());
+        if !is_whole {
+            keep(value, &below);
+        }
+        is_whole || value.as_object().is_some_and(|inner| !inner.is_empty())
+    });
 }
 
 fn pointer(key: &str) -> String {
@@ -130,7 +166,8 @@ mod tests {
         let [file, password] = ["site.conf", "password"].map(|name| folder.path().join(name));
         std::fs::write(&password, "secret").unwrap();
         let text = format!(
-            "base = {:?}\nspark.contexts.a.b = 1\n\
+            "base = {:?}\nspark.contexts.a.b = 1\nakka.http.server.keystorePW = hunter2\n\
+             app {{ a = 1, b = hunter2 }}\ndoyen.job-config-roots = [app.a]\n\
              doyen {{ data-dir = ${{base}}, store = postgres, postgres.url = \"postgres://u@h/d\"\n\
              postgres.password-file = ${{base}}/password }}",
             folder.path()
@@ -141,6 +178,8 @@ mod tests {
         let expected = [("doyen.postgres.password-file".to_owned(), password)];
         assert_eq!(config.files, expected.into());
         assert_eq!(config.tree["doyen"]["store"], "postgres");
+        assert_eq!(config.tree["app"]["a"], 1);
+        assert!(!config.tree.to_string().contains("hunter2"));
         assert!(config.tree["base"].is_null() && config.tree["spark"]["contexts"].is_null());
     }
 }

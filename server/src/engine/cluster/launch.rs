@@ -97,12 +97,11 @@ impl Launch {
 
     fn waits_for(&self, what: String) {
         let key = (self.context.clone(), self.intent);
-        if held(&self.mode.waiting)
-            .insert(key, what.clone())
-            .is_some_and(|last| last != what)
-        {
+        let mut waiting = held(&self.mode.waiting);
+        if waiting.get(&key).is_some_and(|last| *last != what) {
             tracing::info!(context = self.name, "the launch waits for {what}");
         }
+        waiting.insert(key, what);
     }
 
     async fn submit(&self) -> Result<(), String> {

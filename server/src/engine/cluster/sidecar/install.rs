@@ -135,14 +135,25 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
     };
     let placed_file = root.path().join("placed.json");
     write_private(&placed_file, &serde_json::to_vec(&placed)?)?;
-    let command = command(&package, root.path())?;
+    let (driver, log) = spawn(&package, root.path(), &placed_file)?;
+    let installed = Installed {
+        listener,
+        log,
+        _root: root,
+    };
+    Ok((installed, driver))
+}
+
+/// Starts the driver as a server would; returns it and its log.
+fn spawn(package: &Package, root: &Path, placed_file: &Path) -> io::Result<(Child, PathBuf)> {
+    let command = command(package, root)?;
     let folder = DriverFolder::new(&command.data_dir, &package.context)?;
     folder.make()?;
     let log = folder.driver_log();
     let output = crate::rotated::append(&log).map_err(|e| named(&e, "cannot write", &log))?;
     let mut environment = environment::of_attempt(&package.context, package.driver);
     if !package.hadoop.is_empty() {
-        let hadoop = root.path().join("hadoop");
+        let hadoop = root.join("hadoop");
         make_private(&hadoop)?;
         for (name, content) in &package.hadoop {
             content.write(&hadoop.join(name))?;
@@ -159,12 +170,7 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
         .stderr(output)
         .current_dir(folder.path())
         .spawn()?;
-    let installed = Installed {
-        listener,
-        log,
-        _root: root,
-    };
-    Ok((installed, driver))
+    Ok((driver, log))
 }
 
 /// Doyen's JVM part was compiled against the server's Spark.

@@ -1,1 +1,0 @@
-//! Spark's cluster deploy mode on a standalone master.

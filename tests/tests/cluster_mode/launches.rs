@@ -1,0 +1,233 @@
+//! Launches that wait, fail or lose their answer leave no application (rules M1 and M4).
+
+use super::support::{
+    PYTHON_COUNT, SOON, Site, counts_words, drivers, has, options, python_if_full, reports,
+    zookeeper,
+};
+use doyen_tests::api::{Api, Query};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{create_spark_context, example_wheel, stop_clean};
+use doyen_tests::hosts::{Host, network};
+use doyen_tests::running::Fault;
+use doyen_tests::services::proxy::{Proxy, Way};
+use doyen_tests::services::spark::{Master, Ports, Worker};
+use doyen_tests::wait;
+
+/// A creation answers soon, and goes on.
+const IMPATIENT: &str = "spark.jobserver.context-creation-timeout = 4s\n";
+
+async fn fails(api: &Api, name: &str, settings: Query<'_>, words: &str) {
+    api.create_context(name, settings)
+        .await
+        .unwrap()
+        .expect(&[500, 503])
+        .unwrap();
+    has(&reports(api, name, "state", "ERROR").await["error"], words);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
+    let Some(python) = python_if_full() else {
+        return;
+    };
+    let site = Site::start(&python, 1, IMPATIENT).await;
+    let options = "spark.driver.extraJavaOptions";
+    for (name, setting, words) in [
+        ("local", ("spark.master", "local[1]"), "has no cluster mode"),
+        (
+            "portless",
+            ("spark.master", "spark://127.0.0.1"),
+            "expected spark://HOST:PORT",
+        ),
+        ("port", ("spark.master.rest.port", "x"), "expected a port"),
+        (
+            "memory",
+            ("spark.driver.memory", "lots"),
+            "refused the driver",
+        ),
+        ("never", (options, "-Xmn"), "FAILED on worker-"),
+        (
+            "foreign",
+            (options, "-Dos.arch=riscv64"),
+            "architecture is riscv64",
+        ),
+    ] {
+        fails(&site.api(), name, &[setting], words).await;
+    }
+    site.no_driver_is_left().await;
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_launch_that_times_out_says_what_it_waited_for() {
+    let Some(python) = python_if_full() else {
+        return;
+    };
+    let extra = "spark.context-settings.forked-jvm-init-timeout = 20s\n";
+    let site = Site::start(&python, 1, extra).await;
+    let api = site.api();
+    let nobody = Proxy::start(site.spark.master.rest_address())
+        .await
+        .unwrap();
+    nobody.set(Way::Cut);
+    let port = nobody.address().port().to_string();
+    // Long enough for the server to have built its JVM part.
+    api.create_context("first", &[("spark.driver.cores", "64")])
+        .await
+        .unwrap();
+    tokio::join!(
+        fails(
+            &api,
+            "large",
+            &[("spark.driver.cores", "64")],
+            "a worker with 64 free cores"
+        ),
+        async {
+            fails(
+                &api,
+                "no-master",
+                &[("spark.master.ui.port", &port)],
+                "no master is active",
+            )
+            .await
+        },
+        async {
+            fails(
+                &api,
+                "no-rest",
+                &[("spark.master.rest.port", &port)],
+                "rest.enabled=true",
+            )
+            .await
+        },
+    );
+    site.no_driver_is_left().await;
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
+    let Some(python) = python_if_full() else {
+        return;
+    };
+    let mut site = Site::start(&python, 2, IMPATIENT).await;
+    let proxy = Proxy::start(site.spark.master.rest_address())
+        .await
+        .unwrap();
+    proxy.set(Way::LosesAnswers);
+    let port = proxy.address().port().to_string();
+    site.create("lost", &[("spark.master.rest.port", &port)])
+        .await;
+    assert!(proxy.sent() > 0);
+    drivers(&site.spark.master, 1).await;
+    site.processes();
+    site.delete("lost").await;
+    assert_eq!(site.no_driver_is_left().await.len(), 1);
+
+    let holder = site.cluster.holder().await.unwrap();
+    site.server = 1 - holder;
+    let api = site.api();
+    let created = api
+        .create_context("large", &[("spark.driver.cores", "64")])
+        .await;
+    let created = created.unwrap().expect(&[503]).unwrap();
+    has(&created.json(), "in progress: context large");
+    reports(&api, "large", "waitingFor", "a worker with 64 free cores").await;
+    let first = drivers(&site.spark.master, 1).await;
+    site.cluster.kill(holder).await.unwrap();
+    let replaced = wait::until(
+        "the new holder's application alone waits",
+        SOON,
+        async || {
+            let now = drivers(&site.spark.master, 1).await;
+            (now[0]["id"] != first[0]["id"])
+                .then_some(())
+                .ok_or(format!("{now:?}"))
+        },
+    );
+    replaced.await.unwrap();
+    site.delete("large").await;
+    assert_eq!(site.no_driver_is_left().await.len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn contexts_run_and_start_while_the_active_master_is_replaced() {
+    let Some(python) = python_if_full() else {
+        return;
+    };
+    let (folder, zookeeper) = (tempfile::tempdir().unwrap(), zookeeper().await);
+    let (host, ports, servers) = (
+        Host::local(),
+        Ports::free().unwrap(),
+        zookeeper.connection_string(),
+    );
+    let start = async |last: u8| {
+        let place = (&host, [127, 0, 0, last].into());
+        let master = Master::start_at(&python, place, folder.path(), ports, Some(&servers));
+        master.await.unwrap()
+    };
+    let mut active = start(1).await;
+    drivers(&active, 0).await;
+    let standby = start(2).await;
+    let url = Master::url(&[&standby, &active]);
+    let _worker = Worker::start(&python, &host, folder.path(), &url, 4)
+        .await
+        .unwrap();
+    let mut options = options(&python, 1, &url, ports, folder.path());
+    options.extra.push_str(IMPATIENT);
+    let cluster = Cluster::start(options).await.unwrap();
+    let api = cluster.api(0);
+    api.upload_wheel("wheel", example_wheel().unwrap())
+        .await
+        .unwrap();
+
+    let alone = Master::url(&[&standby]);
+    api.create_context("standby", &[("spark.master", &alone)])
+        .await
+        .unwrap();
+    reports(&api, "standby", "waitingFor", "is STANDBY").await;
+    api.delete_context("standby").await.unwrap();
+    create_spark_context(&api, "before", &[], SOON)
+        .await
+        .unwrap();
+    active.process.send(Fault::Kill).unwrap();
+    create_spark_context(&api, "after", &[], SOON)
+        .await
+        .unwrap();
+    drivers(&standby, 2).await;
+    counts_words(&api, "before", "wheel", PYTHON_COUNT).await;
+    stop_clean(cluster, &["before", "after"]).await;
+    drivers(&standby, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_embedded_store_is_refused_for_workers_on_other_hosts() {
+    let Some(python) = python_if_full() else {
+        return;
+    };
+    let Some(network) = network(2) else { return };
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::free().unwrap());
+    let (here, there) = (network.host(0), network.host(1));
+    let master = Master::start(&python, here, folder.path(), ports, None)
+        .await
+        .unwrap();
+    let url = Master::url(&[&master]);
+    let _worker = Worker::start(&python, there, folder.path(), &url, 2)
+        .await
+        .unwrap();
+    let mut options = options(&python, 1, &url, ports, folder.path());
+    options.hosts = vec![here.clone()];
+    let cluster = Cluster::start(options).await.unwrap();
+    let api = cluster.api(0);
+    let remote = format!("spark://{}:{}", there.address(), ports.rpc);
+    fails(
+        &api,
+        "master",
+        &[("spark.master", &remote)],
+        "the workers of spark://",
+    )
+    .await;
+    fails(&api, "worker", &[], "records are in the embedded store").await;
+    drivers(&master, 0).await;
+    stop_clean(cluster, &[]).await;
+}

@@ -1,0 +1,65 @@
+//! Spark's cluster deploy mode on real standalone masters and workers.
+//!
+//! They need `DOYEN_TEST_PYTHON`; all but the first also need `DOYEN_TEST_FULL`.
+
+mod endings;
+mod launches;
+mod support;
+
+use doyen_tests::api::Api;
+use doyen_tests::fixtures::example_wheel;
+use doyen_tests::http::Client;
+use doyen_tests::program::spark_python;
+use doyen_tests::{leftovers, procfs};
+use serde_json::json;
+use support::{PYTHON_COUNT, Site, has};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
+    let Some(python) = spark_python() else {
+        return eprintln!("skipped: DOYEN_TEST_PYTHON is not set; use `cargo xtask test`");
+    };
+    let site = Site::start(&python, 1, "").await;
+    let api = site.api();
+    api.upload_wheel("wheel", example_wheel().unwrap())
+        .await
+        .unwrap();
+    let settings = [
+        ("spark.ui.enabled", "true"),
+        ("hadoop.fs.azure.account.key.a", "hunter2"),
+        ("spark.db.url", "jdbc:pg://anna:hunter2@db/d"),
+    ];
+    site.create("placed", &settings).await;
+    site.counts_words("placed", "wheel", PYTHON_COUNT).await;
+
+    let processes = site.processes();
+    assert_eq!(
+        procfs::parent(processes.jvm).unwrap(),
+        site.spark.worker.process.pid()
+    );
+    for process in leftovers::of_folder(site.folder.path()) {
+        assert!(!process.command.contains("hunter2"), "{process}");
+    }
+    let report = site.context("placed").await;
+    let address = report["url"]
+        .as_str()
+        .unwrap()
+        .trim_start_matches("http://");
+    let port: u16 = address.rsplit(':').next().unwrap().parse().unwrap();
+    let ui = Api::new(Client::new(([127, 0, 0, 1], port).into()));
+    let path = format!(
+        "/api/v1/applications/{}/environment",
+        report["applicationId"].as_str().unwrap()
+    );
+    let environment = ui.get(path).await.unwrap().expect(&[200]).unwrap().text();
+    assert!(environment.contains("spark.db.url") && environment.contains("account.key.a"));
+    assert!(!environment.contains("hunter2"));
+    let config = api.get("/contexts/placed/config").await.unwrap().json();
+    has(&config, r#""spark.submit.deployMode":"cluster""#);
+
+    site.delete("placed").await;
+    let ended = site.no_driver_is_left().await;
+    assert_eq!(ended.len(), 1, "{ended:?}");
+    assert_ne!(ended[0]["state"], json!("ERROR"));
+    site.stop().await;
+}
