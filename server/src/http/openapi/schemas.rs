@@ -127,6 +127,9 @@ struct Context {
     attempt: Option<u32>,
     #[schema(nullable = false)]
     restart_cause: Option<String>,
+    /// In cluster mode, while it starts: what its driver waits for.
+    #[schema(nullable = false)]
+    waiting_for: Option<String>,
 }
 
 /// What a context was started with. Secrets are masked.
