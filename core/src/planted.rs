@@ -310,6 +310,10 @@ mod catalogue {
         StartsUnnumbered "starts-unnumbered" ["no_double_run"],
         /// A context is restarted beyond the limit of its policy (E12).
         RestartsForEver "restarts-for-ever" ["policy_compliance"],
+        /// A driver is placed on a server that is leaving (E10).
+        PlacesOnLeaving "places-on-leaving" ["sound_placement"],
+        /// A context reaches its time limit while it has jobs (E11).
+        ExpiresWhileBusy "expires-while-busy" ["harmless_expiry"],
     }
 
     thread_local! {

@@ -161,6 +161,8 @@ oracles! {
     drivers::no_stale_effect::NoStaleEffect,
     drivers::no_double_run::NoDoubleRun,
     drivers::policy_compliance::PolicyCompliance,
+    drivers::sound_placement::SoundPlacement,
+    drivers::harmless_expiry::HarmlessExpiry,
     store::valid_timestamps::ValidTimestamps = "clocks",
     requests::job_admission::JobAdmission = "slots",
     requests::no_lost_request::NoLostRequest = "no_lost_call",

@@ -298,6 +298,7 @@ impl Attempt {
             }
         }
         let is_idle = self.engine.is_ready() && self.jobs.table.is_empty();
+        planted!(ExpiresWhileBusy => let is_idle = self.engine.is_ready());
         if self
             .expiry
             .has_expired(is_idle, self.life.offers_credits(), env)

@@ -8,6 +8,7 @@ use crate::jobs::application::is_cluster_mode;
 use crate::jobs::purpose::NodeHandle;
 use crate::jobs::settings::ContextSettings;
 use crate::output::{Effect, Output};
+use crate::planted::planted;
 use crate::records::context::{ContextRecord, Intent, IntentKind, IntentNumber, Owner};
 use crate::time::Time;
 use crate::wire::{Message, Placement};
@@ -87,6 +88,7 @@ impl Supervisor {
             servers.clone().filter(|server| *server == address).count()
         };
         let available = node.members().iter().filter(|member| {
+            planted!(PlacesOnLeaving => return node.is_alive(member));
             node.is_alive(member)
                 && !node.is_leaving(member)
                 && !self.placer.avoided.contains_key(member)

@@ -30,7 +30,7 @@ use doyen_core::records::context::{
 use doyen_core::records::restart::Lease;
 use doyen_core::records::transaction::{Operation, Transaction, TransactionId};
 use doyen_core::time::Time;
-use doyen_core::wire::Message;
+use doyen_core::wire::{Message, Placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -80,6 +80,10 @@ impl Oracle for JustifiedDriverLoss {
                     // A report from a non-member never counts, however late it arrives.
                     Message::DriverSeen { driver } if self.sees_listed(*node, from, facts) => {
                         *driver
+                    }
+                    Message::Placement(response) => {
+                        self.responded(*node, response);
+                        return Ok(());
                     }
                     _ => return Ok(()),
                 };
@@ -134,6 +138,16 @@ impl JustifiedDriverLoss {
         let life = facts.last_at_node(node);
         life.and_then(|life| self.rosters.get(&life.identity.incarnation))
             .is_some_and(|listed| listed.contains(other))
+    }
+
+    /// Another server may prove a driver dead on its own host (E10).
+    fn responded(&mut self, node: NodeId, response: &Placement) {
+        if let Placement::Dead {
+            context, driver, ..
+        } = response
+        {
+            self.proved.insert((node, context.clone(), Some(*driver)));
+        }
     }
 
     fn reported(&mut self, node: NodeId, report: &EffectReport) {

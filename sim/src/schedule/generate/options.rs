@@ -1,14 +1,15 @@
-//! Draws the options of requests: restart policies, and deletions by force.
+//! Draws the options of requests: placement, time limits, restart policies, and deletions by force.
 
 use super::combinations::RESTARTS;
 use super::profile::Profile;
 use super::stream::Stream;
 use crate::schedule::model::{Ask, Request};
-use crate::schedule::options::{FORCE, LEASE, MAX_RESTARTS, RESTART};
+use crate::schedule::options::{FORCE, LEASE, MAX_RESTARTS, RESTART, SETTINGS};
 
 /// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
 /// that a request that is repeated under its key stays the same.
 pub(super) fn draw(workload: &mut [Ask], seed: u64, profile: &Profile) {
+    draw_settings(workload, seed);
     if !profile.weights.contains_key(RESTARTS) && !Stream::of(seed, "options").percent(40) {
         return;
     }
@@ -31,6 +32,36 @@ pub(super) fn draw(workload: &mut [Ask], seed: u64, profile: &Profile) {
             }
             _ => {}
         }
+    }
+}
+
+/// In half of the runs, drivers are placed and some contexts get a time limit. The other runs are as with
+/// gateways of release 0.1.
+fn draw_settings(workload: &mut [Ask], seed: u64) {
+    if !Stream::of(seed, "placement").percent(50) {
+        return;
+    }
+    for ask in workload {
+        let (Request::CreateContext { context: name }
+        | Request::Submit {
+            job: name,
+            adhoc: true,
+            ..
+        }) = &ask.what
+        else {
+            continue;
+        };
+        let mut stream = Stream::of(seed, &format!("settings {name}"));
+        let mut settings = toml::Table::new();
+        let placement = stream.weighted(&[("spread", 7), ("pack", 2), ("local", 1)]);
+        settings.extend(placement.map(|word| ("doyen.placement".to_owned(), word.into())));
+        for limit in ["doyen.idle-timeout", "doyen.max-age"] {
+            if stream.percent(10) {
+                let seconds = stream.between_u32(1, 15);
+                settings.insert(limit.to_owned(), format!("{seconds}s").into());
+            }
+        }
+        ask.rest.insert(SETTINGS.to_owned(), settings.into());
     }
 }
 

@@ -13,7 +13,7 @@ use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen};
 use doyen_core::gossip::{Gossip, MEMBERS_MAX, TOMBSTONES_MAX};
-use doyen_core::output::{ClusterEvent, Output};
+use doyen_core::output::{ClusterEvent, Effect, Output};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use repeated_effects::RecentEffects;
@@ -108,6 +108,11 @@ impl Oracle for BoundedResources {
                     Output::Effect(effect) => {
                         counts.effects += 1;
                         if let Some(life) = facts.last_at_node(*node) {
+                            // The holder paces the kills that it requests of others; the network may not.
+                            let is_agent = facts.holder().is_some_and(|one| *one != life.identity);
+                            if is_agent && matches!(effect, Effect::Kill { .. }) {
+                                return Ok(());
+                            }
                             return self.repeats.wants(at, life, effect);
                         }
                     }

@@ -1,0 +1,61 @@
+//! `harmless_expiry`: a context that ends by its idle timeout or maximum age ends no acknowledged job.
+//!
+//! Such a context is still `RUNNING` when it ends, since nobody asked it to stop. Assumes nothing.
+//! Rule E11.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::ensure;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::records::context::{ContextRecord, ContextState};
+use doyen_core::records::job::JobRecord;
+use doyen_core::time::Time;
+
+const NAME: &str = "harmless_expiry";
+
+/// The oracle `harmless_expiry`.
+#[derive(Debug, Default)]
+pub(crate) struct HarmlessExpiry;
+
+impl Oracle for HarmlessExpiry {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        for change in &facts.changes {
+            let Change::Job(id, step) = change else {
+                continue;
+            };
+            let was_acknowledged = step.was().is_some_and(JobRecord::is_listed);
+            let Some(done) = facts.records.done.get(id).filter(|_| was_acknowledged) else {
+                continue;
+            };
+            let job = &done.value;
+            let error = job.error.as_ref().map_or("", |error| &error.message);
+            let context = facts.records.contexts.get(&job.context);
+            ensure!(
+                NAME,
+                at,
+                !error.ends_with("for this job was terminated")
+                    || !context.is_some_and(|context| can_only_have_expired(&context.value)),
+                "job ended",
+                "context {} reached a time limit and ended the acknowledged job {id}",
+                job.context
+            );
+        }
+        Ok(())
+    }
+}
+
+fn can_only_have_expired(context: &ContextRecord) -> bool {
+    context.state != ContextState::Stopping
+        && !context.adhoc
+        && !context.settings.contains("stop-context-on-job-error")
+}

@@ -1,0 +1,134 @@
+//! `sound_placement`: no driver is placed on a server that drains while another one is available.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | a server that was asked to leave launches no driver for another holder | nothing |
+//! | a holder records no launch for such a server, itself included | no fault for a minute; another member runs and stays |
+//!
+//! Only contexts with `doyen.placement` are placed. Rule E10.
+
+use crate::oracle::support::facts::{Facts, Process};
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::ensure;
+use crate::oracle::support::{envelope, kinds};
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::identity::{ContextId, Identity, Incarnation};
+use doyen_core::input::{Command, Input};
+use doyen_core::output::{Effect, Output};
+use doyen_core::records::context::{ContextRecord, IntentKind, IntentNumber};
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const NAME: &str = "sound_placement";
+/// How long the news of a leave may take to reach the holder, and its decision the store.
+const KNOWN_AFTER: Duration = Duration::from_millis(500);
+/// A holder avoids a server for a minute after a failed launch.
+const AVOIDED_FOR: Duration = Duration::from_secs(65);
+/// A new member is connected with all others by then.
+const CONNECTED_AFTER: Duration = Duration::from_secs(3);
+
+/// The oracle `sound_placement`.
+#[derive(Debug, Default)]
+pub(crate) struct SoundPlacement {
+    /// When each process was first asked to leave.
+    leaving: BTreeMap<Incarnation, Time>,
+    /// Who recorded each launch.
+    recorded_by: BTreeMap<(ContextId, IntentNumber), Incarnation>,
+}
+
+impl Oracle for SoundPlacement {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::COMMAND | kinds::STORE | kinds::EFFECT
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Input {
+                node,
+                input: Input::Command(Command::Leave),
+                ..
+            } => {
+                if let Some(life) = facts.at_node(*node) {
+                    self.leaving.entry(life.identity.incarnation).or_insert(at);
+                }
+            }
+            Seen::Output {
+                node,
+                output: Output::Effect(Effect::Launch { context, intent }),
+            } => {
+                let Some(life) = facts.last_at_node(*node) else {
+                    return Ok(());
+                };
+                let by = self.recorded_by.get(&(context.id.clone(), *intent));
+                ensure!(
+                    NAME,
+                    at,
+                    !life.leaves || by.is_none_or(|by| *by == life.identity.incarnation),
+                    "launches",
+                    "{} launched a driver of context {} for the holder while it was leaving",
+                    life.name,
+                    context.id
+                );
+            }
+            Seen::Store(written) => {
+                for change in &facts.changes {
+                    if let Change::Context(_, step) = change
+                        && let Some(context) = step.now()
+                        && step.was().is_none_or(|old| old.intent != context.intent)
+                    {
+                        self.recorded(at, written.by, context, facts)?;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl SoundPlacement {
+    fn recorded(
+        &mut self,
+        at: Time,
+        by: &Identity,
+        context: &ContextRecord,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let intent = context
+            .intent
+            .as_ref()
+            .filter(|_| context.server().is_some());
+        let Some((number, IntentKind::Launch { launcher })) =
+            intent.map(|intent| (intent.number, &intent.kind))
+        else {
+            return Ok(());
+        };
+        self.recorded_by
+            .insert((context.id.clone(), number), by.incarnation);
+        let left = self.leaving.get(&launcher.incarnation);
+        let drains = left.is_some_and(|since| at.since(*since) > KNOWN_AFTER);
+        let faults = envelope::ANY & !envelope::ORDERLY;
+        let is_available = |life: &Process| {
+            let is_member = facts.roster().is_some_and(|all| all.lists(&life.identity));
+            is_member && !life.leaves && at.since(life.began) > CONNECTED_AFTER
+        };
+        ensure!(
+            NAME,
+            at,
+            !drains
+                || !facts.envelope.free_of(at, AVOIDED_FOR, faults)
+                || !facts.servers().any(is_available),
+            "placed",
+            "the driver of context {} was placed on {}, which is leaving",
+            context.id,
+            facts.name(launcher)
+        );
+        Ok(())
+    }
+}
