@@ -1,1 +1,8 @@
-//! The command line, the Python clients and the OpenAPI document.
+//! Clients against real servers: the command line, Python, and the OpenAPI document.
+
+mod commands;
+mod failover;
+mod logins;
+mod openapi;
+mod python;
+mod support;

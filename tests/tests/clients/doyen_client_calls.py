@@ -1,0 +1,120 @@
+"""Every call of doyen_client, against the server in DOYEN_URL. The working directory has jobs."""
+
+from __future__ import annotations
+
+import socket
+import unittest
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from unittest import mock
+
+import doyen_client
+from doyen_client import (
+    Client,
+    Job,
+    JobFailedError,
+    NotFoundError,
+    RequestError,
+    UnavailableError,
+    WaitTimeoutError,
+)
+
+client = Client()
+
+
+class Calls(unittest.TestCase):
+    def context(self, name: str) -> str:
+        client.upload("echo.sh")
+        client.upload("gated.sh")
+        client.create_context(name, {"doyen.engine": "process"})
+        self.addCleanup(client.delete_context, name)
+        return name
+
+    def test_it_is_installed_with_its_types(self) -> None:
+        self.assertTrue(Path("site/doyen_client/py.typed").exists())
+        self.assertTrue(Path("site/doyen_client/__init__.py").samefile(doyen_client.__file__))
+
+    def test_binaries(self) -> None:
+        Path("my_jobs-1.0-py3-none-any.whl").write_bytes(b"PK\x03\x04 the rest")
+        self.assertEqual(client.upload("my_jobs-1.0-py3-none-any.whl"), "my_jobs")
+        odd = client.upload("echo.sh", "a/b ?#%2e ü")
+        types = {binary.name: binary.type for binary in client.binaries()}
+        self.assertEqual((types["my_jobs"], types[odd]), ("Wheel", "Executable"))
+        client.delete_binary(odd)
+        self.assertRaises(NotFoundError, client.delete_binary, odd)
+        Path("large.jar").write_bytes(b"PK\x03\x04" * (8 << 20))
+        with self.assertRaises(RequestError) as refused:
+            client.upload("large.jar")
+        self.assertEqual(refused.exception.status, 413)
+
+    def test_contexts(self) -> None:
+        config = {"spark": {"context-settings": {"doyen": {"engine": "process"}}}}
+        for _ in range(2):
+            client.create_context("one", config=config, idempotency_key="one")
+        with self.assertRaisesRegex(RequestError, "context one exists"):
+            client.create_context("one", config=config)
+        self.assertEqual(client.contexts(), ["one"])
+        self.assertEqual(client.context("one").state, "RUNNING")
+        self.assertIn("one", [member["context"] for member in client.cluster()["members"]])
+        client.delete_context("one")
+        self.assertEqual(client.contexts(), [])
+        self.assertIsNotNone(client.context("one").end_time)
+        self.assertTrue(all(line.endswith("\n") for line in client.context_log("one")))
+        self.assertRaises(NotFoundError, list, client.context_log("none"))
+
+    def test_results_and_errors(self) -> None:
+        context = self.context("results")
+        config = {"text": 'a "b" ${HOME} ü 😀', "n": 10**30, "nested": {"list": [1.5, None]}}
+        self.assertEqual(client.run("echo", "main", config, context=context), config)
+        self.assertEqual(
+            client.run(["echo"], "main", "a.b = c", context=context), {"a": {"b": "c"}}
+        )
+        with self.assertRaises(JobFailedError) as failed:
+            client.run("echo", "fail", context=context)
+        job = failed.exception.job
+        self.assertEqual((job.status, job.result), ("ERROR", None))
+        self.assertIn("it broke", job.error.stack if job.error else "")
+        self.assertEqual(sorted(client.job_log(job.id)), ["it broke\n", "job fail\n"])
+        self.assertRaises(NotFoundError, client.submit, "none", "main", context=context)
+
+    def test_waiting_and_killing(self) -> None:
+        job_id = client.submit("gated", "no-gate", context=self.context("kills"))
+        polls: list[Job] = []
+        with self.assertRaises(WaitTimeoutError):
+            client.wait(job_id, timeout=0.1, on_progress=polls.append)
+        self.assertEqual(polls[0].id, job_id)
+        for _ in range(2):
+            self.assertEqual(client.kill(job_id).status, "KILLED")
+        self.assertRaises(JobFailedError, client.wait, job_id)
+        self.assertRaises(NotFoundError, client.kill, "none")
+
+    @mock.patch("doyen_client.client._PAGE_JOBS", 2)
+    def test_jobs_are_listed_page_by_page(self) -> None:
+        context = self.context("pages")
+        ids = [client.wait(client.submit("echo", "main", context=context)).id for _ in range(5)]
+        ids.reverse()
+        hour_ago = datetime.now(timezone.utc) - timedelta(hours=1)
+        listed = client.jobs(context=context, since=hour_ago, limit=None)
+        self.assertEqual([job.id for job in listed], ids)
+        listed = client.jobs(context=context, status="FINISHED", limit=3)
+        self.assertEqual([job.id for job in listed], ids[:3])
+        self.assertEqual(list(client.jobs(until=hour_ago)), [])
+
+    def test_without_a_server_the_key_is_reported(self) -> None:
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            url = f"http://127.0.0.1:{unused.getsockname()[1]}"
+            with self.assertRaisesRegex(UnavailableError, "refused") as unavailable:
+                Client(url, retry_for=0.2).submit("echo", "main")
+        self.assertTrue(unavailable.exception.idempotency_key)
+
+    def test_wrong_arguments(self) -> None:
+        for url in ("127.0.0.1:1", "http://ann:secret@127.0.0.1:1", "http://127.0.0.1:x", ""):
+            self.assertRaises(ValueError, Client, url)
+        self.assertRaises(ValueError, Client, token="a\nb")
+        self.assertRaises(ValueError, Client, user="ann")
+        self.assertRaises(ValueError, client.context, "..")
+        self.assertRaises(FileNotFoundError, client.upload, "missing.jar")
+
+
+unittest.main()

@@ -1,0 +1,131 @@
+//! Both clients speak TLS, client certificates, tokens and passwords.
+
+use super::support::{Started, User, python};
+use doyen_tests::certificates::Authority;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::program::find_doyen;
+use std::path::Path;
+use std::process::Command;
+
+const PASSWORD: &str = "pass:wörd";
+const PYTHON: &str = "import doyen_client; print(doyen_client.Client().contexts())";
+
+/// Starts a server with https. Its certificate's authority is `ca.crt` in the folder of `files`.
+fn start(files: &User, settings: &str) -> (Cluster, String) {
+    let authority = Authority::new(Path::new(&files.path("")), "ca").unwrap();
+    authority.issue("ann").unwrap();
+    let mut options = Options::new(find_doyen(), 1);
+    options.extra = authority.issue("server").unwrap().https_settings() + settings;
+    let mut cluster = Cluster::prepare(options).unwrap();
+    cluster.start_server(0).unwrap();
+    let url = format!("https://{}", cluster.server(0).http_address());
+    (cluster, url)
+}
+
+/// Variables of the environment, and what the command line and Python say if they fail.
+type Case<'a> = (&'a [(&'a str, &'a str)], Option<(i32, &'a str, &'a str)>);
+
+async fn check(user: &User, url: &str, cases: &[Case<'_>]) {
+    let python = python();
+    if let Some(python) = &python {
+        user.install_client(python).await;
+    }
+    for (variables, failure) in cases {
+        let run = |mut command: Command| {
+            command.env("DOYEN_URL", url).env("DOYEN_CA_FILE", "ca.crt");
+            command.envs(variables.iter().copied());
+            Started::new(command).end()
+        };
+        let ended = run(user.doyen("contexts --json", &[])).await;
+        match failure {
+            None => assert_eq!(ended.ok(), "[]"),
+            Some((code, reason, _)) => ended.fails(*code, reason),
+        }
+        let Some(python) = &python else { continue };
+        let mut command = user.command(python);
+        command.env("PYTHONPATH", "site").args(["-c", PYTHON]);
+        let ended = run(command).await;
+        match failure {
+            None => assert_eq!(ended.ok(), "[]"),
+            Some((_, _, reason)) => ended.fails(1, reason),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_are_verified_in_both_directions() {
+    let user = User::new(&[]);
+    let ca = user.path("ca.crt");
+    let settings =
+        format!("doyen.tls {{ client-ca-file = \"{ca}\", client-certificate = required }}");
+    let (mut cluster, url) = start(&user, &settings);
+    Authority::new(Path::new(&user.path("")), "other").unwrap();
+    let flags = format!("--url {url} --ca-file ca.crt --cert-file ann.crt --key-file ann.key");
+    user.run(&format!("upload echo.sh {flags}")).await.ok();
+    assert!(
+        user.run(&format!("members {flags}"))
+            .await
+            .ok()
+            .contains("server")
+    );
+
+    let (certificate, key) = (
+        ("DOYEN_CERT_FILE", "ann.crt"),
+        ("DOYEN_KEY_FILE", "ann.key"),
+    );
+    let distrust = ("DOYEN_CA_FILE", "other.crt");
+    let cases: &[Case<'_>] = &[
+        (&[certificate, key], None),
+        (
+            &[certificate, key, distrust],
+            Some((69, "UnknownIssuer", "CERTIFICATE_VERIFY_FAILED")),
+        ),
+        (&[], Some((69, "--cert-file", "UnavailableError"))),
+        (&[certificate], Some((2, "--key-file", "ann.crt"))),
+    ];
+    check(&user, &url, cases).await;
+    user.run(&format!("leave {flags}")).await.ok();
+    let status = cluster.reap(0, doyen_tests::cluster::STOP_WITHIN).await;
+    assert_eq!(status.unwrap().code(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_and_passwords_come_from_files_or_the_environment() {
+    let user = User::new(&[]);
+    let token = user
+        .run("token create bob -p contexts:read --file tokens")
+        .await;
+    let token = token.ok();
+    user.write("token", format!("\u{feff}{token}\r\n"));
+    user.write("password", format!("{PASSWORD}\n"));
+    user.write(
+        "shiro.ini",
+        format!("[users]\nann = {PASSWORD}, admin\n[roles]\nadmin = *\n"),
+    );
+    let (tokens, shiro) = (user.path("tokens"), user.path("shiro.ini"));
+    let settings = format!(
+        "doyen.token-file = \"{tokens}\"\naccess-control {{\n\
+         provider = spark.jobserver.auth.ShiroAccessControl\nshiro.config.path = \"{shiro}\" }}"
+    );
+    let (mut cluster, url) = start(&user, &settings);
+    let upload = format!("upload echo.sh --url {url} --ca-file ca.crt");
+    user.run(&format!("{upload} --user ann --password-file password"))
+        .await
+        .ok();
+    user.run(&format!("{upload} --token-file token"))
+        .await
+        .fails(77, "HTTP 403");
+
+    let ann = ("DOYEN_USER", "ann");
+    let refused = Some((77, "HTTP 401", "AccessDeniedError"));
+    let cases: &[Case<'_>] = &[
+        (&[("DOYEN_TOKEN", token)], None),
+        (&[("DOYEN_TOKEN_FILE", "token")], None),
+        (&[ann, ("DOYEN_PASSWORD", PASSWORD)], None),
+        (&[ann, ("DOYEN_PASSWORD_FILE", "password")], None),
+        (&[], refused),
+        (&[ann, ("DOYEN_PASSWORD", "wrong")], refused),
+    ];
+    check(&user, &url, cases).await;
+    assert!(cluster.stop_all().await.unwrap().is_empty());
+}

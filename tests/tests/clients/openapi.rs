@@ -1,0 +1,55 @@
+//! The OpenAPI document is valid, and a server does what it says.
+
+use super::support::{Started, User, here, python, url};
+use doyen_tests::fixtures::{SOON, cluster_with, executable};
+use doyen_tests::http::Call;
+use doyen_tests::program::is_full;
+use hyper::Method;
+
+/// Runs schemathesis with these arguments. `schemathesis_hooks.py` keeps it to this server.
+async fn schemathesis(arguments: &str) {
+    let Some(python) = python() else { return };
+    let mut cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;
+    let (api, url) = (cluster.api(0), url(&cluster, 0));
+    let quick = executable("quick_job").unwrap();
+    api.upload_executable("quick", quick).await.unwrap();
+    let user = User::new(&[]);
+    user.write("openapi.json", api.get("/openapi.json").await.unwrap().body);
+
+    let mut validate = user.command(&python);
+    validate.args([
+        "-m",
+        "openapi_spec_validator",
+        "--schema=3.1",
+        "openapi.json",
+    ]);
+    Started::new(validate).end().await.ok();
+
+    let mut run = user.command(&python.with_file_name("schemathesis"));
+    run.env("PYTHONPATH", here()).env("NO_PROXY", "*");
+    run.arg("--config-file")
+        .arg(here().join("schemathesis.toml"));
+    run.args(["run", "openapi.json", "--no-color", "--url", &url]);
+    run.args(arguments.split(' '));
+    let ended = Started::new(run).end().await;
+    eprintln!("{}", ended.ok());
+    let jobs = api.get("/jobs").await.unwrap().text();
+    assert!(jobs.contains("FINISHED"), "no job ran: {jobs}");
+
+    let reset = Call::new(Method::PUT, "/contexts?reset=reboot");
+    let reset = api.client().call_within(reset, SOON).await.unwrap();
+    reset.expect(&[200]).unwrap();
+    assert!(cluster.stop_all().await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schemathesis_finds_nothing() {
+    schemathesis("--max-examples 5 --seed 1 --no-shrink").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schemathesis_finds_nothing_in_a_long_run() {
+    if is_full() {
+        schemathesis("--max-examples 100").await;
+    }
+}

@@ -1,0 +1,183 @@
+//! Runs clients as their users do.
+
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::SOON;
+use doyen_tests::program::{find_doyen, root};
+use doyen_tests::running::Running;
+use doyen_tests::wait;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+/// Returns its configuration, or fails if its argument is `fail`.
+pub(super) const ECHO: &str = "#!/bin/sh\necho \"job $1\"\n\
+    [ \"$1\" != fail ] || { echo 'it broke' >&2; exit 7; }\ncat >&3\n";
+/// Counts its runs in `$1.runs`, and waits until the file `$1` exists.
+pub(super) const GATED: &str = "#!/bin/sh\necho run >> \"$1.runs\"\necho before\n\
+    while [ ! -e \"$1\" ]; do sleep 0.1; done\necho after\necho '\"passed\"' >&3\n";
+
+/// A program that has ended.
+#[derive(Debug)]
+pub(super) struct Ended {
+    pub(super) code: Option<i32>,
+    pub(super) stdout: String,
+    pub(super) stderr: String,
+}
+
+impl Ended {
+    /// Its standard output, if it has succeeded.
+    #[track_caller]
+    pub(super) fn ok(&self) -> &str {
+        assert_eq!(self.code, Some(0), "{}\n{}", self.stdout, self.stderr);
+        self.stdout.trim_end()
+    }
+
+    #[track_caller]
+    pub(super) fn json(&self) -> Value {
+        serde_json::from_str(self.ok()).unwrap()
+    }
+
+    #[track_caller]
+    pub(super) fn fails(&self, code: i32, reason: &str) {
+        assert_eq!(self.code, Some(code), "{self:?}");
+        assert!(self.stderr.contains(reason), "no `{reason}` in {self:?}");
+    }
+}
+
+/// A program in the background.
+pub(super) struct Started {
+    running: Running,
+    _output: TempDir,
+}
+
+impl Started {
+    pub(super) fn new(command: Command) -> Self {
+        let output = tempfile::tempdir().unwrap();
+        Self {
+            running: Running::start(command, output.path(), "client").unwrap(),
+            _output: output,
+        }
+    }
+
+    /// Waits until it has written this text; returns all that it has written.
+    pub(super) async fn until_it_says(&self, text: &str) -> String {
+        let said = wait::until(text, SOON, async || {
+            let said = self.running.stdout() + &self.running.stderr();
+            if said.contains(text) {
+                Ok(said)
+            } else {
+                Err(said)
+            }
+        });
+        said.await.unwrap()
+    }
+
+    pub(super) async fn end(mut self) -> Ended {
+        let status = self.running.wait(SOON * 7).await.unwrap();
+        Ended {
+            code: status.code(),
+            stdout: self.running.stdout(),
+            stderr: self.running.stderr(),
+        }
+    }
+}
+
+/// A user with a working directory, and with these servers in `DOYEN_URL`.
+pub(super) struct User {
+    urls: String,
+    folder: TempDir,
+}
+
+impl User {
+    pub(super) fn new(urls: &[String]) -> Self {
+        let user = Self {
+            urls: urls.join(","),
+            folder: tempfile::tempdir().unwrap(),
+        };
+        user.write("echo.sh", ECHO);
+        user.write("gated.sh", GATED);
+        user
+    }
+
+    pub(super) fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        std::fs::write(self.path(name), content).unwrap();
+    }
+
+    /// A program that inherits no login and no server from whoever runs the tests.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("DOYEN_") {
+                command.env_remove(name);
+            }
+        }
+        command.current_dir(self.folder.path());
+        command.env("DOYEN_URL", &self.urls);
+        command.env("PYTHONDONTWRITEBYTECODE", "1");
+        command
+    }
+
+    /// `doyen` with the words of `line`, then `more` as they are.
+    pub(super) fn doyen(&self, line: &str, more: &[&str]) -> Command {
+        let mut command = self.command(find_doyen());
+        command.args(line.split_whitespace()).args(more);
+        command
+    }
+
+    pub(super) fn start(&self, line: &str) -> Started {
+        Started::new(self.doyen(line, &[]))
+    }
+
+    pub(super) async fn run(&self, line: &str) -> Ended {
+        self.start(line).end().await
+    }
+
+    pub(super) async fn run_with(&self, line: &str, more: &[&str]) -> Ended {
+        Started::new(self.doyen(line, more)).end().await
+    }
+
+    /// Uploads `echo` and `gated`, and creates the context `work`.
+    pub(super) async fn prepare(&self) {
+        self.run("upload echo.sh").await.ok();
+        self.run("upload gated.sh").await.ok();
+        self.run("contexts create work --engine process").await.ok();
+    }
+
+    /// Installs the Python client with pip, into the working directory.
+    pub(super) async fn install_client(&self, python: &Path) {
+        let mut pip = self.command(python);
+        pip.args("-m pip install --no-index --no-build-isolation --target site".split(' '));
+        pip.arg(root().join("server/clients/python"));
+        Started::new(pip).end().await.ok();
+    }
+
+    /// One of the Python programs beside this file.
+    pub(super) fn script(&self, python: &Path, name: &str) -> Command {
+        let mut command = self.command(python);
+        command.env("PYTHONPATH", self.path("site"));
+        command.arg(here().join(name));
+        command
+    }
+}
+
+pub(super) fn here() -> PathBuf {
+    root().join("tests/tests/clients")
+}
+
+pub(super) fn url(cluster: &Cluster, index: usize) -> String {
+    format!("http://{}", cluster.server(index).http_address())
+}
+
+/// A Python with the packages of `requirements.txt`, as `cargo xtask ci` and `test` provide it.
+pub(super) fn python() -> Option<PathBuf> {
+    let python = std::env::var_os("DOYEN_TEST_CLIENTS_PYTHON").map(PathBuf::from);
+    if python.is_none() {
+        eprintln!("skipped: DOYEN_TEST_CLIENTS_PYTHON is not set; `cargo xtask test` sets it");
+    }
+    python
+}
