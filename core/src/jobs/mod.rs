@@ -6,6 +6,7 @@
 
 mod agent;
 pub mod application;
+pub mod callback;
 mod contacts;
 pub mod driver;
 mod gateway;

@@ -4,8 +4,10 @@
 //! write by an older one. [`cluster`] and [`singleton`] belong to the cluster, the others to jobs.
 
 pub mod call;
+pub mod callback;
 pub mod cluster;
 pub mod context;
+pub mod data;
 pub mod given_up;
 pub mod imported;
 pub mod job;
