@@ -154,6 +154,9 @@ pub(crate) enum Verb {
         /// The file that tells the JVM where its driver listens
         address_file: PathBuf,
     },
+    /// Print the path of a local copy of a data file (run by jobs)
+    #[command(hide = true, after_help = super::data_file::EXAMPLES)]
+    DataFile(super::data_file::DataFileArgs),
     /// Run the embedded store of a data directory (servers start it on demand)
     #[command(after_help = STORE_EXAMPLES)]
     Store(StoreArgs),

@@ -4,6 +4,7 @@ mod args;
 mod client;
 mod cluster_verbs;
 mod config_verbs;
+mod data_file;
 mod jvm_verbs;
 pub mod logging;
 pub mod text;
@@ -58,6 +59,7 @@ pub fn main() -> ExitCode {
             socket,
             address_file,
         } => run::stand_in(&socket, &address_file),
+        Verb::DataFile(args) => data_file::run(args),
         Verb::Store(args) => run::store(args),
         Verb::Client(verb) => client::run(&verb),
         Verb::Members(args) => cluster_verbs::members(&args),

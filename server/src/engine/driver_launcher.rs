@@ -12,6 +12,7 @@ pub use super::driver_setup::{
     BinaryFetcher, DriverSetup, EngineDefaults, NotFetched, ResultStore,
 };
 use super::job::{self, JobControl, JobEnd, JobFiles, raised, unless_over};
+use super::job_defaults;
 use super::keeper_client::Keeper;
 pub use super::keeper_client::KeeperCommand;
 use super::paths::DriverFolder;
@@ -55,6 +56,8 @@ struct Shared {
     jobs: Mutex<BTreeMap<JobId, watch::Sender<bool>>>,
     /// Results that wait for the store (J4).
     spooled: watch::Sender<usize>,
+    /// Keys of the server's file that jobs get, as JSON.
+    job_defaults: OnceLock<Arc<str>>,
     clock: OnceLock<Clock>,
     /// When the lease expires, by `CLOCK_BOOTTIME` (E7).
     lease: watch::Sender<Option<u64>>,
@@ -91,6 +94,7 @@ impl DriverLauncher {
                 engine: watch::Sender::new(None),
                 jobs: Mutex::default(),
                 spooled: watch::Sender::new(0),
+                job_defaults: OnceLock::new(),
                 clock: OnceLock::new(),
                 lease: watch::Sender::new(None),
             }),
@@ -105,6 +109,11 @@ impl DriverLauncher {
             Some(spark) => spark.inspect(drop).await,
             None => Some(Inspection::default()),
         }
+    }
+
+    /// Lays the configuration of every job over this JSON object.
+    pub(crate) fn set_job_defaults(&self, defaults: Arc<str>) {
+        let _ = self.shared.job_defaults.set(defaults);
     }
 }
 
@@ -316,7 +325,13 @@ impl Shared {
         let base = &engine.base;
         let made = unless_over(&control, async {
             let made = JobFiles::make(&base.folder, job, &*base.setup.binaries).await;
-            made.map_err(|e| JobEnd::io("the job cannot be prepared", &e))
+            let failed = |e| JobEnd::io("the job cannot be prepared", &e);
+            let files = made.map_err(failed)?;
+            if let Some(defaults) = self.job_defaults.get() {
+                let merged = job_defaults::apply(Arc::clone(defaults), files.config.clone());
+                merged.await.map_err(failed)?;
+            }
+            Ok(files)
         });
         let files = match made.await {
             Ok(files) => files,

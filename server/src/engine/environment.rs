@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 pub const ATTEMPT: &str = "DOYEN_ATTEMPT";
 /// Names the child of the keeper that a process descends from.
 pub const CHILD: &str = "DOYEN_CHILD";
+/// The path of this program, which jobs run to get data files.
+pub(crate) const PROGRAM: &str = "DOYEN_PROGRAM";
+/// Where `doyen data-file` finds the job's driver.
+pub(crate) const DATA_FILES: &str = "DOYEN_DATA_FILES";
 
 const ALLOWED: [&str; 22] = [
     "PATH",

@@ -19,6 +19,7 @@ pub mod driver_launcher;
 mod driver_setup;
 pub mod environment;
 mod job;
+mod job_defaults;
 pub mod keeper;
 mod keeper_client;
 pub mod launcher;

@@ -225,8 +225,10 @@ pub(crate) async fn job_configuration(
     body: &TextBody,
 ) -> Result<(Configuration, String), Failure> {
     let parse = app.settings.parse_body;
+    let defaults = app.services.job_defaults.clone();
     parsed(app, body, move |text| {
-        let json = body_to_json(text).map_err(|error| error.to_string())?;
+        let json = defaults.map_or_else(|| body_to_json(text), |defaults| defaults.resolve(text));
+        let json = json.map_err(|error| error.to_string())?;
         let mut reader = serde_json::Deserializer::from_str(&json);
         let own = reader
             .deserialize_map(ServerKeys)

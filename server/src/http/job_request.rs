@@ -25,25 +25,6 @@ pub(crate) struct Wanted {
     pub(crate) entries: Vec<String>,
 }
 
-/// Checks the scheme of a callback; callbacks themselves come later.
-pub(crate) fn check_callback(query: &Params) -> Result<(), Failure> {
-    let Some(url) = query.get("callbackUrl") else {
-        return Ok(());
-    };
-    // The value is decoded once more.
-    let url = percent_encoding::percent_decode_str(url).decode_utf8_lossy();
-    let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
-    if !matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https") {
-        let error = JobError::new(
-            "java.lang.IllegalArgumentException",
-            "Callback Url has to be 'http'/'https'",
-        );
-        let status = StatusCode::INTERNAL_SERVER_ERROR;
-        return Err(reply::exception(status, "ERROR", &error).into());
-    }
-    Err(reply::not_built("callbacks (callbackUrl) are").into())
-}
-
 /// The class and the class path, by either style of parameters; the URL wins over the body.
 pub(crate) fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> {
     let parameter = |name: &str| query.get(name).filter(|value| !value.is_empty());
@@ -138,16 +119,19 @@ pub(crate) async fn class_path(
         }
         // The name of a binary may look like a URI.
         let newest = binaries::newest(app, entry).await?;
-        let newest = newest.ok_or_else(|| match scheme.as_deref() {
-            Some(scheme @ ("https" | "ftp")) => {
-                reply::not_built(&format!("class-path entries by {scheme} are")).into()
+        let newest = match (newest, scheme.as_deref()) {
+            (Some(newest), _) => newest,
+            // These two come after binaries, which earlier releases let have such names.
+            (None, Some("https" | "hdfs")) => {
+                resolved.push(by_uri(entry.clone()));
+                continue;
             }
-            Some(scheme) => unknown_protocol(scheme),
-            None => {
+            (None, Some(scheme)) => return Err(unknown_protocol(scheme)),
+            (None, None) => {
                 let text = format!("appName {entry} not found");
-                Failure::from(reply::error(StatusCode::NOT_FOUND, &text))
+                return Err(reply::error(StatusCode::NOT_FOUND, &text).into());
             }
-        })?;
+        };
         resolved.push(ClassPathEntry {
             name: entry.clone(),
             binary_type: newest.binary_type,
@@ -166,18 +150,22 @@ pub(super) fn scheme(entry: &str) -> Option<String> {
     (begins && goes_on).then(|| scheme.to_ascii_lowercase())
 }
 
-/// A URI of a scheme that can be fetched.
+/// A URI of a scheme that is never taken for the name of a binary.
 pub(super) fn uri(entry: &str, scheme: &str) -> Option<ClassPathEntry> {
     let name = match scheme {
         "local" => format!("file{}", entry.trim_start_matches(|c| c != ':')),
         "file" | "http" => entry.to_owned(),
         _ => return None,
     };
-    Some(ClassPathEntry {
+    Some(by_uri(name))
+}
+
+const fn by_uri(name: String) -> ClassPathEntry {
+    ClassPathEntry {
         name,
         binary_type: BinaryType::Uri,
         hash: None,
-    })
+    }
 }
 
 fn unknown_protocol(scheme: &str) -> Failure {

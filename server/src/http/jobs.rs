@@ -2,6 +2,7 @@
 
 use super::App;
 use super::cache::JobPlace;
+use super::callbacks::{self, CallbackState};
 use super::contexts::common;
 use super::format::{duration, instant};
 use super::observe::progress;
@@ -16,7 +17,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::imported::ImportedRecord;
 use doyen_core::records::job::{JobContextRecord, JobError, JobRecord, JobState, Payload};
 use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Query, Stored};
+use doyen_core::records::transaction::{Query, Snapshot, Stored};
 use doyen_core::records::{Versioned, decode};
 use doyen_runtime::store::BinaryError;
 use futures_util::{StreamExt, stream};
@@ -42,6 +43,9 @@ pub(crate) struct JobReport {
     /// Only in a context with a restart policy, once the job has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempt: Option<u32>,
+    /// Only for a job that is read by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    callback: Option<CallbackState>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<JobError>,
 }
@@ -61,6 +65,7 @@ impl JobReport {
             duration: duration(job.started, job.ended),
             status: job.status(),
             attempt: job.attempt(),
+            callback: None,
             result: error_of(job),
         }
     }
@@ -95,6 +100,8 @@ pub(crate) fn error_of(job: &JobRecord) -> Option<JobError> {
 struct Found {
     key: Key,
     stored: Arc<Stored>,
+    /// The read that found it, if that asked for its callback too.
+    read: Option<Arc<Snapshot>>,
     /// Where it lies, if it is live.
     place: Option<Arc<JobPlace>>,
     /// The record of its context's progress, if it is live and there is one.
@@ -118,10 +125,12 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
     if place.is_none() {
         let (layout, job) = (app.layout()?, JobId::new(id));
         let (context_key, done) = (layout.job_context(&job), layout.done(&job));
-        let query = Query::keys([context_key.clone(), done.clone()]);
+        let query = Query::keys([context_key.clone(), done.clone(), layout.callback(&job)]);
         let first = app.read(query).await?;
         if let Some(stored) = first.records.get(&done) {
-            return Ok(Some(Found::done(done, stored)));
+            let mut found = Found::done(done, stored);
+            found.read = Some(first);
+            return Ok(Some(found));
         }
         let found = record::<JobContextRecord>(&first, &context_key, "a job's context");
         place = found.map(|found| Arc::new(JobPlace::new(&layout, &found.value.context, &job)));
@@ -133,6 +142,7 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
             app.places.remember(id, &place);
             return Ok(Some(Found {
                 key: place.live.clone(),
+                read: None,
                 stored: Arc::clone(stored),
                 progress: second.records.get(&place.progress).cloned(),
                 place: Some(place),
@@ -158,6 +168,7 @@ impl Found {
     fn done(key: Key, stored: &Arc<Stored>) -> Self {
         Self {
             key,
+            read: None,
             stored: Arc::clone(stored),
             place: None,
             progress: None,
@@ -186,7 +197,10 @@ pub(crate) async fn get(app: &App, id: &str) -> Outcome {
     let Some(job) = shown(&found) else {
         return Ok(no_such_job(id));
     };
-    let (job, report) = (&job.value, JobReport::of(&job.value));
+    let (job, mut report) = (&job.value, JobReport::of(&job.value));
+    report.callback = callbacks::state(app, job, found.read.clone()).await?;
+    // A refused job stays in its place, and does not change while its callback does.
+    let place = place.filter(|_| !job.state.is_final());
     if job.state != JobState::Finished {
         let response = reply::json(StatusCode::OK, &report);
         if let (Some(place), Some(Remembered(bytes))) = (place, response.extensions().get()) {

@@ -10,6 +10,8 @@ pub(crate) mod access;
 mod binaries;
 mod body;
 mod cache;
+pub(crate) mod callbacks;
+pub(crate) mod client;
 mod cluster;
 mod configured_contexts;
 mod context_class_path;
@@ -18,7 +20,7 @@ mod context_lifecycle;
 mod context_reset;
 mod context_settings;
 mod contexts;
-pub(crate) mod data;
+mod data;
 mod dispatch;
 mod format;
 mod gateway;
@@ -82,7 +84,8 @@ pub(crate) struct Services {
     pub(crate) access: access::Access,
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured: std::collections::BTreeMap<String, serde_json::Value>,
-    pub(crate) data: data::DataFiles,
+    pub(crate) callbacks: callbacks::Callbacks,
+    pub(crate) job_defaults: Option<crate::config::features::data::JobDefaults>,
     /// Whether the HTTP port uses TLS.
     pub(crate) is_https: bool,
     pub(crate) meters: metricz::Meters,

@@ -7,7 +7,7 @@ use super::jobs::{JobReport, error_of, with_result};
 use super::reply::{self, Failure, Outcome};
 use super::request::Asked;
 use super::upload::NAME_BYTES_MAX;
-use super::{App, body, context_settings, idempotency, job_request};
+use super::{App, body, callbacks, context_settings, idempotency, job_request};
 use crate::binaries::checked::name_of;
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
@@ -17,6 +17,7 @@ use doyen_core::identity::{CallId, JobId};
 use doyen_core::input::{NewAdhoc, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
+use doyen_core::records::callback::CallbackRecord;
 use doyen_core::records::job::{
     INLINE_BYTES_MAX, JobError, JobRecord, JobRefusal, JobState, Payload,
 };
@@ -36,7 +37,7 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
     let key = idempotency::key_of(asked, "POST /jobs", &posted.bytes)?;
     let (configuration, text) = body::job_configuration(app, &posted).await?;
     let share = posted.into_share();
-    job_request::check_callback(&asked.query)?;
+    let callback = callbacks::wanted(app, &asked.query)?;
     let wanted = job_request::wanted(&asked.query, &configuration.settings)?;
     let sync = asked.query.boolean("sync")?.unwrap_or(false);
     let wait = asked.query.seconds("timeout")?;
@@ -75,6 +76,7 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
     let own_context = adhoc.as_ref().map(|adhoc| adhoc.call.clone());
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
     let config = payload(app, &id, text).await?;
+    callbacks::store(app, &id, callback.as_ref()).await?;
     // A request may wait long, and must not hold it meanwhile.
     drop(share);
     let job = NewJob {
@@ -90,7 +92,7 @@ pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
         wait,
     };
     let answer = app.gateway.submit(job).await;
-    tidy(app, &id, config, &answer);
+    tidy(app, &id, config, callback, &answer).await;
     let asked_for = AskedFor {
         main_class: &wanted.main_class,
         context_name: &context_name,
@@ -145,10 +147,16 @@ async fn payload(app: &App, id: &JobId, text: String) -> Result<Payload, Failure
     }
 }
 
-/// Removes the configuration of a job that was not taken, or not under this id. What fails here is
-/// only a little waste: it is swept with other objects without an owner. An ad-hoc context that got
+/// Removes the configuration and the callback of a job that was not taken, or not under this id. What
+/// fails here is only a little waste: it is swept with other objects without an owner. An ad-hoc context that got
 /// no job stops by itself.
-fn tidy(app: &Arc<App>, id: &JobId, config: Payload, answer: &Answer) {
+async fn tidy(
+    app: &Arc<App>,
+    id: &JobId,
+    config: Payload,
+    callback: Option<CallbackRecord>,
+    answer: &Answer,
+) {
     let taken = match answer {
         Answer::JobAccepted(job) | Answer::JobDone(job) => job.id == *id,
         Answer::JobWaiting { job } => job == id,
@@ -156,6 +164,9 @@ fn tidy(app: &Arc<App>, id: &JobId, config: Payload, answer: &Answer) {
         Answer::Unknown => true,
         _ => false,
     };
+    if let Some(callback) = callback.filter(|_| !taken) {
+        callbacks::not_taken(app, id, callback, answer).await;
+    }
     if let Payload::Object(name) = config
         && !taken
     {

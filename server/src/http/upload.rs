@@ -32,10 +32,10 @@ const ZIP_SIGNATURE: [u8; 4] = [0x50, 0x4B, 0x03, 0x04];
 const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
 
 /// A body on the disk of this host; the file has no name and vanishes with its handle.
-struct Spooled {
+pub(super) struct Spooled {
     file: File,
-    hash: String,
-    bytes: u64,
+    pub(super) hash: String,
+    pub(super) bytes: u64,
 }
 
 /// Stores a new version of a binary.
@@ -55,6 +55,10 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
         }
     };
     let spooled = spool(app, body, is_archive).await?;
+    let shortest = if is_archive { 5 } else { 1 };
+    if spooled.bytes < shortest {
+        return Ok(wrong_format());
+    }
     let version = BinaryVersion {
         hash: spooled.hash.clone(),
         binary_type,
@@ -62,7 +66,7 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
         bytes: spooled.bytes,
     };
     let until = Instant::now() + app.settings.gateway_hold;
-    store(app, spooled, until).await?;
+    store(app, &version.hash, spooled, until).await?;
     let key = app.layout()?.binary(name);
     // A large object may have taken longer than that.
     let left = until.saturating_duration_since(Instant::now());
@@ -107,7 +111,11 @@ fn binary_type(headers: &HeaderMap) -> Result<(BinaryType, bool), String> {
 
 /// Writes the body to a file while hashing it; a body that is no archive is refused at its first
 /// bytes.
-async fn spool(app: &App, mut body: Bounded, is_archive: bool) -> Result<Spooled, Failure> {
+pub(super) async fn spool(
+    app: &App,
+    mut body: Bounded,
+    is_archive: bool,
+) -> Result<Spooled, Failure> {
     let directory = app.settings.spool_dir.clone();
     let file = tokio::task::spawn_blocking(move || tempfile::tempfile_in(directory))
         .await
@@ -129,10 +137,6 @@ async fn spool(app: &App, mut body: Bounded, is_archive: bool) -> Result<Spooled
             return Err(spool_failure(app, &error));
         }
     }
-    let shortest = if is_archive { 5 } else { 1 };
-    if bytes < shortest {
-        return Err(wrong_format().into());
-    }
     let rewound = async {
         file.flush().await?;
         file.seek(SeekFrom::Start(0)).await
@@ -143,7 +147,12 @@ async fn spool(app: &App, mut body: Bounded, is_archive: bool) -> Result<Spooled
 }
 
 /// Puts the object into the binary store, again and again while the store is away.
-async fn store(app: &App, spooled: Spooled, until: Instant) -> Result<(), Failure> {
+pub(super) async fn store(
+    app: &App,
+    name: &str,
+    spooled: Spooled,
+    until: Instant,
+) -> Result<(), Failure> {
     let mut file = spooled.file;
     loop {
         let begun = Instant::now();
@@ -151,7 +160,7 @@ async fn store(app: &App, spooled: Spooled, until: Instant) -> Result<(), Failur
         let content: Content = ReaderStream::with_capacity(file, SPOOL_CHUNK_BYTES)
             .map(|piece| piece.map_err(BinaryError::Backend))
             .boxed();
-        let Err(error) = app.binaries.put(&spooled.hash, content).await else {
+        let Err(error) = app.binaries.put(name, content).await else {
             return Ok(());
         };
         let transient = matches!(&error, BinaryError::Backend(e) if is_transient(e));

@@ -1,15 +1,19 @@
 //! `doyen driver`: the driver of one context, put together.
 
 use super::Failure;
+use super::data_files::DataFiles;
 use super::fetch::{Fetcher, Results};
 use super::server::{Signals, start_host};
 use super::stores::Stores;
+use super::url::Downloader;
 use crate::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
+use crate::binaries::hdfs::HdfsOptions;
 use crate::cli::DriverArgs;
 use crate::config::features::Features;
 use crate::config::{BinaryKind, Settings};
 use crate::engine::driver_launcher::KeeperCommand;
 use crate::engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults};
+use crate::engine::environment::{DATA_FILES, PROGRAM};
 use crate::engine::lock::DriverLock;
 use crate::engine::observed::{ObservedLauncher, Publication};
 use crate::engine::paths::DriverFolder;
@@ -23,7 +27,7 @@ use doyen_core::process::Process;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::key::Layout;
 use doyen_runtime::host::HostParts;
-use doyen_runtime::store::BinaryDao;
+use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;
 
 pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Failure> {
@@ -47,7 +51,9 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
         folder: folder.clone(),
         context: context.clone(),
     };
-    let launcher = launcher(&settings, &args, &folder, lock, binaries)?;
+    let launcher = launcher(
+        &settings, &features, &args, &folder, lock, &metadata, binaries,
+    )?;
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
@@ -104,12 +110,19 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
 /// What carries out this driver's effects: its engine under a keeper.
 fn launcher(
     settings: &Settings,
+    features: &Features,
     args: &DriverArgs,
     folder: &DriverFolder,
     lock: DriverLock,
+    metadata: &Arc<dyn MetaDataDao>,
     binaries: Arc<dyn BinaryDao>,
 ) -> Result<DriverLauncher, Failure> {
     let cache = BinaryCache::open(&settings.cache_dir, CACHE_BYTES_MAX).map_err(Failure::failed)?;
+    let hdfs = match &settings.binaries {
+        BinaryKind::Hdfs(options) => options.clone(),
+        _ => HdfsOptions::new(""),
+    };
+    let downloader = Downloader::new(features.data.ca_file.clone(), hdfs);
     let keeper = KeeperCommand {
         program: std::env::current_exe().map_err(Failure::failed)?,
         arguments: vec!["keeper".to_owned()],
@@ -125,6 +138,7 @@ fn launcher(
             Arc::clone(&binaries),
             cache,
             folder.temporary(),
+            downloader,
         )),
         results: Arc::new(Results(binaries)),
         defaults: EngineDefaults {
@@ -135,9 +149,28 @@ fn launcher(
             },
         },
     };
-    let variables = match &settings.binaries {
+    let mut variables = match &settings.binaries {
         BinaryKind::Hdfs(options) => options.environment_of_jobs(),
         BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
     };
-    DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)
+    let data_files = DataFiles::new(
+        Layout::new(&ClusterId::new(args.cluster.clone())),
+        Arc::clone(metadata),
+        Arc::clone(&setup.binaries),
+        folder.temporary().join("data-files"),
+    );
+    let address = data_files
+        .serve()
+        .map_err(|error| Failure::failed(format!("cannot serve data files to jobs: {error}")))?;
+    variables.insert(DATA_FILES.into(), address);
+    variables.insert(PROGRAM.into(), setup.keeper.program.display().to_string());
+    let launcher = DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)?;
+    if let Some(defaults) = features
+        .data
+        .job_defaults(settings)
+        .map_err(Failure::usage)?
+    {
+        launcher.set_job_defaults(defaults.0);
+    }
+    Ok(launcher)
 }

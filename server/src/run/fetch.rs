@@ -3,7 +3,7 @@
 //! A job that was acknowledged waits for a binary store that is away, as its result does (J4); not for
 //! ever for an object that a store which answers cannot give.
 
-use super::url;
+use super::url::Downloader;
 use crate::binaries::cache::BinaryCache;
 use crate::engine::driver_launcher::{BinaryFetcher, NotFetched, ResultStore};
 use async_trait::async_trait;
@@ -30,6 +30,7 @@ pub(super) struct Fetcher {
     binaries: Arc<dyn BinaryDao>,
     cache: BinaryCache,
     temporary: PathBuf,
+    downloader: Downloader,
 }
 
 impl Fetcher {
@@ -37,20 +38,22 @@ impl Fetcher {
         binaries: Arc<dyn BinaryDao>,
         cache: BinaryCache,
         temporary: PathBuf,
+        downloader: Downloader,
     ) -> Self {
         Self {
             binaries,
             cache,
             temporary,
+            downloader,
         }
     }
 
     /// A class-path entry given as a URI: a file of this host, or one that is fetched.
     async fn by_uri(&self, entry: &ClassPathEntry) -> Result<PathBuf, JobError> {
-        if !entry.name.to_ascii_lowercase().starts_with("http:") {
+        if !Downloader::takes(&entry.name) {
             return local_file(entry);
         }
-        let fetched = url::download(&entry.name, &self.temporary).await;
+        let fetched = self.downloader.download(&entry.name, &self.temporary).await;
         fetched.map_err(|error| {
             let message = format!("{} cannot be fetched: {error}", entry.name);
             JobError::new("java.io.IOException", message)
@@ -187,6 +190,7 @@ impl ResultStore for Results {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::binaries::hdfs::HdfsOptions;
     use doyen_runtime::store::Content;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -237,7 +241,13 @@ mod tests {
         std::fs::create_dir(&temporary).unwrap();
         let cache = BinaryCache::open(&folder.path().join("cache"), 1024).unwrap();
         let gets = AtomicUsize::new(0);
-        Fetcher::new(Arc::new(Shaky { gets, reach }), cache, temporary)
+        let downloader = Downloader::new(None, HdfsOptions::new(""));
+        Fetcher::new(
+            Arc::new(Shaky { gets, reach }),
+            cache,
+            temporary,
+            downloader,
+        )
     }
 
     #[tokio::test]

@@ -1,7 +1,8 @@
 //! What each verb starts: where configuration, stores, runtime, engines and REST meet.
 
 mod access;
-mod data;
+mod callbacks;
+mod data_files;
 mod driver;
 mod fetch;
 mod given_up;
@@ -11,6 +12,8 @@ mod server;
 mod stores;
 mod sweep;
 mod url;
+
+pub(crate) use data_files::request as data_file;
 
 use crate::cli::text::fail;
 use crate::cli::{DriverArgs, KeeperArgs, StoreArgs};

@@ -55,7 +55,9 @@ impl Site<'_> {
     fn services(&self, access: Access) -> Result<Services, Failure> {
         Ok(Services {
             access,
-            data: super::data::start(self)?,
+            callbacks: super::callbacks::start(self)?,
+            job_defaults: (self.features.data.job_defaults(self.settings))
+                .map_err(Failure::usage)?,
             observer: super::observe::start(self)?,
             configured: self.settings.contexts.clone(),
             is_https: self.features.tls.https.is_some(),

@@ -8,6 +8,7 @@ use crate::observe::SharedStores;
 use crate::observe::cleanup::unnamed_segments;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::data::DataSuspects;
 use doyen_core::records::decode;
 use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::orphans::{LOOK_AGAIN_AFTER, Suspects, UNNAMED_AFTER};
@@ -92,7 +93,7 @@ impl Sweeper {
         office: impl Fn() -> Option<Layout>,
     ) -> Given<Option<String>> {
         let (old, next) = self.old_objects(after).await?;
-        let suspects = self.unnamed(layout, old).await?;
+        let suspects = self.unreferenced(layout, old).await?;
         if !suspects.is_empty() {
             sleep(self.look_again_after).await;
             if office().is_none() {
@@ -120,6 +121,19 @@ impl Sweeper {
     }
 
     /// Those of the objects that no record names now.
+    async fn unreferenced(&self, layout: &Layout, objects: Vec<String>) -> Given<Vec<String>> {
+        let mut data = DataSuspects::of(&objects);
+        if !data.is_empty() {
+            self.read_all(layout.data_files(), |folder, found| {
+                data.see(folder, found).map_err(|e| e.to_string())
+            })
+            .await?;
+        }
+        let others = self.unnamed(layout, objects).await?;
+        Ok(data.into_names().chain(others).collect())
+    }
+
+    /// The same for all but the objects of data files.
     async fn unnamed(&self, layout: &Layout, objects: Vec<String>) -> Given<Vec<String>> {
         let stores = SharedStores::new(layout.clone(), &self.metadata, &self.binaries);
         let segments = unnamed_segments(&stores, &objects).await?;
@@ -160,7 +174,7 @@ impl Sweeper {
     /// Deletes those that are still without a name, unless they are young again.
     async fn delete(&self, layout: &Layout, suspects: Vec<String>) -> Given<()> {
         let mut deleted = 0;
-        for name in self.unnamed(layout, suspects).await? {
+        for name in self.unreferenced(layout, suspects).await? {
             match self.binaries.delete_older(&name, UNNAMED_AFTER).await {
                 Ok(gone) => deleted += u32::from(gone),
                 Err(error) => return Err(error.to_string()),

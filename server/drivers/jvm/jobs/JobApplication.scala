@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets.UTF_8
 import java.nio.file.{Files, Paths}
 
 import scala.concurrent.duration._
+import scala.io.{Codec, Source}
 
 import com.typesafe.config.{Config, ConfigFactory, ConfigParseOptions, ConfigSyntax}
 import com.typesafe.config.ConfigValueFactory
@@ -42,6 +43,8 @@ final class JobApplication(setup: Setup) extends Application {
 
   private val named = new SharedObjects(setup.named, start.number("named_timeout_ms").millis)
 
+  private val dataFiles = start.optional("program").zip(start.optional("data_files")).headOption
+
   def admitsPython: Boolean = factory.runsPython || isDefault
 
   def prepare(
@@ -63,7 +66,7 @@ final class JobApplication(setup: Setup) extends Application {
       case _ =>
     }
     val config = parse(new String(Files.readAllBytes(Paths.get(configFile)), UTF_8))
-    val environment = new Environment(job.id, named, settings)
+    val environment = new Environment(job.id, named, settings, dataFiles)
     loaded.validate(target.asInstanceOf[loaded.C], environment, config) match {
       case Good(data) => () => loaded.runJob(target.asInstanceOf[loaded.C], environment, data)
       case Bad(problems) => throw Refusal.invalid(problems.toString)
@@ -124,15 +127,37 @@ final class JobApplication(setup: Setup) extends Application {
     else ConfigFactory.parseString(json, ConfigParseOptions.defaults.setSyntax(ConfigSyntax.JSON))
 }
 
-/** Closures of jobs may capture it, so it can be serialised; executors have no named objects. */
+/**
+ * Closures of jobs may capture it, so it can be serialised; executors have neither named objects
+ * nor data files.
+ *
+ * @param dataFiles
+ *   the path of the `doyen` program, and where that finds the driver
+ */
 private final class Environment(
     val jobId: String,
     @transient val namedObjects: NamedObjects,
-    val contextConfig: Config)
+    val contextConfig: Config,
+    @transient private val dataFiles: Option[(String, String)])
     extends JobEnvironment
     with DataFileCache
     with Serializable {
 
-  def getDataFile(dataFile: String): File =
-    throw new IOException(s"no data file $dataFile: this server does not store files under /data")
+  def getDataFile(dataFile: String): File = {
+    val (program, address) = Option(dataFiles).flatten.getOrElse {
+      throw new IOException("data files can be read only on the driver, not in a task")
+    }
+    // The name goes by standard input: the JVM encodes arguments in the charset of its locale.
+    val command = new ProcessBuilder(program, "data-file", "-").redirectErrorStream(true)
+    command.environment.put("DOYEN_DATA_FILES", address)
+    val process = command.start()
+    try {
+      process.getOutputStream.write(dataFile.getBytes(UTF_8))
+      process.getOutputStream.close()
+      // Its one line fits into the pipe, and this wait can be interrupted.
+      val code = process.waitFor()
+      val line = Source.fromInputStream(process.getInputStream)(Codec.UTF8).mkString.stripLineEnd
+      if (code == 0) new File(line) else throw new IOException(line)
+    } finally process.destroy()
+  }
 }

@@ -1,5 +1,7 @@
 """The job author's interface."""
 
+from sparkjobserver.data import get_data_file
+
 
 class SparkJob(object):
     """A job. Subclassing is optional: a class with these methods will do."""
@@ -44,6 +46,10 @@ class JobEnvironment(object):
         self.jobId = job_id
         self.namedObjects = named_objects
         self.contextConfig = context_config
+
+    def getDataFile(self, name):
+        """The path of a local copy of a file that was uploaded to ``/data``."""
+        return get_data_file(name)
         # Above 1 if a restart of the context interrupted this job, and it runs again.
         self.attempt = attempt
 

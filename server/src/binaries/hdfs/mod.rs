@@ -20,6 +20,7 @@
 //! | the library of Kerberos stops its thread, for a minute when a KDC hangs | `apart.rs` beside this folder: threads of its own |
 //! | exceptions with their stack traces | `trouble.rs`: one line, the place, the remedy |
 
+mod file;
 mod folder;
 mod names;
 mod properties;
@@ -30,6 +31,7 @@ mod trouble;
 mod upload;
 
 pub(crate) use super::environment::extend_environment;
+pub(crate) use file::read_file;
 pub(crate) use folder::HdfsFolder;
 pub(crate) use properties::yarn_properties;
 pub use reach::ask;

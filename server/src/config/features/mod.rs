@@ -63,6 +63,8 @@ impl Features {
 
     /// Checks the files that only servers need; a driver's host may lack them.
     pub(super) fn verify(&self, context: &mut Context<'_>) {
+        self.callbacks.verify(context);
+        self.data.verify(context);
         self.tls.verify(context);
         self.access.verify(&self.tls, context);
     }

@@ -57,6 +57,35 @@ pub(crate) fn body_to_json(text: &str) -> Result<String, BodyError> {
     String::from_utf8(out).map_err(|error| BodyError(Fault::whole(error.to_string())))
 }
 
+/// The same, with substitutions that may refer to the keys of the JSON object `defaults`.
+pub(super) fn body_over_defaults_to_json(text: &str, defaults: &str) -> Result<String, BodyError> {
+    if !(text.contains("${") || text.contains("+=")) || json::copy(text).is_some() {
+        return body_to_json(text);
+    }
+    let resolved = || {
+        let (mut fields, mut default_fields) = (Fields::new(), Fields::new());
+        Loader::default().add(text, 0, &mut fields)?;
+        Loader::default().add(defaults, 0, &mut default_fields)?;
+        let fallbacks = Fallbacks {
+            defaults: &default_fields,
+            environment: &BTreeMap::new(),
+        };
+        within_depth(resolve(
+            &fields,
+            Some(&fallbacks),
+            text.len() + defaults.len(),
+        )?)
+    };
+    Ok(to_json_text(&resolved().map_err(BodyError)?))
+}
+
+/// A value as JSON, with numbers as they were written.
+pub(super) fn to_json_text(value: &Located) -> String {
+    let mut out = Vec::new();
+    json::write(value, &mut out);
+    String::from_utf8_lossy(&out).into_owned()
+}
+
 fn parse_text(text: &str) -> Result<Located, Fault> {
     let mut fields = Fields::new();
     Loader::default().add(text, 0, &mut fields)?;

@@ -7,6 +7,7 @@ use super::python::Python;
 use super::{JAR, failed};
 use crate::binaries::checked::hex;
 use crate::engine::base::EngineBase;
+use crate::engine::environment::{DATA_FILES, PROGRAM};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
 use crate::engine::result::RESULT_BYTES_MAX;
 use crate::spark_settings::{DEFAULTED, is_secret};
@@ -114,6 +115,8 @@ impl Submission<'_> {
             "job_api_missing": self.part.libraries.is_empty().then_some(missing),
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
             "packages": base.folder.packages(),
+            "program": base.environment.get(PROGRAM),
+            "data_files": base.environment.get(DATA_FILES),
             "warehouse": self.warehouse(),
             "named_timeout_ms": self.named_object_timeout()?.as_millis(),
             "result_bytes_max": RESULT_BYTES_MAX,

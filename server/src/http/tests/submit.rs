@@ -189,7 +189,7 @@ async fn checks_come_in_the_order_of_spark_jobserver_and_nothing_is_submitted() 
     let world = world().await;
     let config = |text: &str| plain(&format!("Cannot parse config: {text}"));
     let callback = r#"{"status":"ERROR","result":{"message":"Callback Url has to be 'http'/'https'","errorClass":"java.lang.IllegalArgumentException","stack":""}}"#;
-    let protocol = r#"{"status":"JOB LOADING FAILED: Malformed URL","result":{"message":"unknown protocol: hdfs","errorClass":"java.net.MalformedURLException","stack":""}}"#;
+    let protocol = r#"{"status":"JOB LOADING FAILED: Malformed URL","result":{"message":"unknown protocol: gopher","errorClass":"java.net.MalformedURLException","stack":""}}"#;
     let neither = config("To start the job appName or cp parameters should be configured!");
     let class_path = config("classPath parameter is missing!");
     let main_class = config("mainClass parameter is missing!");
@@ -215,7 +215,7 @@ async fn checks_come_in_the_order_of_spark_jobserver_and_nothing_is_submitted() 
             plain("appName nope not found"),
         ),
         (
-            "POST /jobs?cp=hdfs://h/x.jar&mainClass=b",
+            "POST /jobs?cp=gopher://h/x.jar&mainClass=b",
             400,
             protocol.to_owned(),
         ),

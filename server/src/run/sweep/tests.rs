@@ -5,6 +5,7 @@ use crate::binaries::files::FileBinaries;
 use bytes::Bytes;
 use doyen_core::identity::{ClusterId, JobId};
 use doyen_core::records::content::Content;
+use doyen_core::records::data::{DATA_OBJECT, DataRecord};
 use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion, JobContextRecord};
 use doyen_core::records::transaction::{CommitOutcome, Transaction, TransactionId};
 use doyen_core::records::{Rest, encode};
@@ -237,4 +238,20 @@ fn version(hash: &str) -> Content {
         uploaded: Stamp(1),
         bytes: 1,
     })
+}
+
+#[tokio::test]
+async fn the_content_of_a_data_file_stays_as_long_as_its_record() {
+    for objects in Objects::both() {
+        let store = MemoryStore::new();
+        let [kept, orphan] = [1, 2].map(|n| format!("{}-{DATA_OBJECT}{n}", hash(1)));
+        for name in [&kept, &orphan] {
+            objects.put_old(name).await;
+        }
+        let file = DataRecord::new("name".into(), kept.clone(), 1, "user".into());
+        write(&store, layout().data_files().child("1"), encode(&file));
+        let sweeper = sweeper(&store, &objects);
+        let swept = sweeper.round(&layout(), None, || Some(layout())).await;
+        assert_eq!((swept, objects.left().await), (Ok(None), set([kept])));
+    }
 }

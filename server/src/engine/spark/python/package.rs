@@ -17,6 +17,7 @@ const FILES: &[(&str, &str)] = files![
     "api.py",
     "attach.py",
     "config.py",
+    "data.py",
     "errors.py",
     "events.py",
     "forkserver.py",

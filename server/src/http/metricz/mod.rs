@@ -1,0 +1,49 @@
+//! `GET /metricz`: this server's metrics, in spark-jobserver's format.
+
+mod meters;
+mod timer;
+
+pub(crate) use meters::Meters;
+
+use super::{App, reply};
+use axum::http::StatusCode;
+use axum::response::Response;
+use meters::Reading;
+use serde_json::{Value, json};
+use std::time::Duration;
+use timer::Timer;
+
+pub(crate) fn get(app: &App) -> Response {
+    let uptime = app.services.meters.started.elapsed();
+    let mut groups = json!({});
+    for metric in meters::read(app) {
+        groups[format!("doyen.{}", metric.group)][metric.name] = match metric.value {
+            Reading::Counter(count) => json!({"type": "counter", "count": count}),
+            Reading::Gauge(value) => json!({"type": "gauge", "value": value}),
+            Reading::Timer(timer) => show_timer(&timer, uptime),
+        };
+    }
+    reply::text(StatusCode::OK, &format!("{groups:#}"))
+}
+
+fn show_timer(timer: &Timer, uptime: Duration) -> Value {
+    let millis = |duration: Duration| duration.as_micros() as f64 / 1_000.0;
+    let [median, p75, p95, p98, p99, p999] =
+        timer.quantiles([500, 750, 950, 980, 990, 999]).map(millis);
+    let [m1, m5, m15] = timer.rates();
+    let count = timer.count();
+    json!({
+        "type": "timer",
+        "rate": {
+            "units": "seconds",
+            "count": count,
+            "mean": count as f64 / uptime.as_secs_f64(),
+            "m1": m1, "m5": m5, "m15": m15,
+        },
+        "duration": {
+            "units": "milliseconds",
+            "mean": millis(timer.total()) / count.max(1) as f64,
+            "median": median, "p75": p75, "p95": p95, "p98": p98, "p99": p99, "p999": p999,
+        },
+    })
+}

@@ -1,1 +1,0 @@
-//! Data files and remote class paths.
