@@ -10,8 +10,10 @@ use doyen_tests::hosts::Host;
 use doyen_tests::services::Kept;
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::hdfs::{self, Hdfs};
+use doyen_tests::services::kubernetes::Kubernetes;
 use doyen_tests::services::monit::Monit;
 use doyen_tests::services::spark::Standalone;
+use doyen_tests::services::yarn::Yarn;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::{Outcome, ports, program, trouble, wait};
 use serde_json::json;
@@ -44,8 +46,12 @@ pub(crate) enum Verb {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
     /// Which service. HAProxy has the shipped configuration, before servers on the ports 8091 to
-    /// 8093; monit watches what stands in the files of its folder `conf.d`.
-    #[arg(value_parser = ["zookeeper", "hdfs", "spark", "haproxy", "monit", "all"], default_value = "all")]
+    /// 8093; monit watches what stands in the files of its folder `conf.d`. Kubernetes is an API server
+    /// without nodes; it needs `micromamba`, so `up all` leaves it out.
+    #[arg(
+        value_parser = ["zookeeper", "hdfs", "spark", "yarn", "kubernetes", "haproxy", "monit", "all"],
+        default_value = "all"
+    )]
     service: String,
     /// End with one JSON object on one line.
     #[arg(long)]
@@ -57,14 +63,18 @@ enum Service {
     ZooKeeper,
     Hdfs,
     Spark,
+    Yarn,
+    Kubernetes,
     HaProxy,
     Monit,
 }
 
-const SERVICES: [(&str, Service); 5] = [
+const SERVICES: [(&str, Service); 7] = [
     ("zookeeper", Service::ZooKeeper),
     ("hdfs", Service::Hdfs),
     ("spark", Service::Spark),
+    ("yarn", Service::Yarn),
+    ("kubernetes", Service::Kubernetes),
     ("haproxy", Service::HaProxy),
     ("monit", Service::Monit),
 ];
@@ -78,6 +88,7 @@ pub(crate) async fn run(verb: Verb) -> Outcome<Verdict> {
         }
         let folder = program::target().join("services").join(name);
         match verb {
+            Verb::Up { .. } if service == Service::Kubernetes && options.service == "all" => {}
             Verb::Up { servers, .. } => up(name, service, servers, &folder).await?,
             Verb::Down(_) => down(name, &folder).await?,
             Verb::Status(_) => {}
@@ -124,20 +135,42 @@ async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Outcome
     // With a step of its own, so before the one below.
     let python = match service {
         Service::Spark => python::spark_python()?,
-        Service::ZooKeeper | Service::Hdfs | Service::HaProxy | Service::Monit => PathBuf::new(),
+        _ => PathBuf::new(),
     };
     let step = Step::begin(name);
-    let mut say = |text: &str| step.progress(text);
-    let started = match service {
+    let started = start(service, servers, &python, folder, &mut |text| {
+        step.progress(text);
+    })
+    .await;
+    match started {
+        Ok(kept) => {
+            let text = serde_json::to_string(&kept).map_err(|error| trouble(error.to_string()))?;
+            fs::write(folder.join("running.json"), text)?;
+            step.done(usage(service, folder));
+            Ok(())
+        }
+        Err(error) => {
+            step.failed();
+            Err(error)
+        }
+    }
+}
+
+async fn start(
+    service: Service,
+    servers: u8,
+    python: &Path,
+    folder: &Path,
+    say: &mut dyn FnMut(&str),
+) -> Outcome<Vec<Kept>> {
+    match service {
         Service::ZooKeeper => {
             let options = zookeeper::Options {
                 servers: servers.into(),
                 folder: Some(folder.to_path_buf()),
                 ..Default::default()
             };
-            ZooKeeper::start(options, &mut say)
-                .await
-                .map(ZooKeeper::keep)
+            ZooKeeper::start(options, say).await.map(ZooKeeper::keep)
         }
         Service::Hdfs => {
             let options = hdfs::Options {
@@ -146,36 +179,38 @@ async fn up(name: &str, service: Service, servers: u8, folder: &Path) -> Outcome
                 folder: Some(folder.to_path_buf()),
                 ..Default::default()
             };
-            Hdfs::start(options, &mut say).await.map(Hdfs::keep)
+            Hdfs::start(options, say).await.map(Hdfs::keep)
         }
         Service::Spark => {
             let host = Host::local();
-            let started = Standalone::start(&python, &host, folder).await;
+            let started = Standalone::start(python, &host, folder).await;
             started.map(Standalone::keep)
         }
+        Service::Yarn => Yarn::start(folder, say).await.map(Yarn::keep),
+        Service::Kubernetes => Kubernetes::start(folder, say).await.map(Kubernetes::keep),
         Service::HaProxy => {
             let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             let (own, servers) = (address(ports::free(1)?[0]), BACKENDS.map(address));
-            let started = HaProxy::start(own, &servers, folder, &mut say);
+            let started = HaProxy::start(own, &servers, folder, say);
             started.await.map(HaProxy::keep)
         }
         Service::Monit => {
             let host = Host::local();
-            let started = Monit::start(&host, folder, &mut say).await;
+            let started = Monit::start(&host, folder, say).await;
             started.map(Monit::keep)
         }
-    };
-    match started {
-        Ok(kept) => {
-            let text = serde_json::to_string(&kept).map_err(|error| trouble(error.to_string()))?;
-            fs::write(folder.join("running.json"), text)?;
-            step.done("");
-            Ok(())
+    }
+}
+
+/// The files that a client needs besides the address.
+fn usage(service: Service, folder: &Path) -> String {
+    let folder = folder.display();
+    match service {
+        Service::Yarn | Service::Hdfs => format!("HADOOP_CONF_DIR={folder}/conf"),
+        Service::Kubernetes => {
+            format!("token in {folder}/admin.token, certificate in {folder}/certs/apiserver.crt")
         }
-        Err(error) => {
-            step.failed();
-            Err(error)
-        }
+        Service::ZooKeeper | Service::Spark | Service::HaProxy | Service::Monit => String::new(),
     }
 }
 

@@ -5,8 +5,7 @@ mod secured;
 
 pub use secured::Identity;
 
-use super::Kept;
-use super::jars::{self, Jar};
+use super::{Kept, hadoop, jars};
 use crate::hosts::Host;
 use crate::http::{Call, Client};
 use crate::running::{Fault, Running, tail};
@@ -102,7 +101,7 @@ impl Hdfs {
                  openjdk-17-jre-headless`) or set JAVA_HOME",
             )
         })?;
-        let files = jars::fetch(&wanted(), say)?;
+        let files = jars::fetch(&hadoop::listed(JARS), say)?;
         let (temporary, folder) = match &options.folder {
             Some(path) => (None, path.clone()),
             None => {
@@ -482,12 +481,6 @@ impl Hdfs {
         });
         running.collect()
     }
-}
-
-fn wanted() -> Vec<Jar> {
-    let line = |line: &'static str| line.split_once(' ');
-    let jar = |(sha256, path)| Jar { path, sha256 };
-    JARS.lines().filter_map(line).map(jar).collect()
 }
 
 fn log_name(node: Node) -> String {

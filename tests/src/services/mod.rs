@@ -3,16 +3,19 @@
 
 pub mod conda;
 pub mod debian;
+mod hadoop;
 pub mod haproxy;
 pub mod hdfs;
 pub mod jars;
 pub mod kerberos;
 pub mod keycloak;
+pub mod kubernetes;
 pub mod ldap;
 pub mod monit;
 pub mod postgres;
 pub mod proxy;
 pub mod spark;
+pub mod yarn;
 pub mod zookeeper;
 
 use crate::running::{Fault, Running, send, tail};

@@ -84,6 +84,12 @@ impl Monit {
         run(self.command().args(words))
     }
 
+    /// Its pid.
+    #[must_use]
+    pub fn pid(&self) -> Option<u32> {
+        self.running.as_ref().map(Running::pid)
+    }
+
     /// Lets it run on.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {

@@ -1,8 +1,8 @@
 //! The files of an HDFS: its configuration, and a name space that was formatted once.
 
 use crate::running::Running;
+use crate::services::hadoop::{LOG4J, site};
 use crate::{Outcome, program, trouble};
-use std::fmt::Write;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -33,13 +33,7 @@ pub(super) fn configure(
     for page in ["hdfs", "datanode", "journal", "static"] {
         fs::create_dir_all(folder.join("webapps").join(page))?;
     }
-    fs::write(
-        folder.join("log4j.properties"),
-        "log4j.rootLogger=WARN,out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
-         log4j.appender.out.target=System.err\n\
-         log4j.appender.out.layout=org.apache.log4j.PatternLayout\n\
-         log4j.appender.out.layout.ConversionPattern=%d %p %c{1}: %m%n\n",
-    )?;
+    fs::write(folder.join("log4j.properties"), LOG4J)?;
     let file_system = match names {
         [one] => format!("hdfs://{host}:{}", one.rpc),
         _ => format!("hdfs://{NAME_SERVICE}"),
@@ -95,19 +89,7 @@ pub(super) fn configure(
             ("dfs.ha.tail-edits.period".to_owned(), "1s"),
         ]);
     }
-    let all: Vec<(&str, &str)> = all.iter().map(|(k, v)| (k.as_str(), *v)).collect();
     fs::write(folder.join("hdfs-site.xml"), site(&all))
-}
-
-fn site(properties: &[(&str, &str)]) -> String {
-    let mut text = String::from("<configuration>\n");
-    for (name, value) in properties {
-        let _ = writeln!(
-            text,
-            "<property><name>{name}</name><value>{value}</value></property>"
-        );
-    }
-    text + "</configuration>\n"
 }
 
 /// A fresh name space in `to`: copied from one that was formatted before, since that takes a Java

@@ -1,0 +1,201 @@
+//! YARN: a ResourceManager and one NodeManager on loopback, without HDFS.
+
+use super::hadoop::{LOG4J, listed, site};
+use super::{Kept, jars};
+use crate::api::Api;
+use crate::http::{Call, Client};
+use crate::running::Running;
+use crate::{Outcome, leftovers, ports, trouble};
+use hyper::Method;
+use serde_json::Value;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// The jars of Hadoop 3.5.0 that the two servers load.
+const JARS: &str = include_str!("yarn/jars.txt");
+/// Both are up in five seconds on an idle machine.
+const UP_WITHIN: Duration = Duration::from_secs(180);
+/// The memory that the NodeManager offers to containers, in MiB.
+pub const MEMORY_MB: u32 = 4096;
+const RESOURCE_MANAGER: &str = "yarn.resourcemanager";
+const NODE_MANAGER: &str = "yarn.nodemanager";
+
+/// The two servers. Dropping this ends them and their containers.
+#[derive(Debug)]
+pub struct Yarn {
+    folder: PathBuf,
+    /// Name, web address and process of each.
+    servers: Vec<(&'static str, SocketAddr, Running)>,
+    api: Api,
+}
+
+impl Yarn {
+    /// Fetches the jars, starts both servers with their data in `folder`, and waits until the
+    /// NodeManager has registered.
+    ///
+    /// # Errors
+    /// No Java, no network for the first fetch, or a server does not come up.
+    pub async fn start(folder: &Path, say: &mut dyn FnMut(&str)) -> Outcome<Self> {
+        let java_home = java_home()?;
+        let mut class_path = vec![folder.join("conf")];
+        class_path.extend(jars::fetch(&listed(JARS), say)?);
+        let class_path = std::env::join_paths(class_path).map_err(|e| trouble(e.to_string()))?;
+        let [manager, node] = configure(folder)?;
+        let mut yarn = Self {
+            folder: folder.to_owned(),
+            servers: Vec::new(),
+            api: Api::new(Client::new(manager)),
+        };
+        for (name, class, address, nodes) in [
+            ("resourcemanager", "ResourceManager", manager, 0),
+            ("nodemanager", "NodeManager", node, 1),
+        ] {
+            say(&format!("starting YARN's {class}"));
+            let mut command = Command::new(java_home.join("bin/java"));
+            command
+                .arg(format!("-Djava.io.tmpdir={}", folder.display()))
+                .args(["-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
+                // Verification would load classes of jars that the list leaves out.
+                .arg("-XX:+UnlockDiagnosticVMOptions")
+                .arg("-XX:-BytecodeVerificationRemote")
+                .args(["--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp"])
+                .arg(&class_path)
+                .arg(format!("org.apache.hadoop.yarn.server.{name}.{class}"))
+                // Containers inherit it.
+                .env("JAVA_HOME", &java_home)
+                .process_group(0);
+            let mut running = Running::start(command, folder, name)?;
+            super::serving(class, &mut running, UP_WITHIN, async || {
+                let reply = yarn.api.get("/ws/v1/cluster/metrics").await;
+                let reply = reply.map_err(|error| error.to_string())?;
+                let is_up = reply.json()["clusterMetrics"]["activeNodes"] == nodes;
+                is_up.then_some(()).ok_or_else(|| reply.brief())
+            })
+            .await?;
+            yarn.servers.push((name, address, running));
+        }
+        Ok(yarn)
+    }
+
+    /// The folder for `HADOOP_CONF_DIR`.
+    #[must_use]
+    pub fn config_dir(&self) -> PathBuf {
+        self.folder.join("conf")
+    }
+
+    /// The ResourceManager's reports of all applications, oldest first.
+    ///
+    /// # Errors
+    /// It does not answer.
+    pub async fn applications(&self) -> Outcome<Vec<Value>> {
+        let reply = self.api.get("/ws/v1/cluster/apps").await?.expect(&[200])?;
+        let reports = reply.json()["apps"]["app"].as_array().cloned();
+        let mut reports = reports.unwrap_or_default();
+        reports.sort_by_key(|report| report["id"].to_string());
+        Ok(reports)
+    }
+
+    /// Kills an application, as `yarn application -kill` does.
+    ///
+    /// # Errors
+    /// The ResourceManager refuses.
+    pub async fn kill(&self, id: &str) -> Outcome<()> {
+        let path = format!("/ws/v1/cluster/apps/{id}/state?user.name=operator");
+        let mut call = Call::new(Method::PUT, path).header("content-type", "application/json");
+        call.body = r#"{"state": "KILLED"}"#.into();
+        self.api.call(call).await?.expect(&[200, 202]).map(drop)
+    }
+
+    /// The processes of containers.
+    #[must_use]
+    pub fn containers(&self) -> Vec<leftovers::Leftover> {
+        leftovers::of_folder(&self.folder.join("local/usercache"))
+    }
+
+    /// Lets both run on.
+    #[must_use]
+    pub fn keep(mut self) -> Vec<Kept> {
+        let keep = |(name, address, running)| Kept::new(name, format!("http://{address}"), running);
+        self.servers.drain(..).map(keep).collect()
+    }
+}
+
+impl Drop for Yarn {
+    fn drop(&mut self) {
+        if !self.servers.is_empty() {
+            self.servers.clear();
+            // Containers have sessions of their own and outlive the NodeManager.
+            leftovers::sweep(&self.folder.join("local"), Duration::from_secs(10));
+        }
+    }
+}
+
+/// The NodeManager starts containers with `$JAVA_HOME/bin/java`.
+fn java_home() -> Outcome<PathBuf> {
+    let missing = || trouble("YARN needs Java 17: apt-get install openjdk-17-jre-headless");
+    let java = super::java().ok_or_else(missing)?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut programs = std::env::split_paths(&path).map(|folder| folder.join(&java));
+    let program = programs.find(|program| program.is_file());
+    let program = fs::canonicalize(program.ok_or_else(missing)?)?;
+    let home = program.ancestors().nth(2).map(Path::to_owned);
+    home.ok_or_else(missing)
+}
+
+/// Writes the configuration. Returns the web addresses of ResourceManager and NodeManager.
+fn configure(folder: &Path) -> Outcome<[SocketAddr; 2]> {
+    let listeners = [
+        (RESOURCE_MANAGER, "webapp.address"),
+        (NODE_MANAGER, "webapp.address"),
+        (RESOURCE_MANAGER, "address"),
+        (RESOURCE_MANAGER, "scheduler.address"),
+        (RESOURCE_MANAGER, "resource-tracker.address"),
+        (RESOURCE_MANAGER, "admin.address"),
+        (NODE_MANAGER, "address"),
+        (NODE_MANAGER, "localizer.address"),
+    ];
+    let free = ports::free(listeners.len())?;
+    let address = |index: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, free[index]));
+    let path = |name: &str| folder.join(name).display().to_string();
+    let mut yarn = Vec::new();
+    let mut set = |prefix: &str, key: &str, value: &str| {
+        yarn.push((format!("{prefix}.{key}"), value.to_owned()));
+    };
+    for (index, (server, key)) in listeners.into_iter().enumerate() {
+        set(server, key, &address(index).to_string());
+    }
+    set(RESOURCE_MANAGER, "hostname", "127.0.0.1");
+    set(
+        RESOURCE_MANAGER,
+        "nodemanagers.heartbeat-interval-ms",
+        "250",
+    );
+    set("yarn.scheduler", "minimum-allocation-mb", "128");
+    set(NODE_MANAGER, "hostname", "127.0.0.1");
+    set(NODE_MANAGER, "local-dirs", &path("local"));
+    set(NODE_MANAGER, "log-dirs", &path("logs"));
+    set(NODE_MANAGER, "resource.memory-mb", &MEMORY_MB.to_string());
+    set(NODE_MANAGER, "container-monitor.enabled", "false");
+    set(NODE_MANAGER, "disk-health-checker.enable", "false");
+    let scheduler = [
+        ("root.queues", "default"),
+        ("root.default.capacity", "100"),
+        ("maximum-am-resource-percent", "1.0"),
+    ];
+    let scheduler = scheduler.map(|(key, value)| (format!("yarn.scheduler.capacity.{key}"), value));
+    let conf = folder.join("conf");
+    fs::create_dir_all(&conf)?;
+    for (name, text) in [
+        ("yarn-site.xml", site(&yarn)),
+        ("core-site.xml", site(&[("hadoop.tmp.dir", path("tmp"))])),
+        ("capacity-scheduler.xml", site(&scheduler)),
+        ("log4j.properties", LOG4J.to_owned()),
+    ] {
+        fs::write(conf.join(name), text)?;
+    }
+    Ok([address(0), address(1)])
+}

@@ -1,0 +1,183 @@
+//! Drivers in containers of a real ResourceManager and NodeManager.
+
+use super::{
+    SECRET, SPARK_SOON, assert_refused, begin_creation, lose_next_answer, options, python,
+    wait_for_report,
+};
+use doyen_tests::api::Api;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{create_spark_context, example_wheel};
+use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
+use doyen_tests::program::find_doyen;
+use doyen_tests::running::{Fault, send};
+use doyen_tests::services::yarn::Yarn;
+use doyen_tests::wait;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tempfile::TempDir;
+
+const QUICK_JVM: &str = "\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"";
+const SCALA_JOB: (&str, &str) = ("jar", "examples.WordCount");
+const PYTHON_JOB: (&str, &str) = ("wheel", "example_jobs.word_count.WordCountSparkSessionJob");
+
+struct Site {
+    api: Api,
+    _server: Cluster,
+    yarn: Yarn,
+    folder: TempDir,
+}
+
+impl Site {
+    async fn start() -> Option<Self> {
+        let python = python()?;
+        let job_api = JobApi::install(find_doyen(), &python).unwrap();
+        let folder = tempfile::Builder::new().prefix("doyen-yarn-").tempdir();
+        let folder = folder.unwrap();
+        let yarn = Yarn::start(folder.path(), &mut |_| ()).await.unwrap();
+        let settings = format!(
+            "spark.yarn.jars = \"local:{}/jars/*\"\nspark.yarn.stagingDir = \"file://{}/staging\"\n\
+             spark.yarn.tags = of-the-site\nspark.sql.shuffle.partitions = 2\n\
+             spark.yarn.am.waitTime = {}s\nspark.executor.instances = 1\n\
+             spark.yarn.appMasterEnv.SPARK_LOCAL_IP = 127.0.0.1\n\
+             spark.executorEnv.SPARK_LOCAL_IP = 127.0.0.1\nspark.driver.memory = 512m\n\
+             spark.driver.extraJavaOptions = {QUICK_JVM}\n\
+             spark.executor.extraJavaOptions = {QUICK_JVM}",
+            job_api.spark_home.display(),
+            folder.path().display(),
+            SPARK_SOON.as_secs(),
+        );
+        let mut options = options(&python, folder.path(), "yarn", &settings);
+        let conf = yarn.config_dir().display().to_string();
+        options.environment.push(("YARN_CONF_DIR".to_owned(), conf));
+        let server = Cluster::start(options).await.unwrap();
+        let api = server.api(0);
+        let jar = job_api.jar(SCALA_EXAMPLES).unwrap();
+        api.upload_jar("jar", jar).await.unwrap();
+        let wheel = example_wheel().unwrap();
+        api.upload_wheel("wheel", wheel).await.unwrap();
+        Some(Self {
+            api,
+            _server: server,
+            yarn,
+            folder,
+        })
+    }
+
+    async fn count_words(&self, context: &str, (binary, class): (&str, &str)) {
+        let config = json!({"input": {"strings": ["a b", "b"]}});
+        let job = self.api.start_job(context, binary, class, &config).await;
+        let report = self
+            .api
+            .wait_job(&job.unwrap(), "FINISHED", SPARK_SOON)
+            .await;
+        assert_eq!(report.unwrap()["result"], json!({"a": 1, "b": 2}));
+    }
+
+    /// Waits until the applications of a context are in these states, oldest first.
+    async fn wait_for_applications(&self, context: &str, states: &[&str]) -> Vec<Value> {
+        let what = format!("the applications of {context} are {states:?}");
+        let listed = wait::until(&what, SPARK_SOON, async || {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let mut all = self.yarn.applications().await.map_err(|e| e.to_string())?;
+            all.retain(|application| application["name"] == context);
+            let found: Vec<_> = all.iter().filter_map(|a| a["state"].as_str()).collect();
+            if found == states {
+                Ok(all)
+            } else {
+                Err(format!("{found:?}"))
+            }
+        });
+        listed.await.unwrap()
+    }
+
+    async fn delete(&self, context: &str) {
+        let deleted = self.api.delete_context(context).await.unwrap();
+        deleted.expect(&[200, 202]).unwrap();
+    }
+
+    async fn wait_until_nothing_runs(&self) {
+        let ended = wait::until("all containers end", SPARK_SOON, async || {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let left = self.yarn.containers();
+            left.first().map_or(Ok(()), |left| Err(left.to_string()))
+        });
+        ended.await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was_killed() {
+    let Some(site) = Site::start().await else {
+        return;
+    };
+    let flag = lose_next_answer(site.folder.path());
+    let created = create_spark_context(&site.api, "words", &[SECRET], SPARK_SOON);
+    created.await.unwrap();
+    assert!(!flag.exists());
+    site.count_words("words", SCALA_JOB).await;
+    site.count_words("words", PYTHON_JOB).await;
+
+    let application = &site.wait_for_applications("words", &["RUNNING"]).await[0];
+    let tags = application["applicationTags"].as_str().unwrap();
+    assert!(tags.contains("of-the-site"), "{tags}");
+    let processes = site.yarn.containers();
+    let shows = |text| {
+        processes
+            .iter()
+            .any(|process| process.command.contains(text))
+    };
+    assert!(
+        shows("ApplicationMaster") && !shows(SECRET.1),
+        "{processes:?}"
+    );
+
+    site.delete("words").await;
+    wait_for_report(&site.api, "words", &["FINISHED"]).await;
+    let application = &site.wait_for_applications("words", &["FINISHED"]).await[0];
+    assert_eq!(application["finalStatus"], "SUCCEEDED", "{application}");
+    site.wait_until_nothing_runs().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgotten() {
+    let Some(site) = Site::start().await else {
+        return;
+    };
+    let (api, name) = (&site.api, "supervised");
+    let queue = [("spark.yarn.queue", "nowhere")];
+    assert_refused(api, "queue", &queue, "unknown queue: nowhere").await;
+    let supervise = [("spark.driver.supervise", "true")];
+    let created = create_spark_context(api, name, &supervise, SPARK_SOON);
+    created.await.unwrap();
+
+    // It fits the node, but not beside the first context.
+    begin_creation(api, "large", &[("spark.driver.memory", "3g")]);
+    wait_for_report(api, "large", &["a container in YARN's queue"]).await;
+    site.delete("large").await;
+    site.wait_for_applications("large", &["KILLED"]).await;
+
+    let first = &site.wait_for_applications(name, &["RUNNING"]).await[0];
+    site.yarn.kill(first["id"].as_str().unwrap()).await.unwrap();
+    site.wait_for_applications(name, &["KILLED", "RUNNING"])
+        .await;
+    let context = wait_for_report(api, name, &["\"RUNNING\""]).await;
+    assert_eq!(context["attempt"], 2, "{context}");
+
+    // The driver cannot report this end: it dies together with its JVM.
+    let mut processes = site.yarn.containers();
+    processes.retain(|p| p.command.contains("ApplicationMaster") || p.command.contains(" driver "));
+    for fault in [Fault::Stop, Fault::Kill] {
+        for process in &processes {
+            // A shell around the JVM may have ended with it.
+            let _ = send(process.pid, fault);
+        }
+    }
+    let states = ["KILLED", "FAILED", "RUNNING"];
+    site.wait_for_applications(name, &states).await;
+    let context = wait_for_report(api, name, &["\"RUNNING\""]).await;
+    assert_eq!(context["attempt"], 3, "{context}");
+    site.count_words(name, SCALA_JOB).await;
+
+    site.delete(name).await;
+    site.wait_until_nothing_runs().await;
+}
