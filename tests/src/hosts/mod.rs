@@ -1,8 +1,8 @@
 //! Several hosts on one machine: network namespaces with addresses, machine ids and cables of their
 //! own, behind one switch that cuts, loses and refuses what goes from one to another.
 //!
-//! They share disk, clock and processes. The machine itself reaches every host, whatever is cut: it
-//! is where clients live. Needs root and `ip`; `nft` is fetched when it is missing.
+//! They share disk, clock and processes. The machine itself, where clients live, reaches every host
+//! that has power. Needs root and `ip`; `nft` is fetched when it is missing.
 
 mod detour;
 mod rules;
@@ -80,6 +80,8 @@ pub struct Network {
     hosts: Vec<Host>,
     ways: Ways,
     detours: Vec<Detour>,
+    /// Hosts without power.
+    unplugged: Vec<usize>,
     nft: Tool,
     /// Held as long as the network is used; the system frees it, however this program ends.
     _lock: File,
@@ -107,6 +109,7 @@ impl Network {
             hosts: hosts.collect(),
             ways: Ways::default(),
             detours: Vec::new(),
+            unplugged: Vec::new(),
             nft,
             _lock: lock,
         };
@@ -203,12 +206,15 @@ impl Network {
         Ok(())
     }
 
-    /// Everything goes through again, at once.
+    /// Everything goes through again, at once, and all hosts have power.
     ///
     /// # Errors
-    /// `nft` fails.
+    /// `nft` or `ip` fails.
     pub fn heal(&mut self) -> Outcome<()> {
         self.detours.clear();
+        for host in self.unplugged.drain(..) {
+            ip(&format!("link set {} up", self.hosts[host].name()))?;
+        }
         self.change(|ways| *ways = Ways::default())
     }
 
@@ -220,12 +226,13 @@ impl Network {
         processes(self.hosts[host].name())
     }
 
-    /// The power of a host fails: nobody hears of it any more, then all that runs there dies.
+    /// The power of a host fails: all that runs there dies, and nobody is told, not even clients.
     ///
     /// # Errors
-    /// `nft` or `ip` fails.
+    /// `ip` fails.
     pub fn power_off(&mut self, host: usize) -> Outcome<()> {
-        self.around(host, Way::Cut)?;
+        ip(&format!("link set {} down", self.hosts[host].name()))?;
+        self.unplugged.push(host);
         kill_all(self.hosts[host].name())
     }
 
