@@ -5,15 +5,18 @@
 
 mod figures;
 mod orders;
+mod stream;
 
 pub use figures::{Summary, gap_ms, longest_silence_ms, millis, sum_up};
-pub use orders::{Account, Orders};
+pub use orders::{Account, ORDERS, ORDERS_SOURCE, Orders};
+pub use stream::Stream;
 
 use crate::api::Api;
 use crate::http::{Client, Reply};
 use crate::{Outcome, trouble};
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
@@ -62,6 +65,12 @@ impl Sample {
     #[must_use]
     pub fn took(&self) -> Duration {
         self.done.duration_since(self.sent)
+    }
+
+    /// Whether it was in flight at some moment of this time.
+    #[must_use]
+    pub fn overlaps(&self, time: &Range<Instant>) -> bool {
+        self.sent < time.end && self.done >= time.start
     }
 }
 

@@ -1,9 +1,11 @@
-//! A site as in production: servers on hosts of their own, ZooKeeper and HDFS on others.
+//! A site as in production: servers on hosts of their own, ZooKeeper, HDFS and Spark on others.
 
 mod fault;
 mod history;
+mod spark;
 
 pub use fault::{Fault, Past, Who};
+pub use spark::SparkCluster;
 
 use crate::cluster::{Cluster, Options};
 use crate::hosts::Network;
@@ -13,6 +15,9 @@ use crate::services::zookeeper::{self, ZooKeeper};
 use crate::{Outcome, ports};
 use std::net::Ipv4Addr;
 
+/// The hosts of Spark's master and of two workers.
+const SPARK_HOSTS: usize = 3;
+
 /// Everything of it; what uses another part ends before that.
 #[derive(Debug)]
 pub struct Site {
@@ -20,24 +25,28 @@ pub struct Site {
     pub cluster: Cluster,
     /// ZooKeeper's servers, on the hosts after those.
     pub zookeeper: ZooKeeper,
-    /// Where binaries are, on the last host; else files that all servers share.
+    /// Where binaries are, on the next host; else files that all servers share.
     pub hdfs: Option<Hdfs>,
+    /// Spark for cluster mode: a master and two workers, on the last hosts.
+    pub spark: Option<SparkCluster>,
     /// The hosts.
     pub network: Network,
 }
 
 impl Site {
     /// Starts ZooKeeper, HDFS if it is wanted, then the servers, each on a host of a new network, and
-    /// waits until all are Up.
+    /// waits until all are Up. If `options` name a Python, the site has a Spark cluster too.
     ///
     /// # Errors
     /// The machine allows no namespaces, has no Java, or something does not come up.
     pub async fn start(mut options: Options, zookeepers: usize, with_hdfs: bool) -> Outcome<Self> {
         let servers = options.servers;
-        let hosts = u8::try_from(servers + zookeepers + usize::from(with_hdfs));
+        let spark_hosts = options.python.as_ref().map_or(0, |_| SPARK_HOSTS);
+        let hosts = u8::try_from(servers + zookeepers + usize::from(with_hdfs) + spark_hosts);
         let network = Network::create(hosts.unwrap_or(u8::MAX))?;
         let (of_servers, others) = network.hosts().split_at(servers);
-        let (of_zookeeper, of_hdfs) = others.split_at(zookeepers);
+        let (of_zookeeper, others) = others.split_at(zookeepers);
+        let (of_hdfs, of_spark) = others.split_at(usize::from(with_hdfs));
         let wanted = zookeeper::Options {
             servers: zookeepers,
             hosts: of_zookeeper.to_vec(),
@@ -55,6 +64,13 @@ impl Site {
             options.use_hdfs(&started);
             hdfs = Some(started);
         }
+        let mut spark = None;
+        if let (Some(python), [master, workers @ ..]) = (&options.python, of_spark) {
+            let started = SparkCluster::start(python, master, workers).await?;
+            let (master, settings) = (started.address(), started.settings());
+            options.extra += &format!("{settings}spark.master = \"{master}\"\n");
+            spark = Some(started);
+        }
         options.hosts = of_servers.to_vec();
         options.use_zookeeper(&zookeeper.connection_string());
         let cluster = Cluster::start(options).await?;
@@ -62,6 +78,7 @@ impl Site {
             cluster,
             zookeeper,
             hdfs,
+            spark,
             network,
         })
     }

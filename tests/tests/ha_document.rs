@@ -1,13 +1,15 @@
 //! The site of the book's page "Several hosts", followed to the letter, and broken piece by piece
 //! while a customer gives jobs to its proxy.
 
+mod cluster_mode;
+
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{SOON, prepare_spark_context};
 use doyen_tests::hosts::{self, Network, Way};
 use doyen_tests::http::Client;
 use doyen_tests::load::{Orders, sum_up};
 use doyen_tests::program::{root, spark_python};
-use doyen_tests::running::{Fault, send};
+use doyen_tests::running::{Fault, send, tail};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::hdfs::{self, Hdfs, Node};
 use doyen_tests::services::monit::{self, Monit};
@@ -43,7 +45,13 @@ struct Site {
 }
 
 impl Site {
-    async fn start(network: Network, python: Option<PathBuf>) -> Self {
+    /// Without a `master`, one is started if there is a Python. `extra` is further configuration.
+    async fn start(
+        network: Network,
+        python: Option<PathBuf>,
+        master: Option<&str>,
+        extra: &str,
+    ) -> Self {
         let folder = tempfile::Builder::new().prefix("doyen-ha-").tempdir();
         let folder = folder.unwrap();
         let options = zookeeper::Options {
@@ -58,11 +66,11 @@ impl Site {
         };
         let hdfs = Hdfs::start(options, &mut |_| ()).await.unwrap();
         let mut spark = None;
-        if let Some(python) = &python {
+        if let (Some(python), None) = (&python, master) {
             let started = Standalone::start(python, network.host(5), folder.path()).await;
             spark = Some(started.unwrap());
         }
-        let master = spark.as_ref().map_or("local[1]", Standalone::address);
+        let master = master.unwrap_or(spark.as_ref().map_or("local[1]", Standalone::address));
         let python = python.unwrap_or_default();
         let mut monits = Vec::new();
         for index in 0..2 {
@@ -82,12 +90,11 @@ impl Site {
                 .replace("/tmp/spark-jobserver", &in_folder(&own, "cache"))
                 .replace("/var/lib/doyen", &in_folder(&own, "data"));
             let file = own.join("1.conf");
-            fs::write(&file, text).unwrap();
+            fs::write(&file, text + extra).unwrap();
             // The port that the page names.
             let shipped = monit::shipped(&own, &file, 8090).unwrap();
             fs::write(own.join("conf.d/doyen"), shipped).unwrap();
-            let monit = Monit::start(network.host(index), &own, &mut |_| ()).await;
-            monits.push(monit.unwrap());
+            monits.push(start_monit(&network, folder.path(), index).await);
         }
         let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
         let servers = [0, 1].map(|index| SocketAddr::from((network.host(index).address(), 8090)));
@@ -137,10 +144,7 @@ impl Site {
                 .position(|one| oldest.as_ref().is_some_and(|oldest| oldest.address == *one));
             index.ok_or_else(|| format!("the oldest is {oldest:?}"))
         });
-        match up.await {
-            Ok(oldest) => oldest,
-            Err(error) => panic!("{error}\n{}\n---\n{}", self.log(0), self.log(1)),
-        }
+        up.await.unwrap()
     }
 
     /// Waits until monit has started a server in place of this one.
@@ -179,15 +183,36 @@ impl Site {
     }
 }
 
+impl Drop for Site {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for index in 0..2 {
+                eprintln!("--- server {index}\n{}", tail(&self.log(index), 40));
+            }
+        }
+    }
+}
+
+async fn start_monit(network: &Network, folder: &Path, index: usize) -> Monit {
+    let own = folder.join(format!("host-{index}"));
+    let monit = Monit::start(network.host(index), &own, &mut |_| ()).await;
+    monit.unwrap()
+}
+
+/// The page's first block of HOCON below a heading.
+fn hocon_after(heading: &str) -> String {
+    let page = fs::read_to_string(root().join(PAGE)).unwrap();
+    let (_, rest) = page.split_once(heading).unwrap();
+    let (_, rest) = rest.split_once("```hocon\n").unwrap();
+    rest.split_once("```").unwrap().0.to_owned()
+}
+
 fn in_folder(folder: &Path, name: &str) -> String {
     folder.join(name).display().to_string()
 }
 
 /// The page's file for a server, with the addresses of these hosts and these places.
 fn config(network: &Network, index: usize, places: &[(&str, String)]) -> String {
-    let page = fs::read_to_string(root().join(PAGE)).unwrap();
-    let (_, rest) = page.split_once("```hocon\n").unwrap();
-    let (file, _) = rest.split_once("```").unwrap();
     let address = |index: usize| network.host(index).address().to_string();
     let own = format!("hostname = \"{}\"", address(index));
     let addresses = [
@@ -195,7 +220,7 @@ fn config(network: &Network, index: usize, places: &[(&str, String)]) -> String 
         ("10.0.0.11", address(0)),
         ("10.0.0.12", address(1)),
     ];
-    let mut text = file.to_owned();
+    let mut text = hocon_after("## Configuration");
     for (of_page, here) in addresses.iter().chain(places) {
         assert!(text.contains(of_page), "the page has no `{of_page}`");
         text = text.replace(of_page, here);
@@ -217,7 +242,7 @@ async fn callers_of_the_documents_site_notice_nothing_whatever_breaks() {
     }
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());
-    let mut site = Site::start(network, python).await;
+    let mut site = Site::start(network, python, None, "").await;
     site.all_up().await;
     now("all up");
     let proxy = Api::new(Client::new(site.proxy.address()));
@@ -268,5 +293,4 @@ async fn callers_of_the_documents_site_notice_nothing_whatever_breaks() {
     let summary = sum_up(&account.samples);
     assert_eq!(summary.failed, 0, "{summary:#?}");
     assert_eq!((account.lost, account.doubled), (vec![], vec![]));
-    drop(site.monits);
 }

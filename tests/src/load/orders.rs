@@ -5,7 +5,9 @@
 use super::{Kind, Load, Sample, timed};
 use crate::Outcome;
 use crate::api::{Api, path};
+use crate::fixtures::create_spark_context;
 use crate::http::{Call, Client};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
@@ -14,7 +16,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The context and the binary of all orders.
-const NAME: &str = "orders";
+pub const ORDERS: &str = "orders";
+/// The Scala jobs for [`Orders::start_on_spark`].
+pub const ORDERS_SOURCE: &str = "tests/jobs/Orders.scala";
+/// A driver's JVM starts on a busy machine.
+const SPARK_WITHIN: Duration = Duration::from_secs(360);
 const KEY: &str = "idempotency-key";
 
 /// Orders that are being given.
@@ -33,7 +39,7 @@ pub struct Account {
     pub samples: Vec<Sample>,
     /// Jobs that were accepted and did not run to their end.
     pub lost: Vec<String>,
-    /// Orders that ran more than once.
+    /// Orders that became several jobs, or ran more often than their job had attempts.
     pub doubled: Vec<String>,
 }
 
@@ -48,21 +54,55 @@ impl Orders {
         let ledger = folder.join("ledger");
         let note = format!("echo \"$1 $DOYEN_JOB\" >>'{}'", ledger.display());
         let job = format!("#!/bin/sh\n{note}\necho true >&3\n");
-        api.upload_executable(NAME, job).await?;
-        api.create_process_context(NAME).await?;
+        api.upload_executable(ORDERS, job).await?;
+        api.create_process_context(ORDERS).await?;
+        Ok(Self::give(api, ledger, every, |order| {
+            (order.to_owned(), String::new())
+        }))
+    }
+
+    /// The same with Scala jobs, in a Spark context with the servers' default settings. `jar` is
+    /// compiled from [`ORDERS_SOURCE`].
+    ///
+    /// # Errors
+    /// The jar is refused, or the context does not start.
+    pub async fn start_on_spark(
+        proxy: SocketAddr,
+        folder: &Path,
+        every: Duration,
+        jar: Vec<u8>,
+    ) -> Outcome<Self> {
+        let api = Api::new(Client::new(proxy));
+        let ledger = folder.join("ledger");
+        api.upload_jar(ORDERS, jar).await?;
+        create_spark_context(&api, ORDERS, &[], SPARK_WITHIN).await?;
+        Ok(Self::give(api, ledger.clone(), every, move |order| {
+            let config = json!({"order": order, "ledger": ledger});
+            ("orders.Order".to_owned(), config.to_string())
+        }))
+    }
+
+    /// `job` gives the main class and the configuration of an order.
+    fn give(
+        api: Api,
+        ledger: PathBuf,
+        every: Duration,
+        job: impl Fn(&str) -> (String, String) + Send + 'static,
+    ) -> Self {
         let mut load = Load::idle();
         let start = Instant::now();
         let client = api.clone();
         load.call_often(start, every, move |number| {
             let order = format!("order-{number}");
-            let query = [("cp", NAME), ("mainClass", &order), ("context", NAME)];
-            let call = Call::post(path("/jobs", &query), "").header(KEY, &order);
+            let (class, config) = job(&order);
+            let query = [("cp", ORDERS), ("mainClass", &class), ("context", ORDERS)];
+            let call = Call::post(path("/jobs", &query), config).header(KEY, &order);
             send(&client, Kind::Submit, &[202], call)
         });
         let client = api.clone();
         load.call_often(start + every / 3, every, move |number| {
             let query = [("doyen.engine", "process")];
-            let call = Call::post(path(&format!("/contexts/{NAME}"), &query), "");
+            let call = Call::post(path(&format!("/contexts/{ORDERS}"), &query), "");
             let call = call.header(KEY, format!("again-{number}"));
             send(&client, Kind::Deciding, &[400], call)
         });
@@ -71,14 +111,14 @@ impl Orders {
                 &api,
                 Kind::Read,
                 &[200],
-                Call::get(format!("/contexts/{NAME}")),
+                Call::get(format!("/contexts/{ORDERS}")),
             )
         });
-        Ok(Self {
+        Self {
             load,
             ledger,
             finished: BTreeSet::new(),
-        })
+        }
     }
 
     /// The calls so far.
@@ -136,12 +176,16 @@ async fn account(
     let accepted = samples.iter().filter_map(|sample| sample.job.as_deref());
     let never = accepted.filter(|job| !ran.contains(job));
     lost.extend(never.map(|job| format!("job {job} is finished and never ran")));
-    runs.retain(|_, jobs| jobs.len() > 1);
-    let doubled = runs
-        .iter()
-        .map(|(order, jobs)| format!("{order}: {jobs:?}"));
+    let mut doubled = Vec::new();
+    for (order, jobs) in runs.iter().filter(|(_, jobs)| jobs.len() > 1) {
+        // A job that was running when its context restarted runs again, under its id.
+        let attempts = server.job(jobs[0]).await?["attempt"].as_u64().unwrap_or(1);
+        if jobs.iter().any(|job| *job != jobs[0]) || jobs.len() as u64 > attempts {
+            doubled.push(format!("{order}: {jobs:?}"));
+        }
+    }
     Ok(Account {
-        doubled: doubled.collect(),
+        doubled,
         samples,
         lost,
     })

@@ -6,7 +6,7 @@ use crate::events::Event;
 use crate::hosts::{Delay, Way};
 use crate::running::Fault as Signal;
 use crate::services::hdfs::{Hdfs, Node};
-use crate::{Outcome, trouble};
+use crate::{Outcome, procfs, trouble};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -47,6 +47,10 @@ pub enum Fault {
     ZooKeeper(usize),
     /// SIGKILL of the NameNode.
     NameNode,
+    /// SIGKILL of all servers.
+    KillAll,
+    /// The power fails on the host of the Spark worker that runs a driver.
+    PowerOffWorker,
 }
 
 /// Whom it hits.
@@ -88,7 +92,7 @@ impl Fault {
             | Self::Refused(who)
             | Self::Lossy(who, _)
             | Self::Late(who) => Some(who),
-            Self::ZooKeeper(_) | Self::NameNode => None,
+            Self::ZooKeeper(_) | Self::NameNode | Self::KillAll | Self::PowerOffWorker => None,
         }
     }
 }
@@ -100,22 +104,34 @@ impl Site {
     /// # Errors
     /// Not all come back in time.
     pub async fn suffer(&mut self, fault: Fault, lasts: Duration) -> Outcome<Past> {
-        let server = match fault.who() {
+        let host = match fault.who() {
             Some(Who::Server(index)) => index,
             Some(Who::Holder) => self.cluster.holder().await?,
             Some(Who::WithoutDriver) => self.without_driver()?,
+            None if fault == Fault::PowerOffWorker => self.worker_with_driver()?,
             None => 0,
         };
         let from = Instant::now();
-        self.begin(fault, server).await?;
+        self.begin(fault, host).await?;
         let mut ended = self.cluster.look_after(lasts).await?;
         match fault {
-            Fault::Kill(_) => self.cluster.start_server(server)?,
+            Fault::Kill(_) => self.cluster.start_server(host)?,
+            Fault::KillAll => {
+                for index in 0..self.cluster.len() {
+                    self.cluster.start_server(index)?;
+                }
+            }
+            Fault::PowerOffWorker => {
+                self.network.heal()?;
+                if let Some(spark) = &mut self.spark {
+                    spark.restart_worker(self.network.host(host)).await?;
+                }
+            }
             Fault::PowerOff(_) => {
                 self.network.heal()?;
-                self.cluster.start_server(server)?;
+                self.cluster.start_server(host)?;
             }
-            Fault::Stop(_) => self.cluster.fault(server, Signal::Continue)?,
+            Fault::Stop(_) => self.cluster.fault(host, Signal::Continue)?,
             Fault::ZooKeeper(index) => self.zookeeper.restart(index)?,
             Fault::NameNode => self.hdfs()?.restart(Node::Name(0))?,
             _ => self.network.heal()?,
@@ -148,27 +164,48 @@ impl Site {
         Err(trouble("drivers run on every server's host"))
     }
 
-    async fn begin(&mut self, fault: Fault, server: usize) -> Outcome<()> {
-        let servers = self.cluster.len();
-        let other = (server + 1) % servers;
-        match fault {
-            Fault::Kill(_) => self.cluster.kill(server).await.map(drop),
-            Fault::PowerOff(_) => {
-                self.network.power_off(server)?;
-                self.cluster.reap(server, DEAD_WITHIN).await.map(drop)
+    fn worker_with_driver(&self) -> Outcome<usize> {
+        let is_driver = |pid: &u32| {
+            procfs::arguments(*pid)
+                .get(1)
+                .is_some_and(|v| v == "driver")
+        };
+        for host in self.cluster.len()..self.network.hosts().len() {
+            if self.network.processes(host)?.iter().any(is_driver) {
+                return Ok(host);
             }
-            Fault::Stop(_) => self.cluster.fault(server, Signal::Stop),
-            Fault::Alone(_) => self.network.around(server, Way::Cut),
+        }
+        Err(trouble("no driver runs on a Spark worker"))
+    }
+
+    async fn begin(&mut self, fault: Fault, host: usize) -> Outcome<()> {
+        let servers = self.cluster.len();
+        let other = (host + 1) % servers;
+        match fault {
+            Fault::Kill(_) => self.cluster.kill(host).await.map(drop),
+            Fault::PowerOff(_) => {
+                self.network.power_off(host)?;
+                self.cluster.reap(host, DEAD_WITHIN).await.map(drop)
+            }
+            Fault::KillAll => {
+                for index in 0..servers {
+                    self.cluster.kill(index).await?;
+                }
+                Ok(())
+            }
+            Fault::PowerOffWorker => self.network.power_off(host),
+            Fault::Stop(_) => self.cluster.fault(host, Signal::Stop),
+            Fault::Alone(_) => self.network.around(host, Way::Cut),
             Fault::NoStore(_) => {
                 let zookeepers = servers..servers + self.zookeeper.servers().len();
-                let mut cuts = zookeepers.map(|one| self.network.between(server, one, Way::Cut));
+                let mut cuts = zookeepers.map(|one| self.network.between(host, one, Way::Cut));
                 cuts.try_for_each(|cut| cut)
             }
-            Fault::Apart(_) => self.network.between(server, other, Way::Cut),
-            Fault::Mute(_) => self.network.one_way(server, other, Way::Cut),
-            Fault::Refused(_) => self.network.one_way(server, other, Way::Refusing),
-            Fault::Lossy(_, percent) => self.network.around(server, Way::Lossy(percent)),
-            Fault::Late(_) => self.network.slow(server, LATE),
+            Fault::Apart(_) => self.network.between(host, other, Way::Cut),
+            Fault::Mute(_) => self.network.one_way(host, other, Way::Cut),
+            Fault::Refused(_) => self.network.one_way(host, other, Way::Refusing),
+            Fault::Lossy(_, percent) => self.network.around(host, Way::Lossy(percent)),
+            Fault::Late(_) => self.network.slow(host, LATE),
             Fault::ZooKeeper(index) => {
                 self.zookeeper.kill(index);
                 Ok(())
@@ -237,6 +274,8 @@ impl fmt::Display for Fault {
             Self::Late(who) => write!(f, "{who} far away: its packets are late"),
             Self::ZooKeeper(index) => write!(f, "ZooKeeper server {index} killed"),
             Self::NameNode => write!(f, "the NameNode killed"),
+            Self::KillAll => write!(f, "all servers killed"),
+            Self::PowerOffWorker => write!(f, "the Spark worker with the driver powered off"),
         }
     }
 }

@@ -2,27 +2,20 @@
 
 mod plan;
 mod report;
+mod scene;
 
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict, bench};
 use clap::Args;
 use doyen_tests::Outcome;
-use doyen_tests::cluster::Options as ClusterOptions;
-use doyen_tests::load::{Account, Orders, Sample, longest_silence_ms, sum_up};
+use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
 use doyen_tests::program::{build_doyen, target};
-use doyen_tests::site::{Past, Site};
-use plan::{Plan, SERVERS, ZOOKEEPERS};
+use doyen_tests::site::Past;
+use plan::{Plan, SERVERS};
+use scene::Scene;
 use serde_json::{Map, Value};
 use std::fs;
 use std::time::{Duration, Instant};
-
-/// Each of three kinds of calls so often.
-const EVERY: Duration = Duration::from_millis(100);
-/// What was accepted is done after this, at the latest.
-const DONE_WITHIN: Duration = Duration::from_secs(60);
-/// Short times, so that splits are decided often.
-const SETTINGS: &str = "custom-downing.stable-after = 8s\ndoyen.times.detection = 3s\n\
-                        spark.jobserver.max-jobs-per-context = 2000";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
@@ -34,6 +27,10 @@ pub(crate) struct Options {
     /// Which faults; the same seed gives the same.
     #[arg(long, default_value_t = 0)]
     seed: u64,
+    /// Add Spark in cluster mode, with Scala jobs and a stream in a supervised context. Also kills
+    /// all servers at once, and powers off the driver's host.
+    #[arg(long)]
+    cluster_mode: bool,
 }
 
 /// # Errors
@@ -42,27 +39,21 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let step = Step::begin("build doyen");
     let program = build_doyen(options.common.profile.into())?;
     step.done("");
-    let mut wanted = ClusterOptions::new(&program, SERVERS);
-    SETTINGS.clone_into(&mut wanted.extra);
-    let site = Site::start(wanted, ZOOKEEPERS, true);
-    let mut site = say::step("start three servers, three of ZooKeeper, and HDFS", site).await?;
-    let proxy = site.proxy().await?;
-    let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY).await?;
+    let mut scene = Scene::start(&program, options.cluster_mode).await?;
     let start = Instant::now();
     let step = Step::begin(format!("{} minutes of faults", options.minutes));
     let (mut past, mut stuck) = (Vec::new(), None);
-    for turn in Plan::new(options.seed) {
+    for turn in Plan::new(options.seed, options.cluster_mode) {
         if start.elapsed() > Duration::from_secs(options.minutes * 60) {
             break;
         }
-        let fault = match site.suffer(turn.fault, turn.lasts).await {
+        let fault = match scene.suffer(turn).await {
             Ok(fault) => fault,
             Err(error) => {
                 stuck = Some(format!("after {}: {error}", turn.fault));
                 break;
             }
         };
-        tokio::time::sleep(turn.rest).await;
         let took = fault.up.duration_since(fault.over).as_secs_f64();
         let at = fault.from.duration_since(start).as_secs_f64();
         say::note(format!(
@@ -71,7 +62,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         ));
         past.push(fault);
     }
-    let account = orders.finish(&site.cluster.api(0), DONE_WITHIN).await?;
+    let (site, account) = scene.finish().await?;
     step.done(format!("{} faults", past.len()));
     let mut wrong = site.double_holders()?;
     let (mut result, doubles) = (lines(start, &past, &account), wrong.len());

@@ -17,16 +17,22 @@ pub(super) struct Turn {
 }
 
 /// Turns without end.
-pub(super) struct Plan(SplitMix64);
+pub(super) struct Plan {
+    random: SplitMix64,
+    is_cluster_mode: bool,
+}
 
 impl Plan {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self(SplitMix64(seed))
+    pub(super) const fn new(seed: u64, is_cluster_mode: bool) -> Self {
+        Self {
+            random: SplitMix64(seed),
+            is_cluster_mode,
+        }
     }
 
     /// A number below this (the bias of the remainder is of no matter here).
     fn below(&mut self, bound: u64) -> u64 {
-        self.0.next() % bound
+        self.random.next() % bound
     }
 
     fn index(&mut self, bound: usize) -> usize {
@@ -48,7 +54,7 @@ impl Iterator for Plan {
 
     fn next(&mut self) -> Option<Turn> {
         let who = self.who();
-        let fault = match self.below(13) {
+        let fault = match self.below(if self.is_cluster_mode { 18 } else { 13 }) {
             0 | 1 => Fault::Kill(who),
             2 => Fault::Stop(who),
             3 => Fault::Alone(who),
@@ -60,7 +66,10 @@ impl Iterator for Plan {
             9 => Fault::PowerOff(Who::WithoutDriver),
             10 => Fault::Late(who),
             11 => Fault::NameNode,
-            _ => Fault::ZooKeeper(self.index(ZOOKEEPERS)),
+            12 => Fault::ZooKeeper(self.index(ZOOKEEPERS)),
+            13 => Fault::PowerOff(Who::Holder),
+            14 | 15 => Fault::KillAll,
+            _ => Fault::PowerOffWorker,
         };
         // One in six lasts beyond `stable-after`, so that somebody is left out.
         let lasts = match self.below(6) {
@@ -82,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_seed_gives_its_plan_and_every_kind_of_fault_comes() {
-        let plan = |seed| Plan::new(seed).take(200).collect::<Vec<_>>();
+        let plan = |seed| Plan::new(seed, false).take(200).collect::<Vec<_>>();
         assert_eq!(plan(7), plan(7));
         assert_ne!(plan(7), plan(8));
         let kinds = plan(7)
@@ -93,5 +102,15 @@ mod tests {
             });
         let kinds: BTreeSet<String> = kinds.collect();
         assert!(kinds.len() >= 12, "{kinds:?}");
+    }
+
+    #[test]
+    fn only_cluster_mode_loses_the_drivers_host_or_all_servers() {
+        for is_cluster_mode in [false, true] {
+            for fault in [Fault::PowerOffWorker, Fault::KillAll] {
+                let mut turns = Plan::new(7, is_cluster_mode).take(200);
+                assert_eq!(turns.any(|turn| turn.fault == fault), is_cluster_mode);
+            }
+        }
     }
 }

@@ -1,0 +1,106 @@
+//! The site under test with its customer, in client mode or with Spark in cluster mode.
+
+use super::plan::{SERVERS, Turn, ZOOKEEPERS};
+use crate::{python, say};
+use doyen_tests::api::Api;
+use doyen_tests::cluster::Options;
+use doyen_tests::http::Client;
+use doyen_tests::jvm::JobApi;
+use doyen_tests::load::{Account, ORDERS_SOURCE, Orders, Stream};
+use doyen_tests::services::haproxy::HaProxy;
+use doyen_tests::site::{Fault, Past, Site};
+use doyen_tests::{Outcome, wait};
+use std::ops::Range;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// Each of three kinds of calls so often.
+const EVERY: Duration = Duration::from_millis(100);
+const EVERY_ON_SPARK: Duration = Duration::from_millis(500);
+/// What was accepted is done after this, at the latest.
+const DONE_WITHIN: Duration = Duration::from_secs(60);
+/// The lease, the master's timeout for a worker, and the start of two JVMs.
+const RESTARTED_WITHIN: Duration = Duration::from_secs(300);
+/// Short times, so that splits are decided often.
+const SETTINGS: &str = "custom-downing.stable-after = 8s\ndoyen.times.detection = 3s\n\
+                        spark.jobserver.max-jobs-per-context = 2000\n";
+const CLUSTER_MODE: &str = "spark.submit.deployMode = cluster\n\
+                            spark.context-settings.spark.driver.supervise = true\n\
+                            spark.context-settings.doyen.restart.lease = 20s\n";
+
+/// What ends first stands first.
+pub(super) struct Scene {
+    orders: Orders,
+    stream: Option<Stream>,
+    /// The times in which no server ran, so that calls had to fail.
+    outages: Vec<Range<Instant>>,
+    proxy: HaProxy,
+    site: Site,
+}
+
+impl Scene {
+    pub(super) async fn start(program: &Path, is_cluster_mode: bool) -> Outcome<Self> {
+        let mut options = Options::new(program, SERVERS);
+        SETTINGS.clone_into(&mut options.extra);
+        let mut jar = None;
+        if is_cluster_mode {
+            let python = python::spark_python()?;
+            let compile = async { JobApi::install(program, &python)?.jar(ORDERS_SOURCE) };
+            jar = Some(say::step("compile the Scala jobs", compile).await?);
+            options.use_spark(&python)?;
+            options.extra.push_str(CLUSTER_MODE);
+        }
+        let site = Site::start(options, ZOOKEEPERS, true);
+        let site = say::step("start the site", site).await?;
+        let proxy = site.proxy().await?;
+        let (address, folder) = (proxy.address(), site.cluster.path());
+        let (orders, stream) = match jar {
+            None => (Orders::start(address, folder, EVERY).await?, None),
+            Some(jar) => {
+                let orders = Orders::start_on_spark(address, folder, EVERY_ON_SPARK, jar);
+                let orders = say::step("start a context on a worker", orders).await?;
+                let stream = Stream::start(&site.cluster.api(0), folder).await?;
+                stream.next_batch(RESTARTED_WITHIN).await?;
+                (orders, Some(stream))
+            }
+        };
+        Ok(Self {
+            orders,
+            stream,
+            outages: Vec::new(),
+            proxy,
+            site,
+        })
+    }
+
+    /// One fault, until the servers are back, the stream goes on, and the turn's rest is over.
+    pub(super) async fn suffer(&mut self, turn: Turn) -> Outcome<Past> {
+        let mut past = self.site.suffer(turn.fault, turn.lasts).await?;
+        if turn.fault == Fault::KillAll {
+            let proxy = Api::new(Client::new(self.proxy.address()));
+            let ready = async || proxy.ready().await;
+            wait::until("the proxy knows a server", DONE_WITHIN, ready).await?;
+            self.outages.push(past.from..Instant::now());
+        }
+        if let Some(stream) = &self.stream {
+            stream.next_batch(RESTARTED_WITHIN).await?;
+        }
+        if turn.fault == Fault::PowerOffWorker {
+            past.up = Instant::now();
+        }
+        tokio::time::sleep(turn.rest).await;
+        Ok(past)
+    }
+
+    /// Accounts for all jobs. Calls that failed while no server ran are left out.
+    pub(super) async fn finish(self) -> Outcome<(Site, Account)> {
+        let server = self.site.cluster.api(0);
+        let mut account = self.orders.finish(&server, DONE_WITHIN).await?;
+        account.samples.retain(|sample| {
+            sample.failure.is_none() || !self.outages.iter().any(|time| sample.overlaps(time))
+        });
+        let overlaps = self.stream.iter().flat_map(Stream::overlaps);
+        account.doubled.extend(overlaps);
+        Ok((self.site, account))
+    }
+}
