@@ -108,9 +108,12 @@ impl Oracle for BoundedResources {
                     Output::Effect(effect) => {
                         counts.effects += 1;
                         if let Some(life) = facts.last_at_node(*node) {
-                            // The holder paces the kills that it requests of others; the network may not.
+                            // Two holders may request the same of another server, and the network
+                            // may bunch requests. A doubled launch or kill is harmless (E2, E5).
                             let is_agent = facts.holder().is_some_and(|one| *one != life.identity);
-                            if is_agent && matches!(effect, Effect::Kill { .. }) {
+                            if is_agent
+                                && matches!(effect, Effect::Kill { .. } | Effect::Launch { .. })
+                            {
                                 return Ok(());
                             }
                             return self.repeats.wants(at, life, effect);
