@@ -45,13 +45,11 @@ pub(super) fn from_jdbc(context: &mut Context<'_>, converted: PostgresUrl) -> Po
     options
 }
 
-/// Keeps the JDBC password out of what `doyen config check` shows.
+/// Keeps a password in the JDBC URL out of what `doyen config check` shows.
 pub(super) fn hide_passwords(context: &mut Context<'_>) {
     for row in &mut context.report.understood {
-        match row.key.as_str() {
-            JDBC_PASSWORD if !row.value.is_empty() => "(hidden)".clone_into(&mut row.value),
-            JDBC_URL => row.value = jdbc::without_secrets(&row.value),
-            _ => {}
+        if row.key == JDBC_URL {
+            row.value = jdbc::without_secrets(&row.value);
         }
     }
 }

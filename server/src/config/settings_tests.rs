@@ -198,7 +198,7 @@ fn masters_are_checked() {
             "site.conf:2:1: spark.jobserver.ha.masters: the servers are on several hosts (h1, h2), \
              but records are in the embedded store and binaries are in local files, for one host \
              only: set `doyen.store = zookeeper` and `doyen.binaries-dir` to a folder that all of \
-             them mount, or `spark.jobserver.binarydao.class` for HDFS, or run all servers on one \
+             them mount, or `doyen.binary-store` to hdfs, s3 or postgres, or run all servers on one \
              host",
         ],
     );
@@ -209,7 +209,7 @@ fn masters_are_checked() {
         &[
             "site.conf:2:1: spark.jobserver.ha.masters: the servers are on several hosts (h1, h2), \
              but binaries are in local files, for one host only: set `doyen.binaries-dir` to a \
-             folder that all of them mount, or `spark.jobserver.binarydao.class` for HDFS, or run \
+             folder that all of them mount, or `doyen.binary-store` to hdfs, s3 or postgres, or run \
              all servers on one host",
         ],
     );

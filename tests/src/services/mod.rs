@@ -11,6 +11,7 @@ pub mod kerberos;
 pub mod keycloak;
 pub mod kubernetes;
 pub mod ldap;
+pub mod minio;
 pub mod monit;
 pub mod postgres;
 pub mod proxy;

@@ -26,7 +26,6 @@ pub(crate) struct Features {
     pub(crate) callbacks: callbacks::CallbackSettings,
     pub(crate) cluster_mode: cluster_mode::ClusterModeSettings,
     pub(crate) data: data::DataSettings,
-    pub(crate) object_stores: object_stores::ObjectStoreSettings,
     pub(crate) observe: observe::ObserveSettings,
     pub(crate) tls: tls::TlsSettings,
 }
@@ -55,7 +54,6 @@ impl Features {
             callbacks: callbacks::read(context),
             cluster_mode: cluster_mode::read(context),
             data: data::read(context),
-            object_stores: object_stores::read(context),
             observe: observe::read(context),
             tls: tls::read(context),
         }

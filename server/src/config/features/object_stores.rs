@@ -156,10 +156,3 @@ fn credentials(context: &mut Context<'_>) -> Credentials {
     }
     credentials
 }
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ObjectStoreSettings {}
-
-pub(super) fn read(_context: &mut Context<'_>) -> ObjectStoreSettings {
-    ObjectStoreSettings {}
-}

@@ -7,7 +7,7 @@ use super::super::key::Kind::{
 };
 use super::{key, other};
 
-const NO_SQL: &str = "for PostgreSQL, set doyen.postgres.url";
+const NO_SQL: &str = "of the SQL settings, only sqldao.jdbc.url, user and password are read";
 const ALWAYS_FORKED: &str = "every context has its own process";
 const NO_YARN: &str = "use the key without yarn-";
 
@@ -82,22 +82,22 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "spark.jobserver.metadatadao.class",
         Class,
         "",
-        "spark-jobserver's way to choose the store: MetaDataZookeeperDAO. If unsure, set \
-         doyen.store instead.",
+        "spark-jobserver's way to choose the store: MetaDataZookeeperDAO or MetaDataSqlDAO. If \
+         unsure, set doyen.store instead.",
     ),
     key(
         "spark.jobserver.binarydao.class",
         Class,
         "",
-        "HdfsBinaryObjectsDAO keeps binaries in HDFS. Unset: they are files in \
-         doyen.binaries-dir.",
+        "spark-jobserver's way to choose the binary store: HdfsBinaryObjectsDAO or \
+         SqlBinaryObjectsDAO. If unsure, set doyen.binary-store instead.",
     ),
     key(
         "spark.jobserver.binarydao.dir",
         Path,
         "",
-        "HDFS directory for binaries, e.g. hdfs://namenode:8020/jobserver/binaries. One per \
-         cluster.",
+        "HDFS directory for binaries, e.g. hdfs://namenode:8020/jobserver/binaries, or an \
+         s3a:// URL. One per cluster.",
     ),
     key(
         "spark.jobserver.zookeeperdao.connection-string",

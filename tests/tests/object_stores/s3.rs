@@ -1,0 +1,125 @@
+//! Binaries in MinIO. Every client here has explicit keys and a loopback endpoint.
+
+use super::{
+    check_a_put_outlives_a_concurrent_sweep, check_an_outage_is_reported, content, read, run_a_job,
+    selected,
+};
+use doyen::binaries::s3::S3Binaries;
+use doyen::config::BinaryKind;
+use doyen_runtime::store::conformance::check_binaries;
+use doyen_runtime::store::{BinaryDao, BinaryError};
+use doyen_tests::cluster::Options;
+use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
+use doyen_tests::program::{find_doyen, is_full};
+use doyen_tests::services::minio::{self, BUCKET, KEY_ID, Minio, SECRET};
+use doyen_tests::services::proxy::Proxy;
+use doyen_tests::wait;
+use futures_util::{StreamExt, stream};
+use std::fs;
+use std::sync::Arc;
+
+async fn server() -> Option<Minio> {
+    match minio::is_available() {
+        true => Some(Minio::start().await.unwrap()),
+        false => None,
+    }
+}
+
+fn store(server: &Minio, bucket: &str) -> S3Binaries {
+    let BinaryKind::S3(options) = selected(&format!(
+        "doyen.s3 {{ url = \"s3://{bucket}/a site\", endpoint = \"http://{}\"\n\
+         credentials-file = \"{}\" }}",
+        server.address,
+        server.credentials_file().display()
+    )) else {
+        panic!("doyen.s3.url does not select S3");
+    };
+    S3Binaries::open(&options).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_passes_the_conformance_suite() {
+    // The suite's thousand objects take fifteen thousand signed requests.
+    if !is_full() {
+        return;
+    }
+    let Some(server) = server().await else { return };
+    check_binaries(|| Arc::new(store(&server, BUCKET))).await;
+}
+
+#[tokio::test]
+async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
+    let Some(server) = server().await else { return };
+    let (one, other) = (store(&server, BUCKET), store(&server, BUCKET));
+    check_a_put_outlives_a_concurrent_sweep(&one, &other).await;
+
+    let large = || stream::iter([Ok(vec![7; 9 << 20].into())]);
+    let broken = stream::iter([Err(BinaryError::Content("broke off".into()))]);
+    let error = one.put("large", large().chain(broken).boxed()).await;
+    assert_eq!(error.unwrap_err().to_string(), "broke off");
+    assert!(matches!(
+        other.get("large").await,
+        Err(BinaryError::NotFound(_))
+    ));
+    let uploads = server.data().join(".minio.sys/multipart");
+    let aborted = async || {
+        let keys = fs::read_dir(&uploads).unwrap().flatten();
+        let open = keys
+            .filter_map(|key| fs::read_dir(key.path()).ok())
+            .flatten();
+        (open.count() == 0)
+            .then_some(())
+            .ok_or("parts are left".to_owned())
+    };
+    wait::until("the upload is aborted", SOON, aborted)
+        .await
+        .unwrap();
+    one.put("large", large().boxed()).await.unwrap();
+    assert!(read(&other, "large").await == vec![7; 9 << 20]);
+
+    let error = store(&server, "missing").get("a").await.err().unwrap();
+    assert!(error.to_string().contains("create the bucket"), "{error}");
+
+    // The file is read for each request.
+    let keys = fs::read_to_string(server.credentials_file()).unwrap();
+    fs::write(server.credentials_file(), keys.replace(SECRET, "hunter2")).unwrap();
+    let errors = [
+        one.get("a").await.err(),
+        one.put("a", content("x")).await.err(),
+    ];
+    for error in errors.map(|error| error.unwrap().to_string()) {
+        assert!(
+            error.contains("check the credentials") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+    fs::write(server.credentials_file(), keys).unwrap();
+    one.put("a", content("x")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see() {
+    let Some(server) = server().await else { return };
+    let proxy = Proxy::start(server.address).await.unwrap();
+    let mut options = Options::new(find_doyen(), 2);
+    options.extra = format!(
+        "doyen.s3 {{ url = \"s3://{BUCKET}\", endpoint = \"http://{}\", credentials = environment }}",
+        proxy.address()
+    );
+    let keys = [
+        ("AWS_ACCESS_KEY_ID", KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("AWS_SESSION_TOKEN", ""),
+    ];
+    options.environment = keys.map(|(name, key)| (name.into(), key.into())).into();
+    let cluster = run_a_job(options).await;
+    let api = cluster.api(0);
+    let show = "#!/bin/sh\necho \"\\\"[$AWS_SECRET_ACCESS_KEY]\\\"\" >&3\n";
+    api.upload_executable("show", show).await.unwrap();
+    let seen = api
+        .run_job(CONTEXT, "show", "x", &serde_json::Value::Null)
+        .await;
+    assert_eq!(seen.unwrap(), "[]");
+    check_an_outage_is_reported(&cluster, &proxy, "doyen.s3.endpoint").await;
+    stop_clean(cluster, &[CONTEXT]).await;
+}
