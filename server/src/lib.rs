@@ -18,6 +18,8 @@ pub mod fuzzing;
 #[cfg(feature = "server")]
 pub mod http;
 #[cfg(feature = "server")]
+mod import;
+#[cfg(feature = "server")]
 mod login;
 #[cfg(feature = "server")]
 mod observe;

@@ -169,6 +169,9 @@ pub(crate) enum Verb {
     /// Validate a configuration, or list all keys
     #[command(subcommand, after_help = CONFIG_EXAMPLES)]
     Config(ConfigVerb),
+    /// Copy the binaries and the job history of a spark-jobserver site
+    #[command(after_help = super::import::EXAMPLES)]
+    Import(super::import::ImportArgs),
     /// Install the API of Scala and Java jobs, or print its class path
     #[command(subcommand, after_help = super::jvm_verbs::EXAMPLES)]
     Jvm(super::jvm_verbs::JvmVerb),

@@ -5,6 +5,7 @@ mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod data_file;
+mod import;
 mod jvm_verbs;
 pub mod logging;
 pub mod text;
@@ -70,6 +71,9 @@ pub fn main() -> ExitCode {
             jvm_verbs::run(&verb, &settings)
         }),
         Verb::Token(verb) => token_verbs::run(&verb),
+        Verb::Import(args) => with_settings(&args.config, BTreeMap::new(), |settings| {
+            import::run(&args, &settings)
+        }),
         Verb::Version(args) => version(&args),
     }
 }

@@ -7,6 +7,7 @@ mod driver;
 mod fetch;
 mod given_up;
 mod heeded;
+mod import;
 mod observe;
 mod server;
 mod stores;
@@ -14,6 +15,7 @@ mod sweep;
 mod url;
 
 pub(crate) use data_files::request as data_file;
+pub(crate) use import::import;
 
 use crate::cli::text::fail;
 use crate::cli::{DriverArgs, KeeperArgs, StoreArgs};

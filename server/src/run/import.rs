@@ -1,0 +1,22 @@
+//! `doyen import`: opens the stores that the import writes to.
+
+use super::stores::Stores;
+use super::{Failure, in_runtime};
+use crate::config::Settings;
+use crate::import::{self, Report, Request};
+use std::process::ExitCode;
+
+/// Runs an import; `finish` shows its report and chooses the exit code.
+pub(crate) fn import(
+    settings: &Settings,
+    request: Request,
+    finish: impl FnOnce(&Report) -> u8,
+) -> ExitCode {
+    in_runtime(async {
+        let data_dir = std::fs::canonicalize(&settings.data_dir);
+        let data_dir = data_dir.unwrap_or_else(|_| settings.data_dir.clone());
+        let stores = Stores::open_unprobed(settings, &data_dir)?;
+        let report = import::run(request, stores.metadata, stores.binaries).await;
+        Ok(finish(&report.map_err(Failure::failed)?))
+    })
+}
