@@ -30,6 +30,12 @@ struct Ended {
 
 impl Ended {
     #[track_caller]
+    fn assert_failed(&self, code: i32, words: &str) {
+        assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
+        assert!(self.stderr.contains(words), "{}", self.stderr);
+    }
+
+    #[track_caller]
     fn report(&self, code: i32) -> Value {
         assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
         serde_json::from_str(&self.stdout).unwrap()

@@ -71,6 +71,19 @@ async fn fill(client: &tokio_postgres::Client) {
     client.execute(blob, &[&name, &script]).await.unwrap();
 }
 
+async fn assert_history_arrived(cluster: &Cluster) {
+    assert_eq!(listed(cluster).await, [1, 2].map(id));
+    let job = get(cluster, &format!("/jobs/{}", id(1))).await;
+    assert_eq!(
+        (&job["startTime"], &job["result"]),
+        (&json!(shown(ago(3))), &json!("done"))
+    );
+    let config = get(cluster, &format!("/jobs/{}/config", id(1))).await;
+    assert_eq!(config, json!({"city": "東京"}));
+    let failed = get(cluster, &format!("/jobs/{}", id(2))).await;
+    assert_eq!(failed["result"]["errorClass"], "Npe");
+}
+
 /// One file configures both sites, so Doyen's tables lie beside spark-jobserver's.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
@@ -105,19 +118,11 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
     let in_zone = |zone| ["--from", &old, "--json", "--from-time-zone", zone];
 
     let early = import(&cluster, &in_zone("UTC")).await;
-    assert!(
-        early.code == 1 && early.stderr.contains("start a server"),
-        "{}",
-        early.stderr
-    );
+    early.assert_failed(1, "start a server");
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
     let offset = import(&cluster, &in_zone("+02:00")).await;
-    assert!(
-        offset.code == 1 && offset.stderr.contains("no time zone"),
-        "{}",
-        offset.stderr
-    );
+    offset.assert_failed(1, "no time zone");
 
     let report = import(&cluster, &in_zone("Africa/Johannesburg"))
         .await
@@ -135,25 +140,12 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
         ],
     );
     assert_eq!(report["running_contexts"], json!(["etl"]));
-    assert_eq!(listed(&cluster).await, [1, 2].map(id));
-    let job = get(&cluster, &format!("/jobs/{}", id(1))).await;
-    assert_eq!(
-        (&job["startTime"], &job["result"]),
-        (&json!(shown(ago(3))), &json!("done"))
-    );
-    let config = get(&cluster, &format!("/jobs/{}/config", id(1))).await;
-    assert_eq!(config, json!({"city": "東京"}));
-    let failed = get(&cluster, &format!("/jobs/{}", id(2))).await;
-    assert_eq!(failed["result"]["errorClass"], "Npe");
+    assert_history_arrived(&cluster).await;
 
     let api = cluster.api(0);
+    let run = || api.run_job(CONTEXT, "it's", "x", &Value::Null);
     api.create_process_context(CONTEXT).await.unwrap();
-    assert_eq!(
-        api.run_job(CONTEXT, "it's", "x", &Value::Null)
-            .await
-            .unwrap(),
-        42
-    );
+    assert_eq!(run().await.unwrap(), 42);
 
     // What was uploaded to Doyen since stays the newest.
     api.upload_executable("it's", "#!/bin/sh\necho 43 >&3\n")
@@ -163,12 +155,7 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
         .await
         .report(3);
     assert_eq!(counts(&report, "binaries"), "failed=1 present=1");
-    assert_eq!(
-        api.run_job(CONTEXT, "it's", "x", &Value::Null)
-            .await
-            .unwrap(),
-        43
-    );
+    assert_eq!(run().await.unwrap(), 43);
     assert_eq!(old_data().await, before);
     stop_clean(cluster, &[CONTEXT]).await;
 }

@@ -96,17 +96,9 @@ async fn jobs_come_through_the_interface_and_binaries_from_the_cache() {
     fs::write(&login, "\u{feff}user:pass\r\n").unwrap();
 
     let ended = import(&cluster, &["--from", &old]).await;
-    assert!(
-        ended.code == 2 && ended.stderr.contains("--from-url"),
-        "{}",
-        ended.stderr
-    );
+    ended.assert_failed(2, "--from-url");
     let ended = import(&cluster, &["--from", &old, "--from-url", &url]).await;
-    assert!(
-        ended.code == 1 && ended.stderr.contains("--from-login-file"),
-        "{}",
-        ended.stderr
-    );
+    ended.assert_failed(1, "--from-login-file");
 
     let arguments = [
         "--from",

@@ -199,6 +199,38 @@ async fn assert_history_arrived(cluster: &Cluster, site: &OldSite) {
     assert_eq!(failed["result"], error);
 }
 
+/// A result is repaired, and the running job ends.
+async fn check_later_runs_catch_up(cluster: &Cluster, site: &OldSite, old: &str) {
+    site.store(&format!("job_results/{}", id(8)), DONE);
+    let arguments = ["--from", old, "--json", "--include-unfinished"];
+    let report = import(cluster, &arguments).await.report(3);
+    assert_eq!(counts(&report, "binaries"), "failed=2 present=1");
+    assert_eq!(
+        counts(&report, "jobs"),
+        "expired=1 failed=2 imported=2 present=3"
+    );
+    assert_eq!(
+        get(cluster, &format!("/jobs/{}", id(8))).await["result"],
+        "done"
+    );
+    assert_eq!(
+        get(cluster, &format!("/jobs/{}", id(3))).await["status"],
+        "ERROR"
+    );
+
+    site.set_job(3, &site.job(3, "FINISHED", 3)).await;
+    let text = import(cluster, &["--from", old]).await.stdout;
+    assert!(
+        text.contains("binary torn: its 3 bytes") && text.contains("dao-cleanup-after"),
+        "{text}"
+    );
+    assert_eq!(
+        get(cluster, &format!("/jobs/{}", id(3))).await["status"],
+        "FINISHED"
+    );
+    assert_eq!(listed(cluster).await, [1, 3, 8, 2, 5].map(id));
+}
+
 /// Doyen's records lie beside spark-jobserver's, as when its configuration is reused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
@@ -248,34 +280,7 @@ async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
     );
     assert_eq!(site.nodes().await, before);
 
-    site.store(&format!("job_results/{}", id(8)), DONE);
-    let arguments = ["--from", &old, "--json", "--include-unfinished"];
-    let report = import(&cluster, &arguments).await.report(3);
-    assert_eq!(counts(&report, "binaries"), "failed=2 present=1");
-    assert_eq!(
-        counts(&report, "jobs"),
-        "expired=1 failed=2 imported=2 present=3"
-    );
-    assert_eq!(
-        get(&cluster, &format!("/jobs/{}", id(8))).await["result"],
-        "done"
-    );
-    assert_eq!(
-        get(&cluster, &format!("/jobs/{}", id(3))).await["status"],
-        "ERROR"
-    );
-
-    site.set_job(3, &site.job(3, "FINISHED", 3)).await;
-    let text = import(&cluster, &["--from", &old]).await.stdout;
-    assert!(
-        text.contains("binary torn: its 3 bytes") && text.contains("dao-cleanup-after"),
-        "{text}"
-    );
-    assert_eq!(
-        get(&cluster, &format!("/jobs/{}", id(3))).await["status"],
-        "FINISHED"
-    );
-    assert_eq!(listed(&cluster).await, [1, 3, 8, 2, 5].map(id));
+    check_later_runs_catch_up(&cluster, &site, &old).await;
 
     let wrong = [
         "--from",
@@ -284,11 +289,7 @@ async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
         "spark.jobserver.zookeeperdao.dir=elsewhere",
     ];
     let ended = import(&cluster, &wrong).await;
-    assert!(
-        ended.code == 1 && ended.stderr.contains("no data of spark-jobserver"),
-        "{}",
-        ended.stderr
-    );
+    ended.assert_failed(1, "no data of spark-jobserver");
     stop_clean(cluster, &[]).await;
 }
 
