@@ -108,7 +108,7 @@ fn with_settings(
     given: BTreeMap<String, String>,
     go: impl FnOnce(Settings) -> ExitCode,
 ) -> ExitCode {
-    crate::binaries::hdfs::extend_environment(&given);
+    crate::binaries::environment::extend_environment(&given);
     match Settings::load_given(config.config.as_deref(), &config.set, given) {
         Ok((settings, report)) => {
             for warning in report.warnings() {

@@ -30,7 +30,6 @@ mod store;
 mod trouble;
 mod upload;
 
-pub(crate) use super::environment::extend_environment;
 pub(crate) use file::read_file;
 pub(crate) use folder::HdfsFolder;
 pub(crate) use properties::yarn_properties;
