@@ -6,8 +6,12 @@
 use super::access::Caller;
 use super::reply::{self, Failure};
 use super::request::{Asked, Params};
+use crate::login::Permission;
+use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
 use doyen_core::time::Stamp;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
@@ -17,78 +21,47 @@ const START_DELAY_MS_MAX: u64 = 3_600_000;
 /// How far a server's clock, which makes ids, may be ahead of the store's, which stamps starts.
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
-pub(super) struct JobFilter<'a> {
-    caller: &'a Caller,
-    statuses: Option<Vec<String>>,
-    context: Option<&'a str>,
-    user: Option<&'a str>,
-    since: Option<Stamp>,
-    until: Option<Stamp>,
-    /// Only positions before this one.
-    pub(super) before: Option<String>,
-    /// Groups of JSON strings. The record of a wanted job contains one string of each group.
-    needles: Vec<Vec<String>>,
+/// What filters know of a final job without its whole record. Many jobs have the same.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct JobClass {
+    state: StateName,
+    context: ContextId,
+    context_name: String,
+    user: String,
 }
 
-impl<'a> JobFilter<'a> {
-    pub(super) fn of(asked: &'a Asked) -> Result<Self, Failure> {
-        let query = &asked.query;
-        let (statuses, context, user) = (statuses(query), query.get("context"), query.get("user"));
-        let until = time(query, "until")?;
-        let latest = until.map(|until| position_at(until.0.saturating_add(CLOCK_SKEW_MS_MAX)));
-        let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        let names = [context, user].into_iter().flatten();
-        let any_status = statuses
-            .iter()
-            .map(|all| all.iter().map(|s| quoted(s)).collect());
-        Ok(Self {
-            needles: names
-                .map(|name| vec![quoted(name)])
-                .chain(any_status)
-                .collect(),
-            caller: &asked.caller,
-            since: time(query, "since")?,
-            before: cursor(query)?.into_iter().chain(latest).min(),
-            statuses,
-            context,
-            user,
-            until,
-        })
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct StateName {
+    state: String,
+}
+
+/// The filters that lists and events have in common, and what the caller may see.
+pub(super) struct Selection {
+    caller: Caller,
+    statuses: Option<Vec<String>>,
+    /// The name or id as it was given, and the name in the caller's namespace.
+    context: Option<[String; 2]>,
+    user: Option<String>,
+}
+
+impl Selection {
+    pub(super) fn of(Asked { query, caller, .. }: &Asked) -> Self {
+        let statuses = |list: &str| list.split(',').map(str::to_uppercase).collect();
+        let context = |name: &str| [name.to_owned(), caller.stored_name(name)];
+        Self {
+            caller: caller.clone(),
+            statuses: query.get("status").map(statuses),
+            context: query.get("context").map(context),
+            user: query.get("user").map(str::to_owned),
+        }
     }
 
-    pub(super) fn admits(&self, job: &JobRecord) -> bool {
-        let is_its = |context| context == job.context_name || context == job.context.as_str();
-        job.is_listed()
-            && self.caller.may_access(&job.user)
-            && self.admits_status(job.status())
-            && self.context.is_none_or(is_its)
-            && self.user.is_none_or(|user| user == job.user)
-            && self.since.is_none_or(|since| job.started >= since)
-            && self.until.is_none_or(|until| job.started < until)
-    }
-
-    /// False if the record of a final job cannot be a wanted one. Much cheaper than to parse it.
-    pub(super) fn may_admit_final(&self, record: &str) -> bool {
-        let is_met = |group: &Vec<String>| group.iter().any(|needle| record.contains(needle));
-        self.needles.iter().all(is_met)
-    }
-
-    pub(super) fn admits_final_jobs(&self) -> bool {
-        ["FINISHED", "ERROR", "KILLED"]
-            .iter()
-            .any(|status| self.admits_status(status))
-    }
-
-    pub(super) fn admits_position(&self, position: &str) -> bool {
-        self.before
-            .as_deref()
-            .is_none_or(|before| position < before)
-    }
-
-    /// The first hour in which the id of a wanted job can have been made.
-    pub(super) fn first_hour(&self) -> u64 {
-        let since = self.since.unwrap_or_default();
-        Stamp(since.0.saturating_sub(START_DELAY_MS_MAX)).hour()
+    pub(super) fn admits(&self, status: &str, context: &ContextId, name: &str, user: &str) -> bool {
+        let is_its = |wanted: &String| wanted == name || wanted == context.as_str();
+        self.admits_status(status)
+            && (self.context.as_ref()).is_none_or(|forms| forms.iter().any(is_its))
+            && self.user.as_ref().is_none_or(|wanted| wanted == user)
+            && self.caller.may_access(user)
     }
 
     fn admits_status(&self, status: &str) -> bool {
@@ -96,25 +69,75 @@ impl<'a> JobFilter<'a> {
     }
 }
 
-/// The parameter `status`: one or several, in any case.
-pub(super) fn statuses(query: &Params) -> Option<Vec<String>> {
-    let list = query.get("status")?;
-    Some(list.split(',').map(str::to_uppercase).collect())
+pub(super) struct JobFilter {
+    selection: Selection,
+    started: Range<Stamp>,
+    /// Where wanted jobs can lie.
+    pub(super) positions: Range<Uuid>,
+}
+
+impl JobFilter {
+    pub(super) fn of(asked: &Asked) -> Result<Self, Failure> {
+        let (since, until) = (time(&asked.query, "since")?, time(&asked.query, "until")?);
+        let started = since.unwrap_or_default()..until.unwrap_or(Stamp(u64::MAX));
+        let latest = until.map(|until| position_at(until.0.saturating_add(CLOCK_SKEW_MS_MAX)));
+        let end = cursor(&asked.query)?.into_iter().chain(latest).min();
+        let start = position_at(started.start.0.saturating_sub(START_DELAY_MS_MAX));
+        Ok(Self {
+            selection: Selection::of(asked),
+            started,
+            positions: start..end.unwrap_or(Uuid::max()),
+        })
+    }
+
+    pub(super) fn admits(&self, job: &JobRecord) -> bool {
+        job.is_listed()
+            && self.started.contains(&job.started)
+            && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)
+    }
+
+    pub(super) fn admits_class(&self, class: &JobClass) -> bool {
+        let status = &class.state.state;
+        (self.selection).admits(status, &class.context, &class.context_name, &class.user)
+    }
+
+    pub(super) fn admits_position(&self, name: &str) -> bool {
+        self.positions.end > Uuid::try_parse(name).unwrap_or_default()
+    }
+
+    pub(super) fn admits_final_jobs(&self) -> bool {
+        let finals = ["FINISHED", "ERROR", "KILLED"];
+        finals
+            .iter()
+            .any(|status| self.selection.admits_status(status))
+    }
+
+    /// Whether it may pass over whole classes of jobs.
+    pub(super) fn is_selective(&self) -> bool {
+        let Selection {
+            caller,
+            statuses,
+            context,
+            user,
+        } = &self.selection;
+        statuses.is_some()
+            || context.is_some()
+            || user.is_some()
+            || !caller.has(Permission::AllUsers)
+    }
 }
 
 /// The position before all ids of this millisecond.
-fn position_at(millis: u64) -> String {
-    uuid::Builder::from_unix_timestamp_millis(millis, &[0; 10])
-        .into_uuid()
-        .to_string()
+pub(super) fn position_at(millis: u64) -> Uuid {
+    uuid::Builder::from_unix_timestamp_millis(millis, &[0; 10]).into_uuid()
 }
 
-fn cursor(query: &Params) -> Result<Option<String>, Failure> {
+fn cursor(query: &Params) -> Result<Option<Uuid>, Failure> {
     let Some(text) = query.get("cursor") else {
         return Ok(None);
     };
     match Uuid::try_parse(text) {
-        Ok(position) if position.get_version_num() == 7 => Ok(Some(position.to_string())),
+        Ok(position) if position.get_version_num() == 7 => Ok(Some(position)),
         _ => {
             let reason = format!(
                 "'{text}' is not a cursor: use the header Doyen-Next-Cursor of the previous page"

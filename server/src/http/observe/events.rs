@@ -3,8 +3,7 @@
 use super::transitions::{Event, Subject, frame, missed};
 use super::{Follower, streamed};
 use crate::http::App;
-use crate::http::access::Caller;
-use crate::http::job_filter::statuses;
+use crate::http::job_filter::Selection;
 use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::Asked;
 use axum::body::{Body, Bytes};
@@ -61,29 +60,22 @@ impl Subscriber {
 }
 
 struct Filter {
-    caller: Caller,
+    selection: Selection,
     kind: Option<String>,
-    context: Option<String>,
     job: Option<String>,
-    user: Option<String>,
-    statuses: Option<Vec<String>>,
 }
 
 impl Filter {
     fn of(asked: &Asked) -> Result<Self, Failure> {
-        let text = |name| asked.query.get(name).map(str::to_owned);
-        let kind = text("type");
-        if let Some(kind) = kind.as_deref().filter(|k| !matches!(*k, "job" | "context")) {
+        let kind = asked.query.get("type");
+        if let Some(kind) = kind.filter(|kind| !matches!(*kind, "job" | "context")) {
             let reason = format!("'{kind}' is neither job nor context");
             return Err(reply::bad_parameter("type", &reason).into());
         }
         Ok(Self {
-            caller: asked.caller.clone(),
-            kind,
-            context: text("context"),
-            job: text("job"),
-            user: text("user"),
-            statuses: statuses(&asked.query),
+            selection: Selection::of(asked),
+            kind: kind.map(str::to_owned),
+            job: asked.query.get("job").map(str::to_owned),
         })
     }
 
@@ -98,13 +90,10 @@ impl Filter {
         else {
             return true;
         };
-        let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|w| w == value);
         let job = job.as_ref().map(|job| job.as_str());
-        self.caller.may_access(user)
-            && is(&self.kind, job.map_or("context", |_| "job"))
-            && (is(&self.context, context_name) || is(&self.context, context.as_str()))
+        let kind = job.map_or("context", |_| "job");
+        self.selection.admits(status, context, context_name, user)
+            && self.kind.as_ref().is_none_or(|wanted| wanted == kind)
             && (self.job.is_none() || self.job.as_deref() == job)
-            && is(&self.user, user)
-            && (self.statuses.as_ref()).is_none_or(|all| all.iter().any(|s| s == status))
     }
 }

@@ -11,6 +11,7 @@ pub(crate) use events::events;
 pub(crate) use log::{context_log, job_log};
 pub(crate) use objects::{drop_object, list_objects};
 
+use super::job_list::HistoryIndex;
 use super::reply::{self, Failure};
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -24,13 +25,14 @@ const FOLLOWERS_DEFAULT: usize = 512;
 /// Seconds after which a follower that was refused may try again.
 const FULL_RETRY: u32 = 5;
 
-/// What the followers of one server share.
+/// What the clients that watch work at one server share.
 pub(crate) struct Observer {
     /// Followers must leave connections for other requests.
     slots: Arc<Semaphore>,
     stopped: watch::Receiver<bool>,
     logs: log_reader::LogCache,
     transitions: transitions::Transitions,
+    pub(super) history: Arc<HistoryIndex>,
 }
 
 impl Observer {
@@ -41,6 +43,7 @@ impl Observer {
             stopped,
             logs: log_reader::LogCache::default(),
             transitions: transitions::Transitions::default(),
+            history: Arc::default(),
         }
     }
 

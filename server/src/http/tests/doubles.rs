@@ -9,13 +9,15 @@ use doyen_core::input::{NewCall, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
 use doyen_core::records::model::StoreModel;
-use doyen_core::records::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::records::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryDao, BinaryError, Changes, Content, MetaDataDao};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 
 #[derive(Default)]
 pub(crate) struct TestStore {
@@ -26,6 +28,8 @@ pub(crate) struct TestStore {
     pub(crate) refuse: AtomicU32,
     /// So many commits are carried out, but their answers are lost.
     pub(crate) lose: AtomicU32,
+    /// Those who watch. They hear only what a test sends them.
+    pub(crate) watchers: Mutex<Vec<UnboundedSender<Change>>>,
     clock: AtomicU64,
 }
 
@@ -64,7 +68,10 @@ impl MetaDataDao for TestStore {
     }
 
     async fn watch(&self) -> Changes {
-        stream::pending().boxed()
+        let (watcher, changes) = unbounded_channel();
+        watcher.send(Change::Everything).unwrap();
+        self.watchers.lock().unwrap().push(watcher);
+        UnboundedReceiverStream::new(changes).boxed()
     }
 
     async fn store_id(&self) -> Option<String> {

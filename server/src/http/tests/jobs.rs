@@ -7,6 +7,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use doyen_core::records::long_lived::LongLivedRecord;
+use doyen_core::records::transaction::Change;
 use doyen_core::records::{Rest, encode};
 use doyen_core::time::Stamp;
 use futures_util::future::join_all;
@@ -394,6 +395,52 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
         }
         let expected: Vec<&str> = expected.iter().map(|at| jobs[*at].id.as_str()).collect();
         assert_eq!(found, expected, "{filter}");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_scans_the_history_once_and_still_finds_what_ends_or_appears_later() {
+    let world = World::new();
+    let etl = context("etl", ContextState::Running);
+    world.put_context(&etl);
+    let put = |seconds: u64, state: JobState| {
+        let mut one = job(&etl, state);
+        (one.id, one.started) = (id_seconds_ago(seconds), Stamp(THEN - seconds));
+        world.put_job(&one);
+        one
+    };
+    for number in 1..=3_000 {
+        put(number * 70, JobState::Finished);
+    }
+    let failed = put(100_000, JobState::Error);
+    let mut long = put(50_000, JobState::Running);
+    let list = async |expected: &[&JobRecord]| {
+        let before = world.store.reads.load(Ordering::SeqCst);
+        let seen = world.get("/jobs?status=ERROR&limit=5").await.json();
+        let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
+        assert!(
+            found.eq(expected.iter().map(|job| job.id.as_str())),
+            "{seen}"
+        );
+        world.store.reads.load(Ordering::SeqCst) - before
+    };
+    assert!(list(&[&failed]).await > 50);
+    // This store responds at once, so the first scan was over before the watch was set.
+    tokio::task::yield_now().await;
+    list(&[&failed]).await;
+    assert!(list(&[&failed]).await < 10);
+    long.state = JobState::Error;
+    world.put_job(&long);
+    let new = put(0, JobState::Error);
+    list(&[&new, &long, &failed]).await;
+    // As an import writes it.
+    let old = put(70_001, JobState::Error);
+    let change = Change::Record(world.layout.done(&old.id));
+    let watcher = world.store.watchers.lock().unwrap()[0].clone();
+    watcher.send(change).unwrap();
+    tokio::task::yield_now().await;
+    for _ in 0..2 {
+        assert!(list(&[&new, &long, &old, &failed]).await < 10);
     }
 }
 

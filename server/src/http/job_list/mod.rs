@@ -1,7 +1,12 @@
 //! `GET /jobs`: live jobs of all live contexts, then final ones hour by hour.
 
+mod history;
+mod index;
+
+pub(super) use index::HistoryIndex;
+
 use super::App;
-use super::job_filter::JobFilter;
+use super::job_filter::{JobClass, JobFilter};
 use super::jobs::JobReport;
 use super::reader::{record, records};
 use super::reply::{self, Failure, Outcome, Remembered};
@@ -9,17 +14,14 @@ use super::request::Asked;
 use axum::http::header::LINK;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
-use doyen_core::identity::{ContextId, hour_of};
+use doyen_core::identity::ContextId;
 use doyen_core::records::content::Record;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::records::key::Key;
-use doyen_core::records::long_lived::{LIFE_HOURS, LongLivedRecord};
-use doyen_core::records::transaction::{Page, Query, Snapshot};
+use doyen_core::records::transaction::{Query, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use uuid::Uuid;
 
 const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
 
@@ -31,14 +33,6 @@ const LIMIT_MAX: usize = 10_000;
 const CONTEXTS_PER_READ: usize = 100;
 /// How many records of one folder a read asks for: queues may be long, and configurations large.
 const RECORDS_PER_READ: usize = 500;
-/// How many jobs are read by their keys at once: a record may have 256 KiB.
-const KEYS_PER_READ: usize = 40;
-/// Of how many hours a read asks what lived for long: of most nothing did.
-const LONG_LIVED_PER_READ: usize = 100;
-/// How many final jobs one read asks for: one that takes long keeps the store from everybody else.
-const FINAL_PER_READ: usize = 2_000;
-/// How many hours of history one read asks for at most; a list that is filled early reads less.
-const HOURS_PER_READ_MAX: u64 = 24;
 
 /// Lists the jobs that were submitted last, newest start first.
 pub(crate) async fn list(app: &App, asked: &Asked) -> Outcome {
@@ -51,15 +45,22 @@ pub(crate) async fn list(app: &App, asked: &Asked) -> Outcome {
         jobs: BTreeMap::new(),
         finals: 0,
     };
+    let reads_history = page.filter.admits_final_jobs();
+    if reads_history && page.filter.is_selective() {
+        let index = &app.services.observer.history;
+        index.touch(&app.metadata, &app.layout()?);
+    }
+    let mut all_live = BTreeSet::new();
     // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
     for job in live(app).await? {
+        all_live.extend(Uuid::try_parse(job.id.as_str()));
         if page.filter.admits_position(job.id.as_str()) && page.filter.admits(&job) {
             page.jobs.insert(job.id.to_string(), job);
         }
     }
     // Otherwise a job that was live a moment ago is shown as it was then.
-    if page.filter.admits_final_jobs() {
-        add_final(app, &mut page).await?;
+    if reads_history {
+        history::add_final(app, &mut page, &all_live).await?;
     }
     let mut jobs: Vec<_> = page.jobs.iter().rev().take(page.limit).collect();
     let last = jobs.last().filter(|_| jobs.len() == page.limit);
@@ -91,27 +92,25 @@ fn link_next(response: &mut Response, asked: &Asked, cursor: &str) {
 }
 
 /// The wanted jobs that have been found so far.
-struct JobPage<'a> {
-    filter: JobFilter<'a>,
+struct JobPage {
+    filter: JobFilter,
     limit: usize,
     /// By position.
     jobs: BTreeMap<String, JobRecord>,
     finals: usize,
 }
 
-impl JobPage<'_> {
+impl JobPage {
     /// History is read backwards, so no job that is unread now can be on the page.
     const fn is_full(&self) -> bool {
         self.finals >= self.limit
     }
 
-    /// Takes a final job if it is wanted, in place of what it was a moment ago.
-    fn see_final(&mut self, found: &Snapshot, key: &Key) {
-        let Some(stored) = found.records.get(key) else {
-            return;
-        };
+    /// Takes a final job if it is wanted, in place of what it was a moment ago. Returns its class.
+    fn see_final(&mut self, found: &Snapshot, key: &Key) -> Option<JobClass> {
+        let class = record::<JobClass>(found, key, "a job")?.value;
         self.jobs.remove(key.name());
-        if self.filter.may_admit_final(&stored.value)
+        if self.filter.admits_class(&class)
             && let Some(job) = record::<JobRecord>(found, key, "a job")
             && self.filter.admits(&job.value)
         {
@@ -119,20 +118,7 @@ impl JobPage<'_> {
             self.jobs.insert(position, without_payloads(job.value));
             self.finals += 1;
         }
-    }
-
-    /// Takes from a folder's page, last name first. Returns the last name that it looked at.
-    fn see_folder<'a>(&mut self, found: &'a Snapshot, folder: &'a Key) -> Option<&'a str> {
-        let keys: Vec<&Key> = found.in_folder(folder).map(|(key, _)| key).collect();
-        let mut last = None;
-        for key in keys.into_iter().rev() {
-            if self.is_full() {
-                break;
-            }
-            self.see_final(found, key);
-            last = Some(key.name());
-        }
-        last
+        Some(class)
     }
 }
 
@@ -182,90 +168,4 @@ async fn all<T: Record, U>(
         pages = query.next_pages(&snapshot);
     }
     Ok(found)
-}
-
-/// Adds final jobs, the last submitted first, until the page is full or the retention is over. Each
-/// read asks for twice as much as the one before.
-async fn add_final(app: &App, page: &mut JobPage<'_>) -> Result<(), Failure> {
-    let layout = app.layout()?;
-    let kept = app.settings.retention.as_secs().div_ceil(3600) + 1 + LIFE_HOURS;
-    // Ids are made by servers' clocks: an hour ahead of ours is asked for, too.
-    let now = this_hour();
-    let history = (now + 1).saturating_sub(kept)..now + 2;
-    let before = page.filter.before.clone().unwrap_or_default();
-    let first = history.start.max(page.filter.first_hour());
-    let mut end = hour_of(&before).map_or(history.end, |hour| history.end.min(hour + 1));
-    let (mut hours, mut size) = (2, page.limit.min(FINAL_PER_READ));
-    while end > first && !page.is_full() {
-        let start = end.saturating_sub(hours).max(first);
-        let folders: Vec<Key> = (start..end).map(|hour| layout.hour("done", hour)).collect();
-        let each = page.limit.min(FINAL_PER_READ / folders.len());
-        let newest = app.read(backwards(&folders, &before, each)).await?;
-        for folder in folders.iter().rev() {
-            let (mut found, mut after) = (Arc::clone(&newest), before.clone());
-            loop {
-                if let Some(last) = page.see_folder(&found, folder) {
-                    last.clone_into(&mut after);
-                }
-                if page.is_full() || !found.more.contains(folder) {
-                    break;
-                }
-                size = (size * 2).min(FINAL_PER_READ);
-                let query = backwards(std::slice::from_ref(folder), &after, size);
-                found = app.read(query).await?;
-            }
-        }
-        end = start;
-        hours = (hours * 2).min(HOURS_PER_READ_MAX);
-    }
-    if page.is_full() || page.filter.first_hour() >= history.start {
-        return Ok(());
-    }
-    add_long_lived(app, history, page).await
-}
-
-/// The last records of each folder whose names are before `after`; the very last if that is empty.
-fn backwards(folders: &[Key], after: &str, records: usize) -> Query {
-    let page = Page {
-        after: after.to_owned(),
-        records,
-        backwards: true,
-    };
-    let pages = folders.iter().map(|folder| (folder.clone(), page.clone()));
-    Query {
-        pages: pages.collect(),
-        ..Query::default()
-    }
-}
-
-/// Adds final jobs that began before these hours and ended within them, the last submitted first, until
-/// the page is full.
-async fn add_long_lived(
-    app: &App,
-    hours: Range<u64>,
-    page: &mut JobPage<'_>,
-) -> Result<(), Failure> {
-    let layout = app.layout()?;
-    let earlier = layout.hour("done", page.filter.first_hour())..layout.hour("done", hours.start);
-    let folders: Vec<Key> = hours.map(|hour| layout.long_lived(hour)).collect();
-    let mut keys = BTreeSet::new();
-    for some in folders.chunks(LONG_LIVED_PER_READ) {
-        let named = |one: LongLivedRecord| one.record;
-        keys.extend(all(app, some.iter().cloned(), "what lived for long", named).await?);
-    }
-    keys.retain(|key| page.filter.admits_position(key.name()));
-    let keys: Vec<Key> = keys.range(earlier).rev().cloned().collect();
-    for some in keys.chunks(KEYS_PER_READ) {
-        if page.is_full() {
-            break;
-        }
-        let found = app.read(Query::keys(some.iter().cloned())).await?;
-        some.iter().for_each(|key| page.see_final(&found, key));
-    }
-    Ok(())
-}
-
-fn this_hour() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs() / 3600)
 }
