@@ -5,8 +5,8 @@ use super::reply;
 use super::server::Peer;
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderValue, ORIGIN, VARY,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderValue, ORIGIN, VARY,
 };
 use axum::http::{HeaderMap, Method, Request, StatusCode, Uri};
 use axum::response::Response;
@@ -86,6 +86,10 @@ pub(crate) fn preflight(headers: &HeaderMap) -> Option<Response> {
     Some(response)
 }
 
+/// The headers that a page of another origin needs for paging and for logs.
+const EXPOSED_HEADERS: &str =
+    "Link, Doyen-Next-Cursor, Doyen-Stale, Doyen-Log-Offset, Doyen-Log-End, Doyen-Log-State";
+
 /// Tells the browser that this origin may read the answer.
 pub(crate) fn allow_origin(origin: Option<HeaderValue>, response: &mut Response) {
     let Some(origin) = origin else {
@@ -96,6 +100,10 @@ pub(crate) fn allow_origin(origin: Option<HeaderValue>, response: &mut Response)
     headers.insert(
         ACCESS_CONTROL_ALLOW_CREDENTIALS,
         HeaderValue::from_static("true"),
+    );
+    headers.insert(
+        ACCESS_CONTROL_EXPOSE_HEADERS,
+        HeaderValue::from_static(EXPOSED_HEADERS),
     );
     headers.append(VARY, HeaderValue::from_static("Origin"));
 }

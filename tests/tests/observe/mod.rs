@@ -3,6 +3,7 @@
 mod events;
 mod logs;
 mod spark;
+mod stores;
 
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;

@@ -21,23 +21,34 @@ pub(super) trait Source: Send + 'static {
 pub(super) struct ChildOutput {
     path: PathBuf,
     offset: u64,
+    /// All of it has been read.
+    is_done: bool,
 }
 
 impl ChildOutput {
     /// Must be made before the child starts. Removes what an earlier attempt left.
     pub(super) fn new(path: PathBuf) -> Self {
         let _ = fs::remove_file(&path);
-        Self { path, offset: 0 }
+        Self {
+            path,
+            offset: 0,
+            is_done: false,
+        }
     }
 }
 
 impl Source for ChildOutput {
-    fn read(&mut self, _is_over: bool) -> Vec<u8> {
+    fn read(&mut self, is_over: bool) -> Vec<u8> {
         let Some((start, file)) = open_at(&self.path, self.offset) else {
-            return Vec::new();
+            // The disk keeps only the newest jobs' logs, and a store may be unavailable for long.
+            let is_deleted = self.offset > 0 && !self.is_done && !self.path.exists();
+            self.is_done |= is_deleted;
+            let text = "the rest may be missing: its file was deleted before it could be stored";
+            return if is_deleted { note(text) } else { Vec::new() };
         };
         let output = read_some(file);
         if output.is_empty() {
+            self.is_done = is_over;
             return output;
         }
         let skipped = start - self.offset;
@@ -155,5 +166,9 @@ mod tests {
             note.starts_with("\n[doyen: 4194304 bytes are missing"),
             "{note}"
         );
+        fs::remove_file(&path).unwrap();
+        fs::remove_file(path.with_extension("log.tail-a")).unwrap();
+        let note = String::from_utf8(drain(&mut source)).unwrap();
+        assert!(note.contains("its file was deleted"), "{note}");
     }
 }

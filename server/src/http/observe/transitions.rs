@@ -11,6 +11,7 @@ use crate::http::reply::Failure;
 use crate::http::{App, job_list};
 use axum::body::Bytes;
 use doyen_core::identity::{ContextId, JobId};
+use doyen_core::records::Versioned;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord};
 use doyen_core::records::key::{Key, Layout};
@@ -33,6 +34,8 @@ const KEYS_PER_READ: usize = 32;
 const CHANGED_MAX: usize = 20_000;
 /// So many ended jobs and contexts are remembered, since their records can be written once more.
 const ENDED_MAX: usize = 4_096;
+/// A final record that is written again after so long has been read before.
+const REWRITE_AGE_MS: u64 = 5_000;
 /// How often the task checks whether anybody listens, and tries again after a failure.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A process stamps an end with the store's time as it last knew it.
@@ -196,7 +199,9 @@ impl Tracker {
         for key in &keys {
             self.is_changed.remove(key);
             if matches!(self.folder_of(key), Some("job" | "done")) {
-                if let Some(job) = record(&found, key, "a job") {
+                if let Some(job) = record(&found, key, "a job")
+                    && !self.is_rewrite(key, &job)
+                {
                     self.see_job(job.value);
                 }
             } else if let Some(context) = record(&found, key, "a context") {
@@ -204,6 +209,12 @@ impl Tracker {
             }
         }
         Ok(())
+    }
+
+    /// Whether this is a final record that was written again, as by a callback, long after its end.
+    fn is_rewrite(&self, key: &Key, job: &Versioned<JobRecord>) -> bool {
+        let age = job.modified.0.saturating_sub(job.created.0);
+        job.value.state.is_final() && age > REWRITE_AGE_MS && !self.live.contains_key(key)
     }
 
     /// Learns the current states: at the start, and after notifications were lost.

@@ -4,6 +4,7 @@ mod access;
 mod binaries;
 mod contexts;
 mod doubles;
+mod events;
 mod generic;
 mod jobs;
 mod sockets;

@@ -1,0 +1,80 @@
+//! Streams of events when a client is slow, notifications are lost, or nothing happens.
+
+use super::support::{THEN, World, context, job};
+use axum::body::Body;
+use axum::http::Request;
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::{JobRecord, JobState};
+use doyen_core::records::transaction::{Change, Transaction, TransactionId};
+use doyen_core::time::Stamp;
+use http_body_util::BodyExt;
+use std::time::Duration;
+use tower::ServiceExt;
+
+async fn subscribe(world: &World) -> Body {
+    let request = Request::get("/events").body(Body::empty()).unwrap();
+    let response = world.router.clone().oneshot(request).await.unwrap();
+    let mut body = response.into_body();
+    assert_eq!(next(&mut body).await, "event: ready\ndata: {}\n\n");
+    body
+}
+
+async fn next(body: &mut Body) -> String {
+    let frame = body.frame().await.unwrap().unwrap();
+    String::from_utf8(frame.into_data().unwrap().to_vec()).unwrap()
+}
+
+fn notify(world: &World, change: Change) {
+    let watchers = world.store.watchers.lock().unwrap();
+    watchers.last().unwrap().send(change).unwrap();
+}
+
+fn is_of(event: &str, job: &JobRecord, status: &str) -> bool {
+    event.starts_with("event: job\n") && event.contains(job.id.as_str()) && event.contains(status)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_client_is_told_that_it_missed_events_and_holds_up_nobody() {
+    let world = World::new();
+    let etl = context("etl", ContextState::Running);
+    let (mut stalled, mut prompt) = (subscribe(&world).await, subscribe(&world).await);
+    let mut jobs = Vec::new();
+    for _ in 0..1_100 {
+        let one = job(&etl, JobState::Running);
+        world.put_job(&one);
+        notify(&world, Change::Record(world.layout.job(&etl.id, &one.id)));
+        assert!(is_of(&next(&mut prompt).await, &one, "RUNNING"));
+        jobs.push(one);
+    }
+    assert!(next(&mut stalled).await.starts_with("event: missed\n"));
+    for one in &jobs[1_100 - 1_024..] {
+        assert!(is_of(&next(&mut stalled).await, one, "RUNNING"));
+    }
+    assert_eq!(next(&mut stalled).await, ": keep-alive\n\n");
+
+    drop((stalled, prompt));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let watchers = world.store.watchers.lock().unwrap();
+    assert!(watchers.len() == 1 && watchers[0].is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_known_job_is_reported_once_although_its_notification_was_lost() {
+    let world = World::new();
+    let etl = context("etl", ContextState::Running);
+    world.put_context(&etl);
+    let mut one = job(&etl, JobState::Running);
+    world.put_job(&one);
+    let mut events = subscribe(&world).await;
+
+    let live = world.layout.job(&etl.id, &one.id);
+    let delete = Transaction::new(TransactionId("end".into())).delete_any(live);
+    (world.store.model.lock().unwrap()).commit(&delete, Stamp(THEN));
+    (one.state, one.ended) = (JobState::Finished, Some(Stamp(THEN)));
+    world.put_job(&one);
+    notify(&world, Change::Everything);
+    assert!(next(&mut events).await.starts_with("event: missed\n"));
+    assert!(is_of(&next(&mut events).await, &one, "FINISHED"));
+    notify(&world, Change::Record(world.layout.done(&one.id)));
+    assert_eq!(next(&mut events).await, ": keep-alive\n\n");
+}

@@ -1,0 +1,66 @@
+//! Logs, events and pages on the stores of several hosts.
+
+use super::{get, header, open_gate, start_script};
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{CONTEXT, prepare_process_context, stop_clean};
+use doyen_tests::follow::Follower;
+use doyen_tests::program::{find_doyen, is_full};
+use doyen_tests::services::postgres::Postgres;
+use doyen_tests::services::zookeeper::{self, ZooKeeper};
+
+async fn work_is_seen(options: Options) {
+    let cluster = Cluster::start(options).await.unwrap();
+    prepare_process_context(&cluster.api(0)).await.unwrap();
+    let other = cluster.api(1);
+    let events = Follower::open(&other, "/events?status=FINISHED").await;
+    let mut events = events.unwrap();
+    assert_eq!(events.event().await.unwrap().0, "ready");
+    let first = start_script(&cluster, "counts", "echo 0; gate a; seq 100000").await;
+    let path = format!("/jobs/{first}/log?follow=true&from=0");
+    let mut log = Follower::open(&other, &path).await.unwrap();
+    log.read_until("0\n").await.unwrap();
+    open_gate(&cluster, "a");
+    log.read_to_end().await.unwrap();
+    let lines: String = (0..=100_000).map(|line| format!("{line}\n")).collect();
+    assert!(log.text() == lines);
+    let second = start_script(&cluster, "quiet", "").await;
+    for job in [&first, &second] {
+        let mut event = events.event().await.unwrap();
+        while event.0 == "missed" {
+            event = events.event().await.unwrap();
+        }
+        assert_eq!(event.1["jobId"], *job);
+    }
+    let page = get(&other, "/jobs?status=FINISHED&limit=1").await;
+    assert_eq!(page.json()[0]["jobId"], second);
+    let cursor = header(&page, "doyen-next-cursor");
+    let page = get(&other, format!("/jobs?status=FINISHED&cursor={cursor}")).await;
+    assert_eq!(page.json()[0]["jobId"], first);
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn work_is_seen_through_zookeeper() {
+    if !is_full() {
+        return eprintln!("skipped: `cargo xtask ci --full` runs it");
+    }
+    let wanted = zookeeper::Options {
+        servers: 1,
+        ..Default::default()
+    };
+    let store = ZooKeeper::start(wanted, &mut |_| {}).await.unwrap();
+    let mut options = Options::new(find_doyen(), 2);
+    options.use_zookeeper(&store.connection_string());
+    work_is_seen(options).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn work_is_seen_through_postgresql() {
+    if !is_full() {
+        return eprintln!("skipped: `cargo xtask ci --full` runs it");
+    }
+    let store = Postgres::start().await.unwrap();
+    let mut options = Options::new(find_doyen(), 2);
+    options.use_postgres(&store.url(store.port));
+    work_is_seen(options).await;
+}
