@@ -1,9 +1,10 @@
 //! Gives a store a long history: copies its last final job again and again, over some hours; one copy
 //! in a hundred failed. What `cargo xtask bench list` lists.
 //!
-//! `history CONFIG_OF_A_SERVER JOBS HOURS`
+//! `history CONFIG_OF_A_SERVER JOBS HOURS`, while that server runs
 
 use doyen::config::{Settings, StoreKind};
+use doyen::store::embedded::EmbeddedStore;
 use doyen::store::postgres::PostgresStore;
 use doyen::store::zookeeper::ZooKeeperStore;
 use doyen_core::identity::JobId;
@@ -41,7 +42,7 @@ async fn main() -> Given<()> {
     let store: Box<dyn MetaDataDao> = match settings.store {
         StoreKind::ZooKeeper(options) => Box::new(ZooKeeperStore::open(options)?),
         StoreKind::Postgres(options) => Box::new(PostgresStore::open(options)),
-        StoreKind::Embedded => return Err("the embedded store belongs to its servers".into()),
+        StoreKind::Embedded => Box::new(EmbeddedStore::open(&settings.data_dir, "doyen".into())?),
     };
     let found = read(&*store, Query::keys([key::cluster()])).await?;
     let cluster = found.records.get(&key::cluster());

@@ -121,6 +121,8 @@ enum Bench {
     Rest(bench::rest::Options),
     /// Latency of `GET /jobs` and of a server's start with a long job history.
     List(bench::list::Options),
+    /// Memory of a server while many clients follow logs and events.
+    Follow(bench::follow::Options),
     /// Start time of a Spark context, compared with Spark alone.
     Context(bench::spark::ContextOptions),
     /// How long a job takes that does nothing, beside an executable that does nothing.
@@ -193,6 +195,7 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Upload(options)) => block_on(bench::upload::run(options)),
         Verb::Bench(Bench::Rest(options)) => block_on(bench::rest::run(options)),
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
+        Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
         Verb::Bench(Bench::Context(options)) => block_on(bench::spark::context(options)),
         Verb::Bench(Bench::Job(options)) => block_on(bench::spark::job(options)),
         Verb::Bench(Bench::Restart(options)) => block_on(bench::restart::run(options)),

@@ -22,7 +22,7 @@ const PAGES: usize = 100;
 pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
-    /// What the server keeps its records in; not `embedded`, which only its servers may fill.
+    /// What the server keeps its records in.
     #[arg(long, value_enum, default_value_t = StoreKind::Zookeeper)]
     store: StoreKind,
     /// How many final jobs there are.
@@ -62,11 +62,18 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     cluster.start_server(0)?;
     say::step("start the server again", cluster.wait_up(&[0])).await?;
     let startup = begun.elapsed().as_secs_f64();
-    let newest = pages(&api, "/jobs", options.jobs).await?;
+    let newest = pages(&api, "/jobs", options.jobs, PAGES).await?;
     // One job in a hundred failed.
-    let failed = pages(&api, "/jobs?status=ERROR", options.jobs.div_ceil(100)).await?;
+    let errors = options.jobs.div_ceil(100);
+    // The first request of a filter scans, and leaves an index in the server.
+    let first = pages(&api, "/jobs?status=ERROR", errors, 1).await?;
+    let failed = pages(&api, "/jobs?status=ERROR", errors, PAGES).await?;
+    let scan = pages(&api, "/jobs?context=absent", 0, 1).await?;
+    let none = pages(&api, "/jobs?user=absent", 0, PAGES).await?;
+    let (deep, left) = deep_page(&api, errors).await?;
+    let deep = pages(&api, &deep, left, PAGES).await?;
     let mut result = Map::new();
-    let values: [(&str, Value); 8] = [
+    let values: [(&str, Value); 13] = [
         ("store", name(&options.store).into()),
         ("jobs", options.jobs.into()),
         ("hours", options.hours.into()),
@@ -74,6 +81,11 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         ("list_p99_ms", newest.json(99)),
         ("filter_p50_ms", failed.json(50)),
         ("filter_p99_ms", failed.json(99)),
+        ("cursor_p50_ms", deep.json(50)),
+        ("cursor_p99_ms", deep.json(99)),
+        ("filter_first_ms", first.json(50)),
+        ("no_match_first_ms", scan.json(50)),
+        ("no_match_p99_ms", none.json(99)),
         ("startup_seconds", rounded(startup).into()),
     ];
     result.extend(values.map(|(name, value)| (name.to_owned(), value)));
@@ -84,10 +96,21 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::Good)
 }
 
+/// A filtered page in the middle of the history, and how many jobs are on it and behind it.
+async fn deep_page(api: &Api, errors: u32) -> Outcome<(String, u32)> {
+    const FILTER: &str = "/jobs?status=ERROR&context=past&user=anonymous";
+    let skipped = (errors / 2).clamp(1, 10_000);
+    let first = api.get(format!("{FILTER}&limit={skipped}")).await?;
+    let cursor = first.headers.get("doyen-next-cursor");
+    let cursor = cursor.and_then(|cursor| cursor.to_str().ok());
+    let cursor = cursor.ok_or_else(|| trouble(format!("no cursor in {}", first.brief())))?;
+    Ok((format!("{FILTER}&cursor={cursor}"), errors - skipped))
+}
+
 /// Asks for a page again and again, which has 50 of `all` jobs.
-async fn pages(api: &Api, path: &str, all: u32) -> Outcome<Times> {
+async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Outcome<Times> {
     let mut times = Times::default();
-    for _ in 0..PAGES {
+    for _ in 0..rounds {
         let asked = Instant::now();
         let page = api.get(path).await?.expect(&[200])?.json();
         times.add(millis(asked.elapsed()));

@@ -5,6 +5,7 @@ pub(crate) mod bare;
 mod disk;
 pub(crate) mod failover;
 pub(crate) mod flap;
+pub(crate) mod follow;
 pub(crate) mod idle;
 pub(crate) mod list;
 mod machine;
