@@ -195,6 +195,10 @@ impl Drop for Site {
 
 async fn start_monit(network: &Network, folder: &Path, index: usize) -> Monit {
     let own = folder.join(format!("host-{index}"));
+    // A host boots with an empty /run.
+    for name in ["monit.pid", "doyen1.pid"] {
+        let _ = fs::remove_file(own.join(name));
+    }
     let monit = Monit::start(network.host(index), &own, &mut |_| ()).await;
     monit.unwrap()
 }
