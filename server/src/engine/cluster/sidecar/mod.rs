@@ -12,16 +12,18 @@ mod install;
 
 use super::package::{LaunchSecret, SECRET};
 use install::{Installed, Server};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 use rustix::process::{PidfdFlags, Signal, getppid, pidfd_open, pidfd_send_signal};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::io::unix::AsyncFd;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Interest};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// How long the kill of the JVM waits, so that the driver can record the end: YARN and
@@ -62,7 +64,11 @@ enum End {
 }
 
 /// The parent of this process.
-struct Jvm(AsyncFd<OwnedFd>);
+struct Jvm {
+    handle: OwnedFd,
+    /// Closed when it has exited.
+    exit: watch::Receiver<()>,
+}
 
 /// Runs until driver and JVM have ended.
 pub(crate) async fn run(args: SidecarArgs) -> io::Result<()> {
@@ -159,23 +165,25 @@ impl Jvm {
         // E5: the handle is opened before the process is verified. An orphan's parent is init or a
         // subreaper, which does not hold the other end of our input.
         let input = io::stdin();
-        let mut fds = [rustix::event::PollFd::new(
-            &input,
-            rustix::event::PollFlags::empty(),
-        )];
-        let is_closed = rustix::event::poll(&mut fds, Some(&Default::default()))? > 0;
+        let mut fds = [PollFd::new(&input, PollFlags::empty())];
+        let is_closed = poll(&mut fds, Some(&Timespec::default()))? > 0;
         if is_closed || getppid() != Some(pid) {
             return Err(gone());
         }
-        AsyncFd::with_interest(handle, Interest::READABLE).map(Self)
+        let (watched, (alive, exit)) = (handle.try_clone()?, watch::channel(()));
+        std::thread::spawn(move || {
+            while poll(&mut [PollFd::new(&watched, PollFlags::IN)], None) == Err(Errno::INTR) {}
+            drop(alive);
+        });
+        Ok(Self { handle, exit })
     }
 
     async fn exited(&self) {
-        let _ = self.0.readable().await;
+        let _ = self.exit.clone().changed().await;
     }
 
     fn signal(&self, signal: Signal) {
-        let _ = pidfd_send_signal(self.0.get_ref(), signal);
+        let _ = pidfd_send_signal(&self.handle, signal);
     }
 }
 
