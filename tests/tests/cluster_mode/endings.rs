@@ -1,9 +1,13 @@
 //! JVM and driver end with each other, and the cluster manager proves it (rules M2 and M3).
 
-use super::support::{Site, drivers, has, python_if_full, reports, zookeeper};
+use super::support::{PYTHON_COUNT, Site, drivers, has, python_if_full, reports, zookeeper};
+use doyen_tests::certificates::Authority;
+use doyen_tests::fixtures::example_wheel;
 use doyen_tests::jvm::{EXAMPLES, JobApi};
+use doyen_tests::procfs;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, send};
+use std::path::Path;
 
 /// With ZooKeeper the driver has a data directory of its own, so no lock file proves anything.
 fn on_zookeeper(servers: &str) -> String {
@@ -36,7 +40,7 @@ async fn whichever_process_is_killed_the_others_end_and_the_context_says_why() {
     send(processes.driver, Fault::Stop).unwrap();
     send(processes.jvm, Fault::Kill).unwrap();
     reports(&api, "jvm", "state", "KILLED").await;
-    assert!(!doyen_tests::procfs::is_alive(processes.driver));
+    assert!(!procfs::is_alive(processes.driver));
     site.no_driver_is_left().await;
 
     site.create("outside", &[]).await;
@@ -52,34 +56,88 @@ async fn whichever_process_is_killed_the_others_end_and_the_context_says_why() {
     site.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn doyen_and_not_spark_restarts_a_supervised_context_with_scala_jobs() {
-    let Some(python) = python_if_full() else {
-        return;
-    };
-    let jar = JobApi::install(find_doyen(), &python)
+/// Servers that admit only drivers with a certificate, which must therefore be shipped.
+fn with_certificates(folder: &Path) -> String {
+    let authority = Authority::new(folder, "ca").unwrap();
+    let own = authority
+        .issue("doyen")
+        .unwrap()
+        .settings("doyen.cluster-tls");
+    let ca = authority.ca_file();
+    format!("{own}doyen.cluster-tls {{ mode = required, ca-file = {ca:?} }}\n")
+}
+
+async fn restarts(python: &Path) {
+    let jar = JobApi::install(find_doyen(), python)
         .unwrap()
         .jar(EXAMPLES)
         .unwrap();
-    let zookeeper = zookeeper().await;
-    let site = Site::start(&python, 1, &on_zookeeper(&zookeeper.connection_string())).await;
+    let (zookeeper, certificates) = (zookeeper().await, tempfile::tempdir().unwrap());
+    let extra = on_zookeeper(&zookeeper.connection_string());
+    let site = Site::start(
+        python,
+        1,
+        &(extra + &with_certificates(certificates.path())),
+    )
+    .await;
     let api = site.api();
     api.upload_jar("examples", jar).await.unwrap();
-    site.create("supervised", &[("spark.driver.supervise", "true")])
-        .await;
+    api.upload_wheel("wheel", example_wheel().unwrap())
+        .await
+        .unwrap();
+    let settings = [
+        ("spark.driver.supervise", "true"),
+        ("doyen.restart.lease", "20s"),
+    ];
+    site.create("supervised", &settings).await;
     let id = site.context("supervised").await["id"].clone();
-    let first = drivers(&site.spark.master, 1).await;
+    let first = site.processes();
+    let shipped = site.folder.path().display();
+    let command = procfs::command_line(first.driver);
+    assert!(
+        command.contains(&format!("doyen.cluster-tls.key-file=\"{shipped}")),
+        "{command}"
+    );
+    let members = api.cluster().await.unwrap().members;
+    assert!(
+        members.iter().any(|member| member.role == "driver"),
+        "{members:?}"
+    );
 
-    send(site.processes().sidecar, Fault::Kill).unwrap();
+    // The keeper ends the JVM when the lease of its paused driver expires.
+    send(first.driver, Fault::Stop).unwrap();
     reports(&api, "supervised", "attempt", "2").await;
+    assert!(!procfs::is_alive(first.jvm));
+    reports(&api, "supervised", "state", "RUNNING").await;
+    send(site.processes().sidecar, Fault::Kill).unwrap();
+    reports(&api, "supervised", "attempt", "3").await;
     let report = reports(&api, "supervised", "state", "RUNNING").await;
     assert_eq!(report["id"], id);
     site.counts_words("supervised", "examples", "examples.WordCount")
         .await;
-    let second = drivers(&site.spark.master, 1).await;
-    assert_ne!(first[0]["mainclass"], second[0]["mainclass"]);
+    site.counts_words("supervised", "wheel", PYTHON_COUNT).await;
 
     site.delete("supervised").await;
-    assert_eq!(site.no_driver_is_left().await.len(), 2);
+    assert_eq!(site.no_driver_is_left().await.len(), 3);
+    let log = api.get("/contexts/supervised/log").await.unwrap().text();
+    // The JVM's own output, from a worker that has removed the driver's files.
+    assert!(log.contains("Setting Spark log level"), "{log}");
     site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doyen_and_not_spark_restarts_a_supervised_context() {
+    if let Some(python) = python_if_full() {
+        restarts(&python).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_holds_on_spark_4() {
+    match std::env::var_os("DOYEN_TEST_PYTHON_4") {
+        Some(python) => restarts(Path::new(&python)).await,
+        None => {
+            eprintln!("skipped: DOYEN_TEST_PYTHON_4 is not set; `cargo xtask ci --full` sets it");
+        }
+    }
 }

@@ -75,31 +75,13 @@ async fn a_launch_that_times_out_says_what_it_waited_for() {
     api.create_context("first", &[("spark.driver.cores", "64")])
         .await
         .unwrap();
+    let large = [("spark.driver.cores", "64")];
+    let no_master = [("spark.master.ui.port", port.as_str())];
+    let no_rest = [("spark.master.rest.port", port.as_str())];
     tokio::join!(
-        fails(
-            &api,
-            "large",
-            &[("spark.driver.cores", "64")],
-            "a worker with 64 free cores"
-        ),
-        async {
-            fails(
-                &api,
-                "no-master",
-                &[("spark.master.ui.port", &port)],
-                "no master is active",
-            )
-            .await
-        },
-        async {
-            fails(
-                &api,
-                "no-rest",
-                &[("spark.master.rest.port", &port)],
-                "rest.enabled=true",
-            )
-            .await
-        },
+        fails(&api, "large", &large, "a worker with 64 free cores"),
+        fails(&api, "no-master", &no_master, "no master is active"),
+        fails(&api, "no-rest", &no_rest, "rest.enabled=true"),
     );
     site.no_driver_is_left().await;
     site.stop().await;
