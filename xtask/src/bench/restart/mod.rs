@@ -1,5 +1,7 @@
 //! `bench restart`: how soon a supervised context serves again, and whether a job is lost or doubled.
 
+mod workers;
+
 use super::machine::Machine;
 use super::shared::name;
 use super::spark::{bare_start, in_ms};
@@ -17,6 +19,7 @@ use serde_json::{Map, Value, json};
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use workers::Workers;
 
 const CONTEXT: &str = "bench";
 const START_WITHIN: Duration = Duration::from_secs(120);
@@ -50,13 +53,24 @@ pub(crate) struct Options {
     /// The context's lease.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(10..=3_600))]
     lease_seconds: u64,
+    /// Where the driver runs.
+    #[arg(long, value_enum, default_value_t = DeployMode::Client)]
+    deploy_mode: DeployMode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum DeployMode {
+    /// Beside a server, with a local master.
+    Client,
+    /// On one of two workers of a standalone master.
+    Cluster,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Fault {
     /// `kill -9` of the driver.
     Driver,
-    /// `kill -9` of the driver and its server, leaving no proof of their death.
+    /// `kill -9` of the driver and its server or worker, leaving no proof of their death.
     Host,
 }
 
@@ -74,6 +88,11 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let mut servers = Servers::new(&build_doyen(options.common.profile.into())?, 3);
     step.done("");
     servers.use_spark(&python)?;
+    let mut workers = None;
+    if options.deploy_mode == DeployMode::Cluster {
+        let start = Workers::start(&python, &mut servers);
+        workers = Some(say::step("start a master and 2 workers", start).await?);
+    }
     let mut cluster = say::step("start 3 servers", Cluster::start(servers)).await?;
     say::step("start Spark", prepare(&cluster.api(0), &options)).await?;
     let machine = Machine::before();
@@ -92,27 +111,21 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
             .wait_job(&job.id, "FINISHED", START_WITHIN)
             .await?;
         finished.push(job);
-        restarts.add(fail(&mut cluster, &options, &endless, round + 1).await?);
+        restarts.add(match &mut workers {
+            None => fail(&mut cluster, &options, &endless, round + 1).await?,
+            Some(workers) => fail_on_worker(workers, &options, &endless, round + 1).await?,
+        });
         bare.add(bare_start(&python).await?);
         step.progress(&format!("round {round}"));
     }
     step.done("");
     fs::write(done, "")?;
     let api = cluster.api(0);
-    let mut lost = 0;
-    for job in finished.iter().chain([&endless]) {
-        lost += u32::from(
-            api.wait_job(&job.id, "FINISHED", START_WITHIN)
-                .await
-                .is_err(),
-        );
-    }
-    let attempts = endless.attempts();
-    let overlaps = attempts.windows(2).filter(|pair| pair[0] > pair[1]).count();
-    let doubled = overlaps + finished.iter().filter(|job| job.attempts() != [1]).count();
+    let (lost, doubled) = lost_and_doubled(&api, &endless, &finished).await;
     let mut result = Map::new();
     for (field, value) in [
         ("fault", name(&options.fault).into()),
+        ("deploy_mode", name(&options.deploy_mode).into()),
         ("rounds", options.rounds.into()),
         ("p50_ms", restarts.json(50)),
         ("bare_start_ms", bare.json(50)),
@@ -127,6 +140,18 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     super::stop_cluster(cluster).await?;
     super::report(&options.common, result);
     Ok(Verdict::of(lost == 0 && doubled == 0))
+}
+
+async fn lost_and_doubled(api: &Api, endless: &Job, finished: &[Job]) -> (u32, usize) {
+    let mut lost = 0;
+    for job in finished.iter().chain([endless]) {
+        let end = api.wait_job(&job.id, "FINISHED", START_WITHIN).await;
+        lost += u32::from(end.is_err());
+    }
+    let attempts = endless.attempts();
+    let overlaps = attempts.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    let repeated = finished.iter().filter(|job| job.attempts() != [1]).count();
+    (lost, overlaps + repeated)
 }
 
 async fn prepare(api: &Api, options: &Options) -> Outcome<()> {
@@ -164,19 +189,27 @@ async fn fail(cluster: &mut Cluster, options: &Options, job: &Job, attempt: u32)
         cluster.kill(server).await?;
     }
     send(driver, running::Fault::Kill)?;
-    let within = START_WITHIN + Duration::from_secs(options.lease_seconds);
-    wait::until("the job runs again", within, async || {
-        let last = job.attempts().pop();
-        (last >= Some(attempt))
-            .then_some(())
-            .ok_or(format!("attempt {last:?}"))
-    })
-    .await?;
+    job.runs_again(options, attempt).await?;
     let took = in_ms(begun);
     if options.fault == Fault::Host {
         cluster.start_server(server)?;
         cluster.wait_up(&[0, 1, 2]).await?;
     }
+    Ok(took)
+}
+
+/// The same in cluster mode.
+async fn fail_on_worker(
+    workers: &mut Workers,
+    options: &Options,
+    job: &Job,
+    attempt: u32,
+) -> Outcome<f64> {
+    let begun = Instant::now();
+    workers.kill_driver(options.fault == Fault::Host)?;
+    job.runs_again(options, attempt).await?;
+    let took = in_ms(begun);
+    workers.refill().await?;
     Ok(took)
 }
 
@@ -189,6 +222,17 @@ impl Job {
             .start_job(CONTEXT, "job", "job.Job", &config)
             .await?;
         Ok(Self { id, log })
+    }
+
+    async fn runs_again(&self, options: &Options, attempt: u32) -> Outcome<()> {
+        let within = START_WITHIN + Duration::from_secs(options.lease_seconds);
+        wait::until("the job runs again", within, async || {
+            let last = self.attempts().pop();
+            (last >= Some(attempt))
+                .then_some(())
+                .ok_or(format!("attempt {last:?}"))
+        })
+        .await
     }
 
     fn attempts(&self) -> Vec<u32> {
