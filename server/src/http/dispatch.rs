@@ -1,6 +1,6 @@
 //! What every request passes through, and the handler of each operation.
 
-use super::access::{Caller, Connection, Refusal, owners};
+use super::access::{Caller, Connection, Refusal, owners, streams};
 use super::operation::{self, Operation};
 use super::reply::{self, Failure, Outcome};
 use super::request::{Asked, Params, check_escapes, segments};
@@ -164,23 +164,22 @@ async fn route(app: &Arc<App>, asked: &mut Asked, body: Body, connection: &Conne
     let Some((operation, _)) = found else {
         return Ok(no_operation(asked));
     };
-    app.services
-        .access
-        .admit(operation, asked, connection)
-        .await?;
+    let (services, start) = (&app.services, Instant::now());
+    if let Err(refusal) = services.access.admit(operation, asked, connection).await {
+        let refused = Err(refusal);
+        services.meters.record(operation, &refused, start.elapsed());
+        return refused;
+    }
     if operation.returns_json() && !accepts_json(&asked.headers) {
         let text = "Resource representation is only available with these types:\napplication/json";
         return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
     }
-    let start = Instant::now();
     if operation.needs_cluster() {
         app.wait_until_joined(asked.method != Method::GET).await;
     }
     let outcome = perform(app, operation, asked, body, connection.peer).await;
-    app.services
-        .meters
-        .record(operation, &outcome, start.elapsed());
-    outcome
+    services.meters.record(operation, &outcome, start.elapsed());
+    outcome.map(|response| streams::while_logged_in(app, operation, asked, connection, response))
 }
 
 fn no_operation(asked: &Asked) -> Response {

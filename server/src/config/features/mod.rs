@@ -64,7 +64,7 @@ impl Features {
         self.callbacks.verify(context);
         self.data.verify(context);
         self.tls.verify(context);
-        self.access.verify(&self.tls, context);
+        self.access.verify(context);
     }
 
     /// Reads them from the file, overrides and variables that `settings` came from.

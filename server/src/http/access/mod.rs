@@ -6,6 +6,7 @@ mod credentials;
 pub(super) mod owners;
 mod refusals;
 pub(super) mod rules;
+pub(super) mod streams;
 
 pub(crate) use audit::{AuditLog, Refusal, Submitted};
 pub(crate) use caller::Caller;
@@ -15,7 +16,7 @@ use super::operation::Operation;
 use super::reply::Failure;
 use super::request::Asked;
 use super::server::Peer;
-use crate::login::{Logins, Permission, Rejection};
+use crate::login::{Logins, Permission, Rejection, Verdict};
 use audit::Attempt;
 use axum::http::{HeaderMap, Method, Request};
 use axum::response::Response;
@@ -36,6 +37,7 @@ pub(crate) struct Policy {
 }
 
 /// What the connection of a request tells about its sender.
+#[derive(Clone)]
 pub(super) struct Connection {
     pub(super) peer: Option<Peer>,
     /// The common name of a verified client certificate.
@@ -86,12 +88,7 @@ impl Access {
         let (Some(logins), Some(required)) = (&self.logins, required) else {
             return Ok(());
         };
-        let address = self.address(connection, &asked.headers);
-        let address = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let verdict = match credentials::of(&asked.headers, connection.certificate.as_deref()) {
-            Ok(credentials) => logins.log_in(&credentials, address).await,
-            Err(rejection) => Err(rejection),
-        };
+        let verdict = self.log_in(logins, &asked.headers, connection).await;
         let identity = verdict.map_err(|rejection| {
             if let Rejection::Unavailable(reason) = &rejection {
                 self.warn_unavailable(reason);
@@ -106,6 +103,19 @@ impl Access {
             true => Ok(()),
             false => Err(refusals::forbidden(required).into()),
         }
+    }
+
+    async fn log_in(
+        &self,
+        logins: &Logins,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) -> Verdict {
+        let credentials = credentials::of(headers, connection.certificate.as_deref())?;
+        let address = self
+            .address(connection, headers)
+            .unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        logins.log_in(&credentials, address).await
     }
 
     /// Writes the request to the audit log, if it was refused or may have changed something.

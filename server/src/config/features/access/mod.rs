@@ -6,7 +6,6 @@ mod keys;
 
 pub(super) use keys::KEYS;
 
-use super::tls::TlsSettings;
 use crate::config::checks::{self, Context};
 use crate::config::report::Problem;
 use crate::config::values::Source;
@@ -42,28 +41,9 @@ pub(crate) struct AccessSettings {
 }
 
 impl AccessSettings {
-    /// Loads the files, as a starting server does, and compares the logins with the TLS settings.
-    pub(super) fn verify(&self, tls: &TlsSettings, context: &mut Context<'_>) {
-        if !self.logins.is_on() {
-            return;
-        }
-        if self.logins.client_certificates
-            && tls
-                .https
-                .as_ref()
-                .is_none_or(|https| https.clients.is_none())
-        {
-            let message = "needs TLS with doyen.tls.client-ca-file to verify the certificates";
-            context.refuse("doyen.access.client-certificates", message);
-        }
-        let key = "spark.jobserver.bind-address";
-        if tls.https.is_none() && !checks::is_loopback(&context.values.text(key)) {
-            context.note(
-                key,
-                "passwords and tokens reach this address without TLS: set doyen.tls",
-            );
-        }
-        if !context.report.errors.is_empty() {
+    /// Loads the files, as a starting server does.
+    pub(super) fn verify(&self, context: &mut Context<'_>) {
+        if !self.logins.is_on() || !context.report.errors.is_empty() {
             return;
         }
         match Logins::open(&self.logins) {
@@ -86,7 +66,9 @@ pub(super) fn read(context: &mut Context<'_>) -> AccessSettings {
             bytes => bytes,
         },
     };
-    if !settings.logins.is_on() {
+    if settings.logins.is_on() {
+        check_transport(context, &settings.logins);
+    } else {
         check_open_server(context, &settings);
     }
     refuse_unknown_keys(context);
@@ -291,6 +273,25 @@ fn trusted_proxies(context: &mut Context<'_>) -> Vec<IpAddr> {
 
 fn is_set(context: &Context<'_>, key: &str) -> bool {
     *context.values.source(key) != Source::Default
+}
+
+fn check_transport(context: &mut Context<'_>, logins: &LoginSettings) {
+    let has_tls = is_set(context, "doyen.tls.certificate-file")
+        || context.values.switch("akka.http.server.ssl-encryption");
+    let authorities = ["doyen.tls.client-ca-file", "akka.http.server.truststore"];
+    if logins.client_certificates
+        && !(has_tls && authorities.iter().any(|key| is_set(context, key)))
+    {
+        let message = "needs TLS with doyen.tls.client-ca-file to verify the certificates";
+        context.refuse("doyen.access.client-certificates", message);
+    }
+    let key = "spark.jobserver.bind-address";
+    if !has_tls && !checks::is_loopback(&context.values.text(key)) {
+        context.note(
+            key,
+            "passwords and tokens reach this address without TLS: set doyen.tls",
+        );
+    }
 }
 
 fn check_open_server(context: &mut Context<'_>, settings: &AccessSettings) {
