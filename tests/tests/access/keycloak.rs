@@ -79,6 +79,33 @@ fn settings(url: &str, secret: &str) -> String {
     )
 }
 
+async fn oidc_follows_a_rotation(url: &str) {
+    let realm_url = format!("{url}/realms/jobs");
+    let oidc = Server::start(&format!(
+        "doyen.access.oidc {{ issuer = {realm_url:?}, audience = doyen, \
+         user-claim = preferred_username, roles-claim = resource_access.doyen.roles }}"
+    ))
+    .await;
+    // Keycloak names a client in `aud` when the user has roles there and another client asks.
+    let before = grant(&realm_url, "other", "alice", PASSWORD).await;
+    assert_eq!(
+        status(&oidc.bearer(text(&before, "access_token"))).await,
+        200
+    );
+    rotate_keys(url).await;
+    let after = grant(&realm_url, "other", "alice", PASSWORD).await;
+    let key_id = |granted| {
+        jsonwebtoken::decode_header(text(granted, "access_token"))
+            .unwrap()
+            .kid
+    };
+    assert_ne!(key_id(&before), key_id(&after));
+    assert_eq!(
+        status(&oidc.bearer(text(&after, "access_token"))).await,
+        200
+    );
+}
+
 #[tokio::test]
 async fn passwords_and_tokens_of_a_realm_log_in() {
     if !is_full() {
@@ -129,29 +156,7 @@ async fn passwords_and_tokens_of_a_realm_log_in() {
     let misconfigured = Server::start(&settings(&keycloak.url, "wrong")).await;
     assert_eq!(status(&misconfigured.basic("alice", PASSWORD)).await, 503);
 
-    let oidc = Server::start(&format!(
-        "doyen.access.oidc {{ issuer = {realm_url:?}, audience = doyen, \
-         user-claim = preferred_username, roles-claim = resource_access.doyen.roles }}"
-    ))
-    .await;
-    // Keycloak names a client in `aud` when the user has roles there and another client asks.
-    let before = grant(&realm_url, "other", "alice", PASSWORD).await;
-    assert_eq!(
-        status(&oidc.bearer(text(&before, "access_token"))).await,
-        200
-    );
-    rotate_keys(&keycloak.url).await;
-    let after = grant(&realm_url, "other", "alice", PASSWORD).await;
-    let key_id = |granted| {
-        jsonwebtoken::decode_header(text(granted, "access_token"))
-            .unwrap()
-            .kid
-    };
-    assert_ne!(key_id(&before), key_id(&after));
-    assert_eq!(
-        status(&oidc.bearer(text(&after, "access_token"))).await,
-        200
-    );
+    oidc_follows_a_rotation(&keycloak.url).await;
     assert_eq!(status(&server.basic("alice", PASSWORD)).await, 200);
 
     for fault in [Fault::Stop, Fault::Kill] {

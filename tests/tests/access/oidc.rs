@@ -78,7 +78,7 @@ struct Key {
 
 impl Key {
     fn new(id: &str) -> Self {
-        let pair = rcgen::KeyPair::generate().unwrap();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self::of(
             id,
             Algorithm::ES256,

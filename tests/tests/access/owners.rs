@@ -150,22 +150,10 @@ async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_iden
         );
     }
 
-    let query = [
-        ("cp", "quick"),
-        ("mainClass", "quick"),
-        ("spark.proxy.user", "root"),
-    ];
-    let adhoc = long
-        .submit(&query, &Value::Null)
-        .await
-        .unwrap()
-        .expect(&[202])
-        .unwrap()
-        .json();
-    let name = adhoc["context"].as_str().unwrap();
-    assert!(name.starts_with("a~~b~"), "{name}");
-    let config = get(&long, &format!("/contexts/{name}/config")).await;
-    assert_eq!(config["settings"]["spark"]["proxy"]["user"], "a~b");
+    assert_eq!(
+        get(&long, "/jobs?context=work").await[0]["jobId"],
+        report["jobId"]
+    );
 
     short
         .delete_context("work")
@@ -178,6 +166,31 @@ async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_iden
         .await
         .unwrap();
     assert_eq!(long.context_state("work").await.unwrap(), "RUNNING");
+}
+
+#[tokio::test]
+async fn an_adhoc_context_runs_as_its_proxy_user() {
+    let tokens = TokenFile::new();
+    let server =
+        Server::start(&(tokens.settings() + "access-control.shiro.use-as-proxy-user = on")).await;
+    let user = server.bearer(&tokens.add("a~b", USER));
+    upload(&user).await;
+    let query = [
+        ("cp", "quick"),
+        ("mainClass", "quick"),
+        ("spark.proxy.user", "root"),
+    ];
+    let adhoc = user
+        .submit(&query, &Value::Null)
+        .await
+        .unwrap()
+        .expect(&[202])
+        .unwrap()
+        .json();
+    let name = adhoc["context"].as_str().unwrap();
+    assert!(name.starts_with("a~~b~"), "{name}");
+    let config = get(&user, &format!("/contexts/{name}/config")).await;
+    assert_eq!(config["settings"]["spark"]["proxy"]["user"], "a~b");
 }
 
 #[tokio::test]

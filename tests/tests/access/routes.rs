@@ -13,11 +13,12 @@ use std::collections::BTreeSet;
 enum Other {
     /// The route concerns no object that has an owner.
     NoOwner,
-    NotFound,
+    /// The status of a missing object.
+    Missing(u16),
     /// A success that neither shows nor changes those objects.
     Filtered,
 }
-use Other::{Filtered, NoOwner, NotFound};
+use Other::{Filtered, Missing, NoOwner};
 
 /// The route with a query, its permission, the case of another user, and the owner's status. What
 /// destroys an object comes after what needs it.
@@ -35,23 +36,23 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /binaries/{name}", "binaries:read", NoOwner, 200),
     ("DELETE /binaries/{name}", "binaries:delete", NoOwner, 200),
     ("GET /data", "data:read", Filtered, 200),
-    ("GET /data/{name}", "data:read", NotFound, 200),
-    ("DELETE /data/{name}", "data:delete", NotFound, 200),
+    ("GET /data/{name}", "data:read", Missing(404), 200),
+    ("DELETE /data/{name}", "data:delete", Missing(400), 200),
     ("POST /data/{name}", "data:upload", NoOwner, 200),
     ("PUT /data?reset=reboot", "data:reset", Filtered, 200),
     ("GET /jobs", "jobs:read", Filtered, 200),
-    ("POST /jobs?cp=long&mainClass=long&context=private", "jobs:start", NotFound, 202),
-    ("GET /jobs/{id}", "jobs:read", NotFound, 200),
-    ("GET /jobs/{id}/config", "jobs:read", NotFound, 200),
-    ("GET /jobs/{id}/log", "jobs:log", NotFound, 200),
-    ("DELETE /jobs/{id}", "jobs:delete", NotFound, 200),
+    ("POST /jobs?cp=long&mainClass=long&context=private", "jobs:start", Missing(404), 202),
+    ("GET /jobs/{id}", "jobs:read", Missing(404), 200),
+    ("GET /jobs/{id}/config", "jobs:read", Missing(404), 200),
+    ("GET /jobs/{id}/log", "jobs:log", Missing(404), 200),
+    ("DELETE /jobs/{id}", "jobs:delete", Missing(404), 200),
     ("GET /contexts", "contexts:read", Filtered, 200),
-    ("GET /contexts/{name}", "contexts:read", NotFound, 200),
-    ("GET /contexts/{name}/config", "contexts:read", NotFound, 200),
-    ("GET /contexts/{name}/log", "contexts:log", NotFound, 200),
-    ("GET /contexts/{name}/objects", "objects:read", NotFound, 200),
-    ("DELETE /contexts/{name}/objects/{object}", "objects:delete", NotFound, 404),
-    ("DELETE /contexts/{name}", "contexts:delete", NotFound, 200),
+    ("GET /contexts/{name}", "contexts:read", Missing(404), 200),
+    ("GET /contexts/{name}/config", "contexts:read", Missing(404), 200),
+    ("GET /contexts/{name}/log", "contexts:log", Missing(404), 200),
+    ("GET /contexts/{name}/objects", "objects:read", Missing(404), 200),
+    ("DELETE /contexts/{name}/objects/{object}", "objects:delete", Missing(404), 404),
+    ("DELETE /contexts/{name}", "contexts:delete", Missing(404), 200),
     ("POST /contexts/{name}", "contexts:start", NoOwner, 200),
     ("PUT /contexts?reset=reboot", "contexts:reset", Filtered, 200),
     ("POST /cluster/leave", "cluster:leave", NoOwner, 202),
@@ -156,7 +157,7 @@ async fn every_route_checks_the_login_the_permission_and_the_owner() {
         let bob = server.bearer(&tokens.add("bob", &[permission]));
         match other {
             NoOwner => {}
-            NotFound => refused(&bob, route, 404).await,
+            Missing(status) => refused(&bob, route, status).await,
             Filtered => {
                 let reply = objects.call(&bob, route).await;
                 assert!(
@@ -168,7 +169,12 @@ async fn every_route_checks_the_login_the_permission_and_the_owner() {
         }
     }
 
-    // All objects have survived, and the one permission is enough.
+    check_owner(&server, &tokens, &objects).await;
+}
+
+/// All objects have survived, and the one permission is enough.
+async fn check_owner(server: &Server, tokens: &TokenFile, objects: &Objects) {
+    let alice = server.bearer(&tokens.add("alice", &["*"]));
     for &(route, permission, _, status) in ROUTES {
         let api = match permission {
             "" => server.stranger(),
@@ -199,7 +205,7 @@ async fn every_route_checks_the_login_the_permission_and_the_owner() {
 }
 
 #[tokio::test]
-async fn the_event_stream_shows_only_own_objects() {
+async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
     let tokens = TokenFile::new();
     let server = Server::start(&tokens.settings()).await;
     let [alice, bob] = ["alice", "bob"].map(|user| tokens.add(user, &["contexts", "events"]));
@@ -225,4 +231,13 @@ async fn the_event_stream_shows_only_own_objects() {
         text += &String::from_utf8_lossy(&stream.chunk().await.unwrap().unwrap());
     }
     assert!(!text.contains("private"), "{text}");
+
+    tokens.revoke_all();
+    let error = loop {
+        match stream.chunk().await {
+            Ok(chunk) => assert!(chunk.is_some(), "the stream must not look complete"),
+            Err(error) => break error,
+        }
+    };
+    assert!(!error.is_timeout());
 }

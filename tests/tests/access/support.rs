@@ -137,6 +137,10 @@ impl TokenFile {
         format!("doyen.token-file = {:?}\n", self.0.path())
     }
 
+    pub(super) fn revoke_all(&self) {
+        self.0.as_file().set_len(0).unwrap();
+    }
+
     pub(super) fn add(&self, user: &str, permissions: &[&str]) -> String {
         self.add_until(user, permissions, "2999-01-01T00:00:00Z")
     }
