@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   doyen token create admin --permissions '*' --file /etc/doyen/tokens
-  doyen token create etl --permissions jobs,contexts:read --expires-in 90d -c site.conf
+  doyen token create etl -p jobs,contexts:read --expires-in 90d -c site.conf
   doyen token list -c site.conf
   doyen token revoke 3f9a1c0b77de -c site.conf
 

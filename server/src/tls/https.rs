@@ -25,7 +25,6 @@ pub(crate) struct HttpsSettings {
 pub(crate) struct ClientCertificate {
     /// Empty if the subject has none.
     pub(crate) common_name: String,
-    pub(crate) subject: String,
 }
 
 /// Accepts TLS connections.
@@ -58,7 +57,6 @@ impl Https {
                     .and_then(|name| name.as_str().ok())
                     .unwrap_or_default()
                     .to_owned(),
-                subject: parsed.subject().to_string(),
             })
         });
         Ok((stream, client))

@@ -9,7 +9,7 @@ use std::path::Path;
 /// The verbs of the program.
 const DOYEN_VERBS: &[&str] = &[
     "upload", "binaries", "contexts", "submit", "wait", "jobs", "logs", "kill", "server", "driver",
-    "store", "members", "leave", "config", "jvm", "version", "help",
+    "store", "members", "leave", "config", "jvm", "token", "version", "help",
 ];
 
 /// Checks the commands in the fenced blocks of a page.
