@@ -1,9 +1,11 @@
 //! What each command prints, and how it exits.
 
 use super::support::{User, url};
-use doyen_tests::fixtures::{cluster, cluster_with, stop_clean};
+use doyen_tests::fixtures::{SOON, cluster, cluster_with, stop_clean};
 use doyen_tests::ports;
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpListener;
 
 fn rows(table: &str) -> Vec<Vec<&str>> {
     let rows = table.lines().map(|row| row.split_whitespace().collect());
@@ -62,7 +64,7 @@ async fn binaries_and_contexts_are_created_listed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_reaches_its_job_unchanged() {
+async fn a_configuration_and_a_callback_url_arrive_unchanged() {
     let cluster = cluster(1).await;
     let user = User::new(&[url(&cluster, 0)]);
     user.prepare().await;
@@ -101,6 +103,18 @@ async fn a_configuration_reaches_its_job_unchanged() {
         .run_with(submit, &["-c", "bad.conf", "--set", "a=2"])
         .await;
     ran.fails(2, "bad.conf");
+
+    let receiver = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = "/done%20now?a=b+c&d=%26";
+    let callback = format!("http://{}{target}", receiver.local_addr().unwrap());
+    user.run_with(submit, &["--callback-url", &callback])
+        .await
+        .ok();
+    let called = tokio::time::timeout(SOON, receiver.accept()).await;
+    let mut request = BufReader::new(called.unwrap().unwrap().0).lines();
+    let line = request.next_line().await.unwrap().unwrap();
+    assert_eq!(line, format!("POST {target} HTTP/1.1"));
+    drop(request);
     stop_clean(cluster, &["work"]).await;
 }
 

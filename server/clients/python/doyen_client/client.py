@@ -147,8 +147,7 @@ class Client:
             "cp": binaries if isinstance(binaries, str) else ",".join(binaries),
             "mainClass": main_class,
             "context": context,
-            # The server decodes this parameter twice, as spark-jobserver does.
-            "callbackUrl": callback_url and callback_url.replace("%", "%25").replace("+", "%2B"),
+            "callbackUrl": callback_url,
         }
         key = _key(idempotency_key)
         request = Request("POST", ["jobs"], query, _body(config), idempotency_key=key)

@@ -16,14 +16,11 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Submits without `sync`, so that the id is known early and no connection must last as long as
 /// the job.
 pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Result<(), Error> {
-    // The server decodes this parameter twice, as spark-jobserver does.
-    let callback = args.callback_url.as_ref();
-    let callback = callback.map(|url| url.replace('%', "%25").replace('+', "%2B"));
     let request = Request::new(Method::POST, &["jobs"])
         .query("cp", Some(&args.class_path))
         .query("mainClass", Some(&args.main_class))
         .query("context", args.context.as_ref())
-        .query("callbackUrl", callback)
+        .query("callbackUrl", args.callback_url.as_ref())
         .idempotent(args.idempotency_key.as_deref())
         .body(settings::body(args.config.as_deref(), &args.set, "")?);
     client.progress.show(match args.context {
