@@ -27,32 +27,45 @@ use serde_json::json;
 /// Seconds after which a client asks again for something that goes on.
 pub(crate) const GOES_ON_RETRY: u32 = 2;
 
-#[derive(Serialize)]
+/// A Spark context, or a context of executables.
+#[derive(Serialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ContextReport<'a> {
+pub(super) struct ContextReport<'a> {
+    /// Unique, unlike the name, which can be used again.
     id: &'a str,
     name: &'a str,
+    #[schema(format = DateTime)]
     start_time: String,
+    /// A time, or `Empty` until it has ended.
     end_time: String,
+    #[schema(value_type = super::schemas::ContextState)]
     state: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     application_id: Option<String>,
+    /// Spark's web UI.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     url: Option<String>,
     /// Why it ended, if nobody asked for that.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<super::schemas::Exception>, nullable = false)]
     error: Option<JobError>,
     /// The server that launched its driver.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     server: Option<String>,
     /// Only with a restart policy.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     attempt: Option<u32>,
     /// Why the previous attempt ended.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     restart_cause: Option<String>,
     /// In cluster mode, what its driver's start waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     waiting_for: Option<String>,
 }
 

@@ -29,24 +29,33 @@ use std::sync::Arc;
 /// and 2 s after SIGTERM, so the kill of a process is over within three such waits.
 const KILL_WAITS: usize = 3;
 
-/// A job as answers show it.
-#[derive(Serialize)]
+/// A job.
+#[derive(Serialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JobReport {
     job_id: String,
+    #[schema(format = DateTime)]
     start_time: String,
+    /// The main class.
     class_path: String,
+    /// The name of its context.
     context: String,
     context_id: String,
+    /// Such as `6.341 secs`, or `Job not done yet`.
     duration: String,
+    #[schema(value_type = super::schemas::JobStatus)]
     status: &'static str,
     /// Only in a context with a restart policy, once the job has started.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     attempt: Option<u32>,
     /// Only for a job that is read by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     callback: Option<CallbackState>,
+    /// An `Exception` if it failed or was killed. A finished job has its return value here, except in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Value>, nullable = false)]
     result: Option<JobError>,
 }
 

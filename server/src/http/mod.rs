@@ -40,6 +40,7 @@ mod reader;
 mod reply;
 pub(crate) mod request;
 mod rounds;
+mod schemas;
 mod server;
 mod settings;
 mod stall;

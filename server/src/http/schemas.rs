@@ -1,4 +1,5 @@
-//! The JSON bodies of responses. Doc comments become descriptions.
+//! Schemas for the OpenAPI document, of the JSON that handlers write without a type of their own.
+//! Doc comments become descriptions.
 #![allow(dead_code, reason = "only the schemas of these types are used")]
 
 use crate::observe::status::{ObjectList, Progress};
@@ -11,14 +12,15 @@ use utoipa::{OpenApi, ToSchema};
 #[openapi(components(schemas(
     Binary,
     BinaryList,
+    CallbackStatus,
     Cluster,
-    Context,
     ContextConfig,
+    ContextState,
     ErrorResponse,
-    Job,
     JobOutcome,
     KillOutcome,
     ObjectList,
+    Progress,
     Readiness,
     StoredData,
     Success,
@@ -57,7 +59,7 @@ enum ErrorReason {
 /// An exception of a job, a driver or the server.
 #[derive(ToSchema)]
 #[schema(rename_all = "camelCase")]
-struct Exception {
+pub(super) struct Exception {
     message: String,
     error_class: String,
     /// The stack trace, or the end of an executable's output.
@@ -90,7 +92,7 @@ struct BinaryList(BTreeMap<String, Binary>);
 
 #[derive(ToSchema)]
 #[schema(rename_all = "UPPERCASE")]
-enum ContextState {
+pub(super) enum ContextState {
     Started,
     Running,
     Restarting,
@@ -98,38 +100,6 @@ enum ContextState {
     Finished,
     Killed,
     Error,
-}
-
-/// A Spark context, or a context of executables.
-#[derive(ToSchema)]
-#[schema(rename_all = "camelCase")]
-struct Context {
-    /// Unique, unlike the name, which can be used again.
-    id: String,
-    name: String,
-    state: ContextState,
-    #[schema(format = DateTime)]
-    start_time: String,
-    /// A time, or `Empty` until it has ended.
-    end_time: String,
-    /// Spark's application id.
-    #[schema(nullable = false)]
-    application_id: Option<String>,
-    /// Spark's web UI.
-    #[schema(nullable = false)]
-    url: Option<String>,
-    /// Why it has ended, if nobody asked for that.
-    #[schema(nullable = false)]
-    error: Option<Exception>,
-    #[schema(nullable = false)]
-    server: Option<String>,
-    #[schema(nullable = false)]
-    attempt: Option<u32>,
-    #[schema(nullable = false)]
-    restart_cause: Option<String>,
-    /// In cluster mode, while it starts: what its driver waits for.
-    #[schema(nullable = false)]
-    waiting_for: Option<String>,
 }
 
 /// What a context was started with. Secrets are masked.
@@ -153,7 +123,7 @@ struct ContextConfig {
 
 #[derive(ToSchema)]
 #[schema(rename_all = "UPPERCASE")]
-enum JobStatus {
+pub(super) enum JobStatus {
     Started,
     Queued,
     Running,
@@ -163,50 +133,9 @@ enum JobStatus {
     Killed,
 }
 
-/// A job.
-#[derive(ToSchema)]
-#[schema(rename_all = "camelCase")]
-struct Job {
-    job_id: String,
-    status: JobStatus,
-    /// The main class.
-    class_path: String,
-    /// The name of its context.
-    context: String,
-    context_id: String,
-    #[schema(format = DateTime)]
-    start_time: String,
-    /// Such as `6.341 secs`, or `Job not done yet`.
-    duration: String,
-    /// The return value of a finished job, except in lists; an `Exception` if it failed or was killed.
-    #[schema(nullable = false)]
-    result: Option<Value>,
-    /// Of a running Spark job, except in lists.
-    #[schema(nullable = false)]
-    progress: Option<Progress>,
-    /// Of a job with a `callbackUrl`, except in lists.
-    #[schema(nullable = false)]
-    callback: Option<Callback>,
-}
-
-/// The delivery of a job's callback.
-#[derive(ToSchema)]
-#[schema(rename_all = "camelCase")]
-struct Callback {
-    url: String,
-    status: CallbackStatus,
-    attempts: u32,
-    #[schema(nullable = false)]
-    last_error: Option<String>,
-    #[schema(nullable = false, format = DateTime)]
-    next_attempt_time: Option<String>,
-    #[schema(nullable = false, format = DateTime)]
-    end_time: Option<String>,
-}
-
 #[derive(ToSchema)]
 #[schema(rename_all = "UPPERCASE")]
-enum CallbackStatus {
+pub(super) enum CallbackStatus {
     Waiting,
     Sending,
     Retrying,

@@ -156,18 +156,22 @@ async fn commit(
     app.patiently(limit, attempt).await
 }
 
-/// The field `callback` of a job.
-#[derive(Serialize)]
+/// The delivery of a job's callback.
+#[derive(Serialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CallbackState {
     url: String,
+    #[schema(value_type = super::schemas::CallbackStatus)]
     status: CallbackStatus,
     attempts: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     last_error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
     next_attempt_time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
     end_time: Option<String>,
 }
 

@@ -98,7 +98,7 @@ impl Description {
     /// The parameters and the response of a log.
     pub(super) fn log(self) -> Self {
         let offset = json!({"type": "integer", "format": "int64"});
-        let count = json!({"type": "integer", "format": "int64", "minimum": 0});
+        let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
         let state = json!({"type": "string", "enum": ["open", "complete", "truncated"]});
         self.details(
             "Offsets are the same at every server. To resume, set `from` to `Doyen-Log-Offset` plus \

@@ -12,7 +12,7 @@ pub(super) struct Description {
     responses: Map<String, Value>,
 }
 
-/// A reference to one of [`super::schemas`].
+/// A reference to a schema of the document.
 pub(super) fn schema(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
@@ -87,10 +87,10 @@ impl Description {
             )
     }
 
-    /// A response without a body.
+    /// Sets the description of a response, which has no body unless one is added.
     pub(super) fn empty(mut self, status: u16, text: &str) -> Self {
-        let response = json!({"description": text});
-        self.responses.insert(status.to_string(), response);
+        let response = self.responses.entry(status.to_string());
+        response.or_insert(Value::Null)["description"] = json!(text);
         self
     }
 
@@ -135,7 +135,7 @@ impl Description {
         self
     }
 
-    fn detail(mut self, status: u16, group: &str, name: &str, value: Value) -> Self {
+    pub(super) fn detail(mut self, status: u16, group: &str, name: &str, value: Value) -> Self {
         if let Some(response) = self.responses.get_mut(&status.to_string()) {
             response[group][name] = value;
         }

@@ -1,7 +1,7 @@
 //! The operations of `/binaries` and `/data`.
 
 use super::common::name;
-use super::description::{Description, JSON, array, binary, schema, string};
+use super::description::{Description, JSON, TEXT, array, binary, schema, string};
 use serde_json::json;
 
 const BYTES: &str = "application/octet-stream";
@@ -69,7 +69,10 @@ pub(super) fn list_data() -> Description {
 }
 
 pub(super) fn reset_data() -> Description {
-    Description::new("data", "Delete all data files").reset()
+    Description::new("data", "Delete all data files")
+        .details("Another value of `reset` gets 200 with the text `ERROR`, as in spark-jobserver.")
+        .reset()
+        .content(200, TEXT, &string(), "Done; with `sync=false`, begun.")
 }
 
 pub(super) fn get_data() -> Description {
@@ -98,7 +101,8 @@ pub(super) fn upload_data() -> Description {
 pub(super) fn delete_data() -> Description {
     let text = "It is deleted. The body is `OK`, which as in spark-jobserver is labelled as JSON.";
     of_data_file("Delete a data file")
-        .content(200, JSON, &json!({}), text)
+        .empty(200, text)
+        .detail(200, "content", JSON, json!({}))
         .error(400, "There is no such file.")
         .error(404, "The name is too long.")
 }

@@ -6,17 +6,20 @@ mod description;
 mod files;
 mod jobs;
 mod monitoring;
-mod schemas;
 
+use super::callbacks::CallbackState;
+use super::contexts::ContextReport;
+use super::jobs::JobReport;
 use super::operation::{OPERATIONS, Operation};
+use super::schemas::Schemas;
 use super::{App, reply};
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::Response;
-use description::Description;
+use description::{Description, schema};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
-use utoipa::OpenApi;
+use utoipa::{OpenApi, PartialSchema};
 
 const INTRODUCTION: &str = "\
 The REST API of Doyen, a highly available Spark job server. It is a superset of spark-jobserver's.
@@ -36,7 +39,13 @@ fn document() -> Value {
         let description = common::complete(describe(*operation), *operation, method);
         paths[*path][method.as_str().to_lowercase()] = description.build();
     }
-    let mut components = json!(schemas::Schemas::openapi().components);
+    let mut components = json!(Schemas::openapi().components);
+    let schemas = &mut components["schemas"];
+    schemas["CallbackState"] = json!(CallbackState::schema());
+    schemas["Context"] = json!(ContextReport::schema());
+    schemas["Job"] = json!(JobReport::schema());
+    // It is added to a report that is already serialised.
+    schemas["Job"]["properties"]["progress"] = schema("Progress");
     components["securitySchemes"] = common::security_schemes();
     json!({
         "openapi": "3.1.0",
