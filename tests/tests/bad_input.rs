@@ -119,7 +119,6 @@ fn requests_of_pages() -> Vec<Case> {
 fn unfit_requests() -> Vec<Case> {
     let context = |rest: &str| Call::post(format!("/contexts/{rest}"), "");
     let duplicate = context("work?doyen.engine=process");
-    let reset = Call::new(hyper::Method::PUT, "/contexts?reset=reboot");
     let no_path = "To start the job appName or cp parameters should be configured!";
     let no_class = "mainClass parameter is missing!";
     vec![
@@ -149,7 +148,6 @@ fn unfit_requests() -> Vec<Case> {
             400,
             "steam",
         ),
-        ("not built yet", reset, 501, "reset"),
     ]
 }
 

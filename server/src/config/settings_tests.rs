@@ -292,7 +292,7 @@ fn unknown_keys_and_keys_without_effect_are_reported_not_fatal() {
     let (_, report) = good(
         "spark.jobserver.prot = 1\nmy.own.thing = 2\ncustom-downing.down-removal-margin = 1s\n\
          akka.actor.provider = x\nakka.cluster.auto-down-unreachable-after = 20s\n\
-         spark.jobserver.bind-address = 0.0.0.0\nspark.jobserver.datadao.rootdir = /x\n",
+         spark.jobserver.bind-address = 0.0.0.0\nspark.jobserver.job-bin-paths = /x\n",
     );
     let unknown: Vec<_> = report
         .unknown
@@ -315,10 +315,10 @@ fn unknown_keys_and_keys_without_effect_are_reported_not_fatal() {
         ignored,
         ["akka.actor.provider", "custom-downing.down-removal-margin"]
     );
-    assert_eq!(report.not_built[0].key, "spark.jobserver.datadao.rootdir");
+    assert_eq!(report.not_built[0].key, "spark.jobserver.job-bin-paths");
     assert_eq!(report.notes.len(), 2);
-    assert!(report.notes[0].starts_with("site.conf:6:32: spark.jobserver.bind-address: 0.0.0.0"));
-    assert!(report.notes[1].contains("auto-down-unreachable-after: ignored"));
+    assert!(report.notes[1].starts_with("site.conf:6:32: spark.jobserver.bind-address: 0.0.0.0"));
+    assert!(report.notes[0].contains("auto-down-unreachable-after: ignored"));
 }
 
 #[test]

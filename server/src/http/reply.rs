@@ -121,12 +121,6 @@ pub(crate) fn store_away(reason: &str) -> Response {
     unavailable("ERROR", &text, 1)
 }
 
-/// What comes in a later release (501), with the reason.
-pub(crate) fn not_built(what: &str) -> Response {
-    let text = format!("{what} not built yet in this release of Doyen");
-    error(StatusCode::NOT_IMPLEMENTED, &text)
-}
-
 /// A generic answer of the HTTP layer, in plain text.
 pub(crate) fn text(status: StatusCode, body: &str) -> Response {
     let mut response = Response::new(Body::from(body.to_owned()));

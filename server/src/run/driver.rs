@@ -57,20 +57,17 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
-    let core = settings.core.clone();
-    let make = {
-        let servers = args.servers;
-        move |identity, now| {
-            let launch = DriverLaunch {
-                identity,
-                cluster: cluster.clone(),
-                context: context.clone(),
-                intent: IntentNumber(args.intent),
-                process: process.clone(),
-                servers: servers.clone(),
-            };
-            Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now)))
-        }
+    let (core, servers) = (settings.core.clone(), args.servers);
+    let make = move |identity, now| {
+        let launch = DriverLaunch {
+            identity,
+            cluster: cluster.clone(),
+            context: context.clone(),
+            intent: IntentNumber(args.intent),
+            process: process.clone(),
+            servers: servers.clone(),
+        };
+        Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now)))
     };
     let parts = HostParts {
         make: Box::new(make),
@@ -98,9 +95,8 @@ pub(super) async fn run(settings: Settings, args: DriverArgs) -> Result<u8, Fail
             }
         }
     };
-    let reason =
-        reason.map_err(|error| Failure::failed(format!("the process host died: {error}")))?;
-    if let StopReason::DriverFenced { what } = &reason {
+    let died = |error| Failure::failed(format!("the process host died: {error}"));
+    if let StopReason::DriverFenced { what } = reason.map_err(died)? {
         tracing::warn!("{what}");
     }
     launcher.finish().await;

@@ -105,7 +105,10 @@ impl WebServer {
 fn acceptor(issued: &Issued) -> TlsAcceptor {
     let chain = CertificateDer::pem_file_iter(&issued.certificate_file).unwrap();
     let key = PrivateKeyDer::from_pem_file(&issued.key_file).unwrap();
-    let config = rustls::ServerConfig::builder()
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(chain.map(Result::unwrap).collect(), key);
     Arc::new(config.unwrap()).into()

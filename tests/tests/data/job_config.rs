@@ -40,7 +40,7 @@ async fn jobs_get_the_listed_roots_below_their_own_configuration_and_nothing_els
     }
     let unlisted = api.call(Call::post(&jobs, "a = ${shared.password}")).await;
     let refusal = unlisted.unwrap().expect(&[400]).unwrap().result();
-    assert!(refusal.contains("cannot resolve"), "{refusal}");
+    assert!(refusal.contains("doyen.job-config-roots"), "{refusal}");
     let log = cluster.logs(1_000);
     assert!(log.contains("shared.password") && !log.contains("myapp"));
     stop_clean(cluster, &[CONTEXT]).await;

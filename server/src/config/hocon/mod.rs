@@ -69,6 +69,7 @@ pub(super) fn body_over_defaults_to_json(text: &str, defaults: &str) -> Result<S
         let fallbacks = Fallbacks {
             defaults: &default_fields,
             environment: &BTreeMap::new(),
+            missing: "no such key here, or below the server's doyen.job-config-roots",
         };
         within_depth(resolve(
             &fields,
@@ -159,6 +160,7 @@ fn read_all(
     let fallbacks = Fallbacks {
         defaults: &defaults,
         environment,
+        missing: "no such key, default or environment variable",
     };
     within_depth(resolve(&fields, Some(&fallbacks), loader.bytes)?)
 }

@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 pub(super) struct Fallbacks<'a> {
     pub(super) defaults: &'a Fields,
     pub(super) environment: &'a BTreeMap<String, String>,
+    /// The error for what is in neither.
+    pub(super) missing: &'static str,
 }
 
 /// Resolves the fields of texts that have `bytes` bytes together.
@@ -250,7 +252,7 @@ impl<'a> Resolver<'a> {
             return Ok(found);
         }
         let reason = match self.fallbacks {
-            Some(_) => "no such key, default or environment variable",
+            Some(fallbacks) => fallbacks.missing,
             None => "no such key (the environment is not consulted)",
         };
         let message = format!("cannot resolve ${{{}}}: {reason}", written.join("."));

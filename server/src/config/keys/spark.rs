@@ -163,7 +163,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
     other("spark.jobserver.startH2Server", NoEffect(NO_SQL)),
     other(
         "spark.jobserver.datadao.rootdir",
-        NotYet("there is no /data route"),
+        NoEffect("data files are kept in the binary store"),
     ),
     other("spark.jobserver.context-per-jvm", NoEffect(ALWAYS_FORKED)),
     other(

@@ -197,10 +197,16 @@ impl Sender {
         permits: &mut Option<Permits>,
     ) -> Option<Duration> {
         let found = loop {
+            // A claim must not expire in the queue. Its permits limit these reads already.
+            let queued = match permits {
+                Some(_) => None,
+                None => self.reads.acquire().await.ok(),
+            };
             match self.read(delivery.query()).await {
                 Some(found) => break found,
-                None => sleep(STORE_PAUSE).await,
+                None => drop(queued),
             }
+            sleep(STORE_PAUSE).await;
         };
         let view = self.handle.view();
         let id = TransactionId(format!(
@@ -302,7 +308,6 @@ impl Sender {
     }
 
     async fn read(&self, query: Query) -> Option<Snapshot> {
-        let _permit = self.reads.acquire().await;
         match self.metadata.read(query).await {
             ReadOutcome::Snapshot(found) => Some(found),
             ReadOutcome::Failed { .. } => None,
