@@ -109,7 +109,7 @@ pub(crate) fn error_of(job: &JobRecord) -> Option<JobError> {
 struct Found {
     key: Key,
     stored: Arc<Stored>,
-    /// The read that found it, if that asked for its callback too.
+    /// A read on the way to it that asked for its callback too.
     read: Option<Arc<Snapshot>>,
     /// Where it lies, if it is live.
     place: Option<Arc<JobPlace>>,
@@ -130,7 +130,7 @@ fn shown(found: &Found) -> Option<Versioned<JobRecord>> {
 }
 
 async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
-    let mut place = app.places.of(id);
+    let (mut place, mut read) = (app.places.of(id), None);
     if place.is_none() {
         let (layout, job) = (app.layout()?, JobId::new(id));
         let (context_key, done) = (layout.job_context(&job), layout.done(&job));
@@ -143,6 +143,7 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
         }
         let found = record::<JobContextRecord>(&first, &context_key, "a job's context");
         place = found.map(|found| Arc::new(JobPlace::new(&layout, &found.value.context, &job)));
+        read = Some(first);
     }
     if let Some(place) = place {
         let keys = [place.live.clone(), place.progress.clone()];
@@ -151,7 +152,7 @@ async fn locate(app: &App, id: &str) -> Result<Option<Found>, Failure> {
             app.places.remember(id, &place);
             return Ok(Some(Found {
                 key: place.live.clone(),
-                read: None,
+                read,
                 stored: Arc::clone(stored),
                 progress: second.records.get(&place.progress).cloned(),
                 place: Some(place),
