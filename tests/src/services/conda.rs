@@ -38,6 +38,17 @@ pub fn has(package: &str, name: &str) -> bool {
     found.is_ok()
 }
 
+/// Whether packages can be installed.
+///
+/// # Errors
+/// `micromamba` cannot be run.
+pub fn has_micromamba() -> Outcome<()> {
+    let version = run(Command::new("micromamba").arg("--version"));
+    version
+        .map(drop)
+        .map_err(|error| trouble(format!("{error}; remedy: put `micromamba` in PATH")))
+}
+
 /// The environment that holds this package and its dependencies.
 fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     let root = target().join("services/conda");
@@ -54,11 +65,8 @@ fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     if is_installed() {
         return Ok(prefix);
     }
-    run(Command::new("micromamba").arg("--version")).map_err(|error| {
-        trouble(format!(
-            "{package} comes from conda-forge: {error}; remedy: put `micromamba` in PATH"
-        ))
-    })?;
+    has_micromamba()
+        .map_err(|error| trouble(format!("{package} comes from conda-forge: {error}")))?;
     say(&format!("installing {package} from conda-forge"));
     if prefix.exists() {
         fs::remove_dir_all(&prefix)?;

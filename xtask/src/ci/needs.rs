@@ -6,7 +6,7 @@ use crate::say::{self, Step};
 use doyen_tests::hosts::Network;
 use doyen_tests::running::run;
 use doyen_tests::services::debian::tool;
-use doyen_tests::services::{java, kerberos, postgres};
+use doyen_tests::services::{conda, java, kerberos, postgres};
 use doyen_tests::{Outcome, trouble};
 use std::process::Command;
 
@@ -27,6 +27,7 @@ pub(super) fn skipped() -> Vec<String> {
         ("Kerberos", kerberos::kdc(&mut say).map(drop)),
         ("HAProxy", tool("haproxy", "haproxy", &mut say).map(drop)),
         ("monit", tool("monit", "monit", &mut say).map(drop)),
+        ("Kubernetes and MinIO", conda::has_micromamba()),
         ("the unit of systemd", has_systemd()),
         ("a full disk", may_mount()),
     ];
