@@ -68,8 +68,7 @@ impl Sample {
     }
 
     /// Whether it was in flight at some moment of this time.
-    #[must_use]
-    pub fn overlaps(&self, time: &Range<Instant>) -> bool {
+    fn overlaps(&self, time: &Range<Instant>) -> bool {
         self.sent < time.end && self.done >= time.start
     }
 }
@@ -287,8 +286,10 @@ async fn timed(
     call: impl Future<Output = Outcome<Reply>>,
 ) -> Sample {
     let sent = Instant::now();
-    let outcome = call
-        .await
+    let reply = call.await;
+    let submitted = reply.as_ref().ok().filter(|_| kind == Kind::Submit);
+    let job = submitted.and_then(job_of);
+    let outcome = reply
         .and_then(|reply| reply.expect(expected))
         .and_then(|reply| {
             // A 404 of a router or a proxy is none of ours: ours are JSON.
@@ -298,13 +299,6 @@ async fn timed(
             Ok(reply)
         });
     let done = Instant::now();
-    let job = outcome.as_ref().ok().and_then(|reply| {
-        if kind == Kind::Submit {
-            reply.json()["jobId"].as_str().map(str::to_owned)
-        } else {
-            None
-        }
-    });
     Sample {
         kind,
         server,
@@ -313,6 +307,18 @@ async fn timed(
         failure: outcome.err().map(|e| e.to_string()),
         job,
     }
+}
+
+/// The job that a submission started. One that timed out names it too, because it goes on.
+fn job_of(reply: &Reply) -> Option<String> {
+    let body = reply.json();
+    let timed_out = || {
+        body["result"]["message"]
+            .as_str()?
+            .split_once("ask GET /jobs/")
+    };
+    let job = body["jobId"].as_str().or_else(|| Some(timed_out()?.1));
+    job.map(str::to_owned)
 }
 
 #[cfg(test)]

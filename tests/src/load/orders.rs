@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,23 @@ pub struct Account {
     pub lost: Vec<String>,
     /// Orders that became several jobs, or ran more often than their job had attempts.
     pub doubled: Vec<String>,
+}
+
+impl Account {
+    /// Leaves out the calls that failed while no server ran.
+    pub fn excuse_outage(&mut self, time: &Range<Instant>) {
+        self.samples
+            .retain(|sample| sample.failure.is_none() || !sample.overlaps(time));
+    }
+
+    /// While the context restarts, a submission may time out and name its job, which must still run.
+    pub fn excuse_restart(&mut self, time: &Range<Instant>) {
+        for sample in &mut self.samples {
+            if sample.job.is_some() && sample.overlaps(time) {
+                sample.failure = None;
+            }
+        }
+    }
 }
 
 impl Orders {

@@ -272,12 +272,15 @@ async fn contexts_and_jobs_outlive_servers_and_their_own_host() {
     let outage = scene.kill_both_servers().await;
     now("both servers were killed, and are back");
 
+    let powered_off = Instant::now();
     scene.power_off_the_drivers_worker().await;
+    let restart = powered_off..Instant::now();
     now("the driver's host was powered off, and the stream runs on the other worker");
 
     let account = scene.orders.finish(&scene.site.api(0), SPARK_SOON).await;
     let mut account = account.unwrap();
-    account.samples.retain(|sample| !sample.overlaps(&outage));
+    account.excuse_outage(&outage);
+    account.excuse_restart(&restart);
     assert_none_failed(&account.samples);
     assert_eq!((account.lost, account.doubled), (vec![], vec![]));
 }

@@ -34,6 +34,8 @@ pub(super) struct Scene {
     stream: Option<Stream>,
     /// The times in which no server ran, so that calls had to fail.
     outages: Vec<Range<Instant>>,
+    /// The times in which the context had no driver.
+    restarts: Vec<Range<Instant>>,
     proxy: HaProxy,
     site: Site,
 }
@@ -68,6 +70,7 @@ impl Scene {
             orders,
             stream,
             outages: Vec::new(),
+            restarts: Vec::new(),
             proxy,
             site,
         })
@@ -87,18 +90,22 @@ impl Scene {
         }
         if turn.fault == Fault::PowerOffWorker {
             past.up = Instant::now();
+            self.restarts.push(past.from..past.up);
         }
         tokio::time::sleep(turn.rest).await;
         Ok(past)
     }
 
-    /// Accounts for all jobs. Calls that failed while no server ran are left out.
+    /// Accounts for all jobs.
     pub(super) async fn finish(self) -> Outcome<(Site, Account)> {
         let server = self.site.cluster.api(0);
         let mut account = self.orders.finish(&server, DONE_WITHIN).await?;
-        account.samples.retain(|sample| {
-            sample.failure.is_none() || !self.outages.iter().any(|time| sample.overlaps(time))
-        });
+        for time in &self.outages {
+            account.excuse_outage(time);
+        }
+        for time in &self.restarts {
+            account.excuse_restart(time);
+        }
         let overlaps = self.stream.iter().flat_map(Stream::overlaps);
         account.doubled.extend(overlaps);
         Ok((self.site, account))
