@@ -46,12 +46,12 @@ class JobEnvironment(object):
         self.jobId = job_id
         self.namedObjects = named_objects
         self.contextConfig = context_config
+        # Above 1 if a restart of the context interrupted this job, and it runs again.
+        self.attempt = attempt
 
     def getDataFile(self, name):
         """The path of a local copy of a file that was uploaded to ``/data``."""
         return get_data_file(name)
-        # Above 1 if a restart of the context interrupted this job, and it runs again.
-        self.attempt = attempt
 
 
 class NamedObject(object):
