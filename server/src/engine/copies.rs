@@ -5,6 +5,7 @@
 //! again: Spark knows it as long as the context lives.
 
 use super::paths::{named, plain_name};
+use super::user::{Access, share};
 use crate::binaries::checked::hex;
 use doyen_core::records::job::{ClassPathEntry, JobError};
 use sha2::{Digest, Sha256};
@@ -179,6 +180,7 @@ fn private_copy(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
     io::copy(&mut source, copy.as_file_mut()).map_err(|e| named(&e, "cannot write", to))?;
     copy.as_file()
         .set_permissions(fs::Permissions::from_mode(mode))?;
+    share(copy.path(), Access::Use)?;
     // The writing handle is closed before the name appears: else its execution may be refused.
     copy.into_temp_path()
         .persist(to)

@@ -4,6 +4,7 @@ use super::driver_setup::{BinaryFetcher, NotFetched};
 use super::keeper::protocol::{Exit, Rung};
 use super::keeper_client::{ChildEvent, ChildHandle};
 use super::paths::{DriverFolder, make_private, named, plain_name};
+use super::user::{self, Access, share};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::fs;
 use std::io;
@@ -109,6 +110,12 @@ impl JobFiles {
             Payload::Inline(text) => write_private(&files.config, text.as_bytes())?,
             Payload::Object(name) => fs::rename(binaries.object(name).await?, &files.config)?,
         }
+        if user::current().is_some() {
+            // The engine's account cannot create files in this folder.
+            write_private(&files.result, b"")?;
+            share(&files.result, Access::Use)?;
+            share(&files.config, Access::Use)?;
+        }
         Ok(files)
     }
 
@@ -132,7 +139,36 @@ pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
     ] {
         make_private(&inner)?;
     }
-    Ok(())
+    match user::current() {
+        Some(_) => share_folders(folder),
+        None => Ok(()),
+    }
+}
+
+/// Opens to the engine's account what it needs of them.
+fn share_folders(folder: &DriverFolder) -> io::Result<()> {
+    let (temporary, warehouses) = (folder.temporary(), folder.warehouses());
+    // It is made first, so that no job can put a link in its place.
+    make_private(&folder.data_files())?;
+    make_private(&warehouses)?;
+    let parents = [folder.path().parent(), temporary.parent()];
+    let own = [folder.path().to_owned(), folder.jobs(), folder.data_files()];
+    for path in own
+        .iter()
+        .map(PathBuf::as_path)
+        .chain(parents.into_iter().flatten())
+    {
+        share(path, Access::Traverse)?;
+    }
+    let writable = [
+        folder.packages(),
+        folder.work(),
+        folder.temporary(),
+        warehouses,
+    ];
+    writable
+        .iter()
+        .try_for_each(|path| share(path, Access::Create))
 }
 
 fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -33,7 +33,7 @@ pub struct KeeperCommand {
     pub program: PathBuf,
     /// Its arguments: `keeper`.
     pub arguments: Vec<String>,
-    /// Variables beside the allowed ones and the mark; none in production.
+    /// Variables beside the allowed ones and the mark.
     pub environment: BTreeMap<String, String>,
 }
 

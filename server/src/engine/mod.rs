@@ -32,6 +32,7 @@ pub mod process_table;
 mod result;
 pub mod settings;
 pub(crate) mod spark;
+pub(crate) mod user;
 pub mod variables;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

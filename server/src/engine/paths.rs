@@ -78,8 +78,21 @@ impl DriverFolder {
     pub fn temporary(&self) -> PathBuf {
         let id = self.0.file_name().unwrap_or_default().to_string_lossy();
         let end = id.get(id.len().saturating_sub(12)..).unwrap_or(&id);
-        let data_dir = self.0.ancestors().nth(2).unwrap_or(&self.0);
-        data_dir.join("tmp").join(end)
+        self.data_dir().join("tmp").join(end)
+    }
+
+    /// Local copies of data files.
+    pub(crate) fn data_files(&self) -> PathBuf {
+        self.temporary().join("data-files")
+    }
+
+    /// The folder of all contexts' Hive warehouses.
+    pub(crate) fn warehouses(&self) -> PathBuf {
+        self.data_dir().join("warehouse")
+    }
+
+    fn data_dir(&self) -> &Path {
+        self.0.ancestors().nth(2).unwrap_or(&self.0)
     }
 }
 
@@ -89,6 +102,10 @@ impl DriverFolder {
 /// What the file system said, with the path.
 pub fn make_private(folder: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
+    // With an engine's account, running engines may be using a folder that is shared already.
+    if super::user::current().is_some() && folder.is_dir() {
+        return Ok(());
+    }
     fs::create_dir_all(folder)
         .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o700)))
         .map_err(|e| named(&e, "cannot make the folder", folder))

@@ -1,6 +1,7 @@
 //! Settings of a context: body block, then query parameters, then the server's defaults. The first
 //! that has a setting wins, in whichever spelling.
 
+mod isolation;
 mod restart;
 
 use super::App;
@@ -40,6 +41,8 @@ const FLAGS: [&str; 3] = [
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layer {
     values: BTreeMap<String, (Vec<String>, Value)>,
+    /// Whether it comes from the server's own file.
+    is_configured: bool,
     /// What the source said in vain.
     warnings: Vec<String>,
     /// The user that the context runs as, whatever any layer says.
@@ -98,6 +101,7 @@ impl Layer {
     pub(super) fn of_configured(settings: &Value) -> Self {
         let mut layer = Self::default();
         layer.add_all(settings, &mut Vec::new());
+        layer.is_configured = true;
         layer
     }
 
@@ -266,8 +270,17 @@ pub(crate) async fn settled(app: &App, body: Layer, query: Layer) -> Result<Sett
         }
     }
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
+    let text = bounded(&settings.to_json()).map_err(|text| refused(&text))?;
+    if app.services.access.has_engine_user() {
+        let of_client = if asked.is_configured {
+            &Layer::default()
+        } else {
+            &asked
+        };
+        isolation::check(of_client, &text).map_err(|text| refused(&text))?;
+    }
     Ok(Settled {
-        text: bounded(&settings.to_json()).map_err(|text| refused(&text))?,
+        text,
         proxy_user: proxy_user.map(str::to_owned),
         warnings: asked.warnings,
     })

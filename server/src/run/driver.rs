@@ -18,6 +18,7 @@ use crate::engine::lock::DriverLock;
 use crate::engine::observed::{ObservedLauncher, Publication};
 use crate::engine::paths::DriverFolder;
 use crate::engine::process_table::process_id_of_self;
+use crate::engine::user::EngineUser;
 use crate::exit;
 use crate::observe::SharedStores;
 use doyen_core::driver::{DriverLaunch, DriverProcess, Heeded};
@@ -119,10 +120,12 @@ fn launcher(
         _ => HdfsOptions::new(""),
     };
     let downloader = Downloader::new(features.data.ca_file.clone(), hdfs);
+    let user = features.access.engine_user.as_deref().map(EngineUser::find);
+    let user = user.transpose().map_err(Failure::usage)?;
     let keeper = KeeperCommand {
         program: std::env::current_exe().map_err(Failure::failed)?,
         arguments: vec!["keeper".to_owned()],
-        environment: Default::default(),
+        environment: user.clone().map(EngineUser::adopt).unwrap_or_default(),
     };
     let setup = DriverSetup {
         data_dir: args.data_dir.clone(),
@@ -153,11 +156,12 @@ fn launcher(
         Layout::new(&ClusterId::new(args.cluster.clone())),
         Arc::clone(metadata),
         Arc::clone(&setup.binaries),
-        folder.temporary().join("data-files"),
+        folder.data_files(),
     );
     let address = data_files
         .serve()
         .map_err(|error| Failure::failed(format!("cannot serve data files to jobs: {error}")))?;
+    variables.extend(user.iter().flat_map(EngineUser::variables));
     variables.insert(DATA_FILES.into(), address);
     variables.insert(PROGRAM.into(), setup.keeper.program.display().to_string());
     let launcher = DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)?;

@@ -5,6 +5,7 @@
 
 use super::url::Downloader;
 use crate::binaries::cache::BinaryCache;
+use crate::binaries::checked::name_of;
 use crate::engine::driver_launcher::{BinaryFetcher, NotFetched, ResultStore};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -51,12 +52,33 @@ impl Fetcher {
     /// A class-path entry given as a URI: a file of this host, or one that is fetched.
     async fn by_uri(&self, entry: &ClassPathEntry) -> Result<PathBuf, JobError> {
         if !Downloader::takes(&entry.name) {
-            return local_file(entry);
+            return self.as_engine_user(local_file(entry)?).await;
         }
         let fetched = self.downloader.download(&entry.name, &self.temporary).await;
         fetched.map_err(|error| {
             let message = format!("{} cannot be fetched: {error}", entry.name);
             JobError::new("java.io.IOException", message)
+        })
+    }
+
+    /// With `doyen.engine-user`, a copy of a file that is made with that account's rights; else the file.
+    async fn as_engine_user(&self, path: PathBuf) -> Result<PathBuf, JobError> {
+        let Some(user) = crate::engine::user::current() else {
+            return Ok(path);
+        };
+        let copy = async {
+            let mut source = tokio::fs::File::from_std(user.open(&path)?);
+            let temporary = tempfile::NamedTempFile::new_in(&self.temporary)?;
+            let mut file = tokio::fs::File::from_std(temporary.reopen()?);
+            tokio::io::copy(&mut source, &mut file).await?;
+            let name = name_of("local", path.as_os_str().as_encoded_bytes());
+            let to = self.temporary.join(name);
+            temporary.persist(&to)?;
+            io::Result::Ok(to)
+        };
+        copy.await.map_err(|error| {
+            let message = format!("doyen.engine-user cannot read {}: {error}", path.display());
+            JobError::new("java.io.FileNotFoundException", message)
         })
     }
 

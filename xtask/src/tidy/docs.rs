@@ -9,7 +9,7 @@ use std::path::Path;
 /// The verbs of the program.
 const DOYEN_VERBS: &[&str] = &[
     "upload", "binaries", "contexts", "submit", "wait", "jobs", "logs", "kill", "server", "driver",
-    "store", "members", "leave", "config", "jvm", "token", "version", "help",
+    "store", "members", "leave", "config", "jvm", "token", "import", "doctor", "version", "help",
 ];
 
 /// Checks the commands in the fenced blocks of a page.
@@ -45,7 +45,7 @@ fn check_command(line: &str) -> Result<(), String> {
             }
         }
         [program, verb, ..] if *program == "doyen" || program.ends_with("/doyen") => {
-            if DOYEN_VERBS.contains(verb) || verb.starts_with('-') {
+            if DOYEN_VERBS.contains(verb) || verb.starts_with(['-', '=']) {
                 Ok(())
             } else {
                 Err(format!("`{command}`: doyen has no verb `{verb}`"))

@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod callbacks;
 pub(crate) mod cluster_mode;
 pub(crate) mod data;
+pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
@@ -40,6 +41,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         lifecycle::KEYS,
         object_stores::KEYS,
         observe::KEYS,
+        engine_user::KEYS,
         tls::KEYS,
     ]
     .into_iter()
@@ -64,6 +66,7 @@ impl Features {
         self.callbacks.verify(context);
         self.data.verify(context);
         self.tls.verify(context);
+        engine_user::verify(self.access.engine_user.as_deref(), context);
         self.access.verify(context);
     }
 

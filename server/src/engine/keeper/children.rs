@@ -149,6 +149,7 @@ impl Children {
             .env(CHILD, &spec.child)
             .current_dir(&spec.directory)
             .process_group(0);
+        crate::engine::user::switch(&mut command)?;
         command.stdout(match spec.output {
             ChildOutput::Both => Stdio::from(output_end.try_clone().map_err(say("no pipe"))?),
             ChildOutput::ErrorOnly => Stdio::null(),

@@ -5,6 +5,7 @@ use crate::engine::keeper::log::{LAST_BYTES, newest_of};
 use crate::engine::keeper::protocol::{Exit, LINE_BYTES_MAX};
 use crate::engine::keeper_client::ChildHandle;
 use crate::engine::paths::{DriverFolder, tail_of};
+use crate::engine::user::{Access, share};
 use crate::engine::{held, job};
 use crate::observe::status::Inspection;
 use doyen_core::identity::JobId;
@@ -130,6 +131,7 @@ impl Rendezvous {
         let file = tempfile::NamedTempFile::new_in(folder)?.into_temp_path();
         let port = listener.local_addr()?.port();
         std::fs::write(&file, format!("{port}\n{secret}\n"))?;
+        share(&file, Access::Use)?;
         Ok(Self {
             listener,
             secret,

@@ -156,7 +156,7 @@ impl Submission<'_> {
             name if name.len() <= NAME_BYTES_MAX && !name.contains('%') => name,
             _ => hex(&Sha256::digest(&context.name)),
         };
-        (!context.adhoc).then(|| self.base.setup.data_dir.join("warehouse").join(name))
+        (!context.adhoc).then(|| self.base.folder.warehouses().join(name))
     }
 
     fn named_object_timeout(&self) -> Result<Duration, JobError> {

@@ -34,6 +34,8 @@ pub(crate) struct Policy {
     pub(crate) use_as_proxy_user: bool,
     pub(crate) protects_metrics: bool,
     pub(crate) trusted_proxies: Vec<IpAddr>,
+    /// Whether jobs run as `doyen.engine-user`.
+    pub(crate) has_engine_user: bool,
 }
 
 /// What the connection of a request tells about its sender.
@@ -73,6 +75,10 @@ impl Access {
             policy,
             ..Self::default()
         }
+    }
+
+    pub(super) const fn has_engine_user(&self) -> bool {
+        self.policy.has_engine_user
     }
 
     /// Logs the sender in, which sets `asked.caller`, and checks the operation's permission.

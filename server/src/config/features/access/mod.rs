@@ -32,6 +32,8 @@ const CACHE_TTL_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AccessSettings {
+    /// The account that jobs run under.
+    pub(crate) engine_user: Option<String>,
     pub(crate) logins: LoginSettings,
     pub(crate) use_as_proxy_user: bool,
     pub(crate) protects_metrics: bool,
@@ -56,6 +58,7 @@ impl AccessSettings {
 pub(super) fn read(context: &mut Context<'_>) -> AccessSettings {
     let values = context.values;
     let settings = AccessSettings {
+        engine_user: super::engine_user::read(context),
         logins: logins(context),
         use_as_proxy_user: values.switch(PROXY_USER),
         protects_metrics: values.switch("doyen.access.protect-metrics"),

@@ -1,6 +1,7 @@
 //! The `sparkjobserver` package, carried in this program and unpacked for Python.
 
 use crate::engine::paths::{make_private, named};
+use crate::engine::user::{Access, share};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;
@@ -34,10 +35,11 @@ const FILES: &[(&str, &str)] = files![
 pub(super) fn unpack(data_dir: &Path) -> io::Result<PathBuf> {
     let parent = data_dir.join("python");
     let folder = parent.join(digest());
+    make_private(&parent)?;
+    share(&parent, Access::Traverse)?;
     if folder.join("sparkjobserver").join("job.py").exists() {
         return Ok(folder);
     }
-    make_private(&parent)?;
     let temporary = tempfile::Builder::new()
         .prefix("unpacking-")
         .tempdir_in(&parent)

@@ -7,6 +7,7 @@ use crate::engine::keeper::log::BoundedLog;
 use crate::engine::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::engine::keeper_client::ChildEvent;
 use crate::engine::spark::host::Host;
+use crate::engine::user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use rustix::fs::{CWD, Mode, mkfifoat};
@@ -185,9 +186,11 @@ impl Pipes {
         let folder = tempfile::Builder::new()
             .prefix("pipes-")
             .tempdir_in(parent)?;
+        share(folder.path(), Access::Traverse)?;
         let fifo = |name: &str| {
             let path = folder.path().join(name);
-            mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).map(|()| path)
+            mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR)?;
+            share(&path, Access::Use).map(|()| path)
         };
         let mut options = OpenOptions::new();
         options.read_write(true);

@@ -1,0 +1,167 @@
+//! `doyen.engine-user`: jobs run under another account. These tests need root.
+
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{SOON, example_wheel, stop_clean};
+use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
+use doyen_tests::program::{find_doyen, spark_python};
+use doyen_tests::{procfs, wait};
+use serde_json::json;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+/// Reports its account, and which of the files in its configuration it can read.
+const READER: &str = r#"#!/bin/sh
+readable=
+for file in $(tr -d '{}[]"' | cut -d: -f2 | tr , ' '); do
+    if cat "$file" >/dev/null 2>&1 || ls "$file/" >/dev/null 2>&1; then readable="$readable $file"; fi
+done
+touch own "$TMPDIR/own" || exit 1
+echo "{\"user\": \"$(id -un) $USER\", \"readable\": \"$readable\"}" >&3
+"#;
+
+async fn isolated(options: Options) -> Option<Cluster> {
+    if !rustix::process::geteuid().is_root() {
+        eprintln!("SKIPPED: only root can run jobs under another account");
+        return None;
+    }
+    let extra = format!("doyen.engine-user = nobody\n{}", options.extra);
+    let mut cluster = Cluster::prepare(Options { extra, ..options }).unwrap();
+    fs::set_permissions(cluster.path(), Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(&cluster.server(0).config, Permissions::from_mode(0o600)).unwrap();
+    cluster.start_server(0).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    Some(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_cannot_read_what_the_server_can() {
+    let Some(cluster) = isolated(Options::new(find_doyen(), 1)).await else {
+        return;
+    };
+    let api = cluster.api(0);
+    api.upload_executable("reader", READER).await.unwrap();
+    api.create_process_context("c").await.unwrap();
+    let (config, data) = (cluster.server(0).config.clone(), cluster.data_dir());
+    let environment = format!("/proc/{}/environ", cluster.server(0).pid().unwrap());
+    let secrets = [
+        config.clone(),
+        data.join("store"),
+        data.join("binaries"),
+        environment.into(),
+    ];
+    assert!(secrets.iter().all(|path| path.exists()), "{secrets:?}");
+    let files = [secrets.as_slice(), &["/etc/passwd".into()]].concat();
+    let result = api
+        .run_job("c", "reader", "main", &json!({"files": files}))
+        .await
+        .unwrap();
+    assert_eq!(
+        result,
+        json!({"user": "nobody nobody", "readable": " /etc/passwd"})
+    );
+
+    // Nor does the driver read a file for it.
+    let class_path = format!("file://{}", config.display());
+    let query = [
+        ("context", "c"),
+        ("cp", &class_path),
+        ("mainClass", "main"),
+        ("sync", "true"),
+    ];
+    let refused = api.submit(&query, &json!({})).await.unwrap();
+    assert!(
+        refused.text().contains("Permission denied"),
+        "{}",
+        refused.brief()
+    );
+    for setting in [
+        ("python.executable", "/tmp/own"),
+        ("spark.home", "/tmp/own"),
+        ("spark.submit.deployMode", "cluster"),
+    ] {
+        let refused = api.create_context("other", &[setting]).await.unwrap();
+        assert!(
+            refused.status == 400 && refused.text().contains("doyen.engine-user"),
+            "{}",
+            refused.brief()
+        );
+    }
+
+    api.upload_executable("sleeper", "#!/bin/sh\necho $$ >pid\nexec sleep 600\n")
+        .await
+        .unwrap();
+    let job = api
+        .start_job("c", "sleeper", "main", &json!({}))
+        .await
+        .unwrap();
+    let id = api.get("/contexts/c").await.unwrap().json()["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let pid = wait::until("the job runs", SOON, async || {
+        let text = fs::read_to_string(data.join("drivers").join(&id).join("work/pid"));
+        text.unwrap_or_default()
+            .trim()
+            .parse::<u32>()
+            .map_err(|error| error.to_string())
+    });
+    let pid = pid.await.unwrap();
+    api.call(doyen_tests::http::Call::delete(format!("/jobs/{job}")))
+        .await
+        .unwrap();
+    api.wait_job(&job, "KILLED", SOON).await.unwrap();
+    assert!(!procfs::is_alive(pid));
+    stop_clean(cluster, &["c"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scala_and_python_jobs_run_under_the_account() {
+    let Some(python) = spark_python() else { return };
+    let jar = JobApi::install(find_doyen(), &python)
+        .unwrap()
+        .jar(SCALA_EXAMPLES)
+        .unwrap();
+    // The checkout and its Python may lie in root's home, so the account gets Spark and the API apart.
+    let public = tempfile::tempdir().unwrap();
+    fs::set_permissions(public.path(), Permissions::from_mode(0o755)).unwrap();
+    let script = "import pyspark, shutil, sys; shutil.copytree(pyspark.__path__[0], sys.argv[1] + '/spark'); \
+                  shutil.copytree(sys.argv[2], sys.argv[1] + '/jvm', ignore=shutil.ignore_patterns('.*'))";
+    let mut copy = std::process::Command::new(&python);
+    assert!(
+        copy.args(["-c", script])
+            .arg(public.path())
+            .arg(doyen_tests::jvm::folder())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut options = Options::new(find_doyen(), 1);
+    let (spark, jvm) = (public.path().join("spark"), public.path().join("jvm"));
+    options.extra = format!(
+        "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?} }}"
+    );
+    let Some(cluster) = isolated(options).await else {
+        return;
+    };
+    let api = cluster.api(0);
+    api.upload_jar("scala", jar).await.unwrap();
+    api.upload_wheel("python", example_wheel().unwrap())
+        .await
+        .unwrap();
+    api.create_context("c", &[])
+        .await
+        .unwrap()
+        .expect(&[200])
+        .unwrap();
+    let conf = api.get("/contexts/c/config").await.unwrap().text();
+    assert!(conf.contains("spark.app.id"), "{conf}");
+    let input = json!({"input": {"strings": ["a", "b", "a"]}});
+    for (binary, class) in [
+        ("scala", "examples.WordCount"),
+        ("python", "example_jobs.word_count.WordCountSparkSessionJob"),
+    ] {
+        let counts = api.run_job("c", binary, class, &input).await.unwrap();
+        assert_eq!(counts, json!({"a": 2, "b": 1}), "{class}");
+    }
+    stop_clean(cluster, &["c"]).await;
+}
