@@ -86,7 +86,16 @@ async fn a_job_cannot_read_what_the_server_can() {
             refused.brief()
         );
     }
+    stop_clean(cluster, &["c"]).await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_of_another_account_is_killed() {
+    let Some(cluster) = isolated(Options::new(find_doyen(), 1)).await else {
+        return;
+    };
+    let (api, data) = (cluster.api(0), cluster.data_dir());
+    api.create_process_context("c").await.unwrap();
     api.upload_executable("sleeper", "#!/bin/sh\necho $$ >pid\nexec sleep 600\n")
         .await
         .unwrap();
