@@ -51,10 +51,13 @@ impl Account {
             .retain(|sample| sample.failure.is_none() || !sample.overlaps(time));
     }
 
-    /// While the context restarts, a submission may time out and name its job, which must still run.
+    /// While the context restarts, a submission may time out: with its job, which must still run,
+    /// or with 404 and no job.
     pub fn excuse_restart(&mut self, time: &Range<Instant>) {
         for sample in &mut self.samples {
-            if sample.job.is_some() && sample.overlaps(time) {
+            let failure = sample.failure.as_deref().unwrap_or_default();
+            let is_refused = sample.kind == Kind::Submit && failure.contains("got 404");
+            if (sample.job.is_some() || is_refused) && sample.overlaps(time) {
                 sample.failure = None;
             }
         }
