@@ -1,5 +1,6 @@
 //! Headless Chromium by WebDriver (W3C), for looking at pages as a person does.
 
+use crate::fixtures::SOON;
 use crate::http::{Call, Client};
 use crate::running::{self, Fault, Running};
 use crate::{Outcome, ports, trouble, wait};
@@ -151,13 +152,73 @@ impl Browser {
     /// # Errors
     /// There is none, or it cannot be clicked.
     pub async fn click(&self, selector: &str) -> Outcome<()> {
+        self.tell_element(selector, "click", &json!({})).await
+    }
+
+    /// Types text into a field, or chooses the file at this path.
+    ///
+    /// # Errors
+    /// There is no such field.
+    pub async fn fill(&self, selector: &str, text: &str) -> Outcome<()> {
+        self.tell_element(selector, "value", &json!({ "text": text }))
+            .await
+    }
+
+    /// Clicks an element that the page may replace meanwhile, and accepts the dialog that it opens.
+    ///
+    /// # Errors
+    /// There is no such element, or it opens no dialog.
+    pub async fn click_and_confirm(&self, selector: &str) -> Outcome<()> {
+        let click = async || {
+            self.click(selector)
+                .await
+                .map_err(|error| error.to_string())
+        };
+        wait::until(selector, SOON, click).await?;
+        self.tell("alert/accept", &json!({})).await.map(drop)
+    }
+
+    /// Waits until this JavaScript expression is true in the page.
+    ///
+    /// # Errors
+    /// It is not in time; the failure has the page's text.
+    pub async fn wait_for(&self, expression: &str) -> Outcome<()> {
+        let probe = format!("Boolean({expression}) || document.body.innerText");
+        wait::until(expression, SOON, async || match self.eval(&probe).await {
+            Ok(Value::Bool(true)) => Ok(()),
+            Ok(text) => Err(text.to_string()),
+            Err(error) => Err(error.to_string()),
+        })
+        .await
+    }
+
+    /// Waits until the element that this CSS selector finds contains this text.
+    ///
+    /// # Errors
+    /// It does not in time.
+    pub async fn wait_for_text(&self, selector: &str, text: &str) -> Outcome<()> {
+        let (selector, text) = (json!(selector), json!(text));
+        let probe = format!("document.querySelector({selector})?.textContent.includes({text})");
+        self.wait_for(&probe).await
+    }
+
+    /// Sends a command of the Chrome DevTools Protocol.
+    ///
+    /// # Errors
+    /// The browser refuses.
+    pub async fn devtools(&self, command: &str, params: &Value) -> Outcome<Value> {
+        let body = json!({ "cmd": command, "params": params });
+        self.tell("goog/cdp/execute", &body).await
+    }
+
+    async fn tell_element(&self, selector: &str, verb: &str, params: &Value) -> Outcome<()> {
         let body = json!({ "using": "css selector", "value": selector });
         let found = self.tell("element", &body).await?;
         let id = found
             .as_object()
             .and_then(|found| found.values().next()?.as_str());
         let id = id.ok_or_else(|| trouble(format!("no element id for {selector}")))?;
-        self.tell(&format!("element/{id}/click"), &json!({}))
+        self.tell(&format!("element/{id}/{verb}"), params)
             .await
             .map(drop)
     }

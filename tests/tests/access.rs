@@ -2,6 +2,7 @@
 
 mod certificates;
 mod configuration;
+mod console;
 mod engine_user;
 mod keycloak;
 mod ldap;

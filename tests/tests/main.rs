@@ -11,6 +11,7 @@ mod callbacks;
 mod clients;
 mod cluster_managers;
 mod cluster_mode;
+mod console;
 mod data;
 mod deploy;
 mod drivers;

@@ -1,6 +1,7 @@
 //! What every request passes through, and the handler of each operation.
 
 use super::access::{Caller, Connection, Refusal, owners, streams};
+use super::console::{self, Page};
 use super::operation::{self, Operation};
 use super::reply::{self, Failure, Outcome};
 use super::request::{Asked, Params, check_escapes, segments};
@@ -159,6 +160,9 @@ async fn route(app: &Arc<App>, asked: &mut Asked, body: Body, connection: &Conne
     let is_long = asked.segments.iter().any(|one| one.len() > NAME_BYTES_MAX);
     if is_long && asked.method != Method::POST {
         return Ok(reply::no_route());
+    }
+    if let Some(page) = Page::of(asked) {
+        return Ok(Box::pin(console::get(app, page, asked, connection)).await);
     }
     let found = operation::at(&asked.segments).find(|(_, method)| **method == asked.method);
     let Some((operation, _)) = found else {

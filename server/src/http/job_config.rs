@@ -33,7 +33,7 @@ pub(crate) async fn get(app: &App, id: &str) -> Outcome {
 }
 
 /// JSON that a serializer can indent. Numbers are copied, not converted to doubles and back.
-struct Nested<'a>(&'a RawValue);
+pub(super) struct Nested<'a>(pub(super) &'a RawValue);
 
 impl Serialize for Nested<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

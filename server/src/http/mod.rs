@@ -14,6 +14,7 @@ pub(crate) mod callbacks;
 pub(crate) mod client;
 mod cluster;
 mod configured_contexts;
+pub(crate) mod console;
 mod context_class_path;
 mod context_config;
 mod context_lifecycle;
@@ -86,6 +87,7 @@ pub(crate) struct Services {
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured: std::collections::BTreeMap<String, serde_json::Value>,
     pub(crate) callbacks: callbacks::Callbacks,
+    pub(crate) console: console::Console,
     pub(crate) job_defaults: Option<crate::config::features::data::JobDefaults>,
     /// Whether the HTTP port uses TLS.
     pub(crate) is_https: bool,

@@ -2,6 +2,7 @@
 
 mod access;
 mod callbacks;
+mod console;
 mod data_files;
 mod driver;
 mod fetch;

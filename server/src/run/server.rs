@@ -45,7 +45,6 @@ const DRAIN: Duration = Duration::from_secs(3);
 pub(super) struct Site<'a> {
     pub(super) settings: &'a Settings,
     pub(super) features: &'a Features,
-    pub(super) data_dir: &'a Path,
     pub(super) metadata: &'a Arc<dyn MetaDataDao>,
     pub(super) binaries: &'a Arc<dyn BinaryDao>,
     pub(super) handle: &'a HostHandle,
@@ -55,6 +54,7 @@ impl Site<'_> {
     fn services(&self, access: Access) -> Result<Services, Failure> {
         Ok(Services {
             access,
+            console: super::console::start(self),
             callbacks: super::callbacks::start(self)?,
             job_defaults: (self.features.data.job_defaults(self.settings))
                 .map_err(Failure::usage)?,
@@ -108,7 +108,6 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     let site = Site {
         settings: &settings,
         features: &features,
-        data_dir: &data_dir,
         metadata: &metadata,
         binaries: &binaries,
         handle: &handle,

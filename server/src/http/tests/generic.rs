@@ -21,7 +21,7 @@ async fn generic_responses_are_those_of_spark_jobserver() {
     let methods = |names: &str| format!("HTTP method not allowed, supported methods: {names}");
     for (line, status, body) in [
         ("GET /nothing", 404, NO_ROUTE.to_owned()),
-        ("GET /", 404, NO_ROUTE.to_owned()),
+        ("GET /console/nothing", 404, NO_ROUTE.to_owned()),
         ("GET /jars", 404, NO_ROUTE.to_owned()),
         ("GET /binaries/a/b", 404, NO_ROUTE.to_owned()),
         ("POST /nothing", 405, methods("GET")),

@@ -1,0 +1,248 @@
+// Keeps a page current, follows a log, and sends actions to the REST API.
+// Only the server makes HTML; whatever else arrives here becomes a text node.
+
+const POLL_MS = 3000; // Progress and membership have no events.
+const REFRESH_GAP_MS = 700;
+const RETRY_MS = 2000;
+const LOG_TAIL_BYTES = 65536;
+const LOG_CHARS_MAX = 500000;
+
+const byId = (id) => document.getElementById(id);
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+// A URL of this server without the credentials that the page's URL may have.
+const own = (path) => location.origin + path;
+
+function show(id, text) {
+  byId(id).textContent = text;
+  byId(id).hidden = !text;
+}
+
+// Live regions
+
+const rendered = new Map([...document.querySelectorAll("[data-live]")].map((e) => [e.id, e.innerHTML]));
+let isOutdated = false;
+let isRefreshing = false;
+let isRefused = false;
+
+function setLive(isLive) {
+  show("live", isLive ? "live" : "offline");
+  byId("live").className = `badge ${isLive ? "good" : "bad"}`;
+}
+
+function replaceRegion(fresh) {
+  const region = byId(fresh.id);
+  const selection = getSelection();
+  if (!region || rendered.get(fresh.id) === fresh.innerHTML) return;
+  if (!selection.isCollapsed && selection.containsNode(region, true)) return;
+  const identity = (element) => element.getAttribute("href") ?? element.dataset.delete ?? element.dataset.run;
+  const focused = region.contains(document.activeElement) && identity(document.activeElement);
+  rendered.set(fresh.id, fresh.innerHTML);
+  region.replaceChildren(...fresh.childNodes);
+  const controls = [...region.querySelectorAll("a, button")];
+  if (focused) controls.find((control) => identity(control) === focused)?.focus({ preventScroll: true });
+}
+
+async function load() {
+  const response = await fetch(own(location.pathname + location.search), { signal: AbortSignal.timeout(20000) });
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // Repeating a refused login would lock the user out.
+  isRefused = [401, 403, 429].includes(response.status);
+  if (!response.ok) throw new Error(page.getElementById("reason")?.textContent ?? `status ${response.status}`);
+  // The name of a context may have passed to a new one, which has another log.
+  const hasOtherLog = page.getElementById("log")?.dataset.owner !== byId("log")?.dataset.owner;
+  if (byId("failure") || hasOtherLog) location.reload();
+  page.querySelectorAll("[data-live]").forEach(replaceRegion);
+}
+
+async function refresh() {
+  isOutdated = true;
+  if (isRefreshing) return;
+  isRefreshing = true;
+  while (isOutdated && !isRefused && !document.hidden) {
+    isOutdated = false;
+    try {
+      await load();
+      show("outage", "");
+      setLive(true);
+    } catch (error) {
+      if (!byId("failure")) show("outage", `This page is out of date: ${error.message}`);
+      setLive(false);
+    }
+    await sleep(REFRESH_GAP_MS);
+  }
+  isRefreshing = false;
+}
+
+async function watch(signal) {
+  let events;
+  signal.addEventListener("abort", () => events?.close());
+  while (!signal.aborted && !isRefused) {
+    const path = document.body.dataset.events;
+    if (path && !byId("failure") && (!events || events.readyState === EventSource.CLOSED)) {
+      events = new EventSource(own(path));
+      for (const name of ["ready", "job", "context", "missed"]) events.addEventListener(name, refresh);
+    }
+    await sleep(POLL_MS);
+    if (!signal.aborted) refresh();
+  }
+  events?.close();
+}
+
+// Logs
+
+const log = { element: byId("log"), offset: null, chars: 0, isComplete: false, decoder: new TextDecoder() };
+
+function appendLog(text) {
+  const { element } = log;
+  const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 24;
+  element.append(text);
+  log.chars += text.length;
+  if (log.chars > LOG_CHARS_MAX) {
+    element.textContent = `[earlier lines are in the whole log]\n${element.textContent.slice(-LOG_CHARS_MAX / 2)}`;
+    log.chars = LOG_CHARS_MAX / 2;
+  }
+  if (isAtEnd) element.scrollTop = element.scrollHeight;
+}
+
+async function readLog(signal) {
+  const from = log.offset ?? -LOG_TAIL_BYTES;
+  const response = await fetch(own(`${log.element.dataset.source}?follow=true&from=${from}`), { signal });
+  if (!response.ok) throw new Error(explain(response.status, await response.text()));
+  const header = (name) => response.headers.get(`doyen-log-${name}`);
+  const skipped = Number(header("offset")) - (log.offset ?? 0);
+  if (skipped > 0) appendLog(`[${skipped} bytes are not shown]\n`);
+  log.offset = Number(header("offset"));
+  show("log-state", header("state") === "open" ? "following" : "");
+  const reader = response.body.getReader();
+  for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+    log.offset += piece.value.length;
+    appendLog(log.decoder.decode(piece.value, { stream: true }));
+  }
+  log.isComplete = header("state") !== "open" && log.offset >= Number(header("end"));
+  if (log.isComplete) show("log-state", header("state"));
+}
+
+async function followLog(signal) {
+  while (log.element && !log.isComplete && !isRefused && !signal.aborted) {
+    try {
+      await readLog(signal);
+      await sleep(100);
+    } catch (error) {
+      if (!signal.aborted) show("log-state", `reconnecting: ${error.message}`);
+      await sleep(RETRY_MS);
+    }
+  }
+}
+
+// A browser has six connections to a server, so a hidden tab gives its streams back.
+let streams;
+function connect() {
+  streams?.abort();
+  if (document.hidden) return;
+  streams = new AbortController();
+  watch(streams.signal);
+  followLog(streams.signal);
+}
+document.addEventListener("visibilitychange", connect);
+connect();
+
+// Actions
+
+function explain(status, text) {
+  if (status === 403 && text.includes("Origin")) {
+    return `Add ${location.origin} to doyen.allowed-origins to use actions under this name.`;
+  }
+  try {
+    const { result } = JSON.parse(text);
+    return `${status}: ${result.message ?? result}`;
+  } catch {
+    return `${status}: ${text}`;
+  }
+}
+
+// Unlike fetch, XMLHttpRequest reports the progress of an upload.
+function call(method, path, { body, headers = {}, progress } = {}) {
+  return new Promise((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    request.open(method, own(path));
+    for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
+    if (progress) request.upload.onprogress = (event) => (progress.value = event.loaded / event.total);
+    request.onerror = () => reject(new Error("The connection failed; the action may or may not have happened."));
+    request.onload = () => {
+      const { status, responseText } = request;
+      if (status < 300) resolve(responseText);
+      else reject(Object.assign(new Error(explain(status, responseText)), { status }));
+    };
+    request.send(body);
+  });
+}
+
+let toastTimer;
+async function act(button, action) {
+  button.disabled = true;
+  show("toast", "");
+  clearTimeout(toastTimer);
+  try {
+    show("toast", await action());
+    byId("toast").className = "notice good";
+    toastTimer = setTimeout(() => show("toast", ""), 5000);
+  } catch (error) {
+    show("toast", error.message);
+    byId("toast").className = "notice bad";
+  }
+  button.disabled = false;
+  refresh();
+}
+
+function onSubmit(id, action) {
+  byId(id)?.addEventListener("submit", (event) => {
+    event.preventDefault();
+    act(event.target.querySelector("button"), () => action(event.target));
+  });
+}
+
+document.addEventListener("click", ({ target }) => {
+  if (target.id === "toast" && getSelection().isCollapsed) show("toast", "");
+  if (target.dataset?.delete && confirm(target.dataset.confirm)) {
+    act(target, () => call("DELETE", target.dataset.delete).then(() => `${target.textContent}: accepted.`));
+  }
+  if (target.dataset?.run) {
+    byId("submit").appName.value = target.dataset.run;
+    byId("submit").classPath.focus();
+  }
+});
+
+byId("upload")?.file.addEventListener("change", ({ target: { form, files } }) => {
+  const [, stem, extension] = files[0]?.name.match(/^(.*?)(?:\.([^.]*))?$/s) ?? [];
+  form.binary.value ||= stem ?? "";
+  const known = [...form.media.options].findIndex((option) => option.dataset.extension === extension);
+  form.media.selectedIndex = Math.max(known, 0);
+});
+
+onSubmit("upload", async (form) => {
+  const name = form.binary.value;
+  const progress = form.querySelector("progress");
+  const request = { body: form.file.files[0], headers: { "Content-Type": form.media.value }, progress };
+  progress.hidden = false;
+  await call("POST", `/binaries/${encodeURIComponent(name)}`, request).finally(() => (progress.hidden = true));
+  form.reset();
+  return `Uploaded ${name}.`;
+});
+
+// The key outlives a submission whose outcome is unknown, so a second click cannot run the job twice.
+let idempotencyKey = null;
+byId("submit")?.addEventListener("input", () => (idempotencyKey = null));
+
+onSubmit("submit", async (form) => {
+  idempotencyKey ??= crypto.getRandomValues(new Uint32Array(4)).join("-");
+  const fields = [form.appName, form.classPath, form.context].filter((field) => field.value);
+  const query = new URLSearchParams(fields.map((field) => [field.name, field.value]));
+  const request = { body: form.config.value, headers: { "Idempotency-Key": idempotencyKey } };
+  const report = await call("POST", `/jobs?${query}`, request).catch((error) => {
+    if (error.status < 500) idempotencyKey = null;
+    throw error;
+  });
+  idempotencyKey = null;
+  location.assign(`/console/jobs/${encodeURIComponent(JSON.parse(report).jobId)}`);
+  return "Submitted.";
+});

@@ -1,0 +1,113 @@
+//! The console has the logins, permissions and owners of the API.
+
+use super::support::{Server, TokenFile};
+use doyen_tests::api::Api;
+use doyen_tests::browser::{self, Browser};
+use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::http::Call;
+use serde_json::json;
+
+/// The id of a running job in the context `private`.
+async fn start_private_job(api: &Api) -> String {
+    let program = executable("long_job").unwrap();
+    api.upload_executable("long", program).await.unwrap();
+    api.create_process_context("private").await.unwrap();
+    let config = json!({"seconds": 3_600});
+    let job = api.start_job("private", "long", "long", &config).await;
+    let job = job.unwrap();
+    api.wait_job(&job, "RUNNING", SOON).await.unwrap();
+    job
+}
+
+#[tokio::test]
+async fn every_page_checks_the_login_the_permission_and_the_owner() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let alice = server.bearer(&tokens.add("alice", &["*"]));
+    let job = start_private_job(&alice).await;
+    alice.create_process_context("private-2").await.unwrap();
+    alice.delete_context("private-2").await.unwrap();
+    let ended = alice.wait_context("private-2", &["FINISHED"], SOON).await;
+    ended.unwrap();
+    let groups = ["cluster", "contexts", "jobs", "binaries"];
+    let bob = server.bearer(&tokens.add("bob", &groups));
+    let job_page = format!("/console/jobs/{job}");
+    for (page, permission, for_bob) in [
+        ("/", "", 200),
+        ("/console/cluster", "cluster:read", 200),
+        ("/console/contexts", "contexts:read", 200),
+        ("/console/contexts/private", "contexts:read", 404),
+        ("/console/jobs", "jobs:read", 200),
+        (job_page.as_str(), "jobs:read", 404),
+        ("/console/binaries", "binaries:read", 200),
+    ] {
+        let reply = server.stranger().get(page).await.unwrap();
+        assert_eq!(reply.status, 401, "{page}");
+        assert!(reply.headers.contains_key("www-authenticate"), "{page}");
+        assert_eq!(server.last_audited()["outcome"], "refused", "{page}");
+        let reply = alice.get(page).await.unwrap();
+        assert!(
+            reply.status == 200 && reply.text().contains("private"),
+            "{page}"
+        );
+
+        let reply = bob.get(page).await.unwrap();
+        assert_eq!(reply.status, for_bob, "{page}");
+        assert!(!reply.text().contains("alice"), "{page}");
+        assert!(
+            for_bob == 404 || !reply.text().contains("private"),
+            "{page}"
+        );
+
+        let unrelated = server.bearer(&tokens.add("alice", &["data"]));
+        let reply = unrelated.get(page).await.unwrap();
+        if permission.is_empty() {
+            let text = reply.text();
+            assert!(reply.status == 200 && !text.contains("private") && !text.contains("Servers"));
+            continue;
+        }
+        assert!(
+            reply.status == 403 && reply.text().contains(permission),
+            "{page}"
+        );
+        let reader = server.bearer(&tokens.add("alice", &[permission]));
+        let reply = reader.get(page).await.unwrap();
+        assert!(
+            reply.status == 200 && !reply.text().contains("data-delete="),
+            "{page}"
+        );
+    }
+
+    let foreign = Call::post(format!("/jobs/{job}?_method=DELETE"), "");
+    let foreign = foreign.header("origin", "https://other.example");
+    assert_eq!(alice.call(foreign).await.unwrap().status, 403);
+    assert_eq!(alice.job(&job).await.unwrap()["status"], "RUNNING");
+    alice.delete_context("private").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_browser_logs_in_with_a_token_and_its_actions_are_audited() {
+    if !browser::is_installed() {
+        return eprintln!("SKIPPED: no {}", browser::CHROMIUM);
+    }
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let token = tokens.add("<b>alice", &["*"]);
+    let alice = server.bearer(&token);
+    let job = start_private_job(&alice).await;
+    let folder = tempfile::tempdir().unwrap();
+    let browser = Browser::start(folder.path()).await.unwrap();
+    let url = alice.client().url(&format!("/console/jobs/{job}"));
+    let url = url.replace("://", &format!("://any:{token}@"));
+    browser.open(&url).await.unwrap();
+    browser.wait_for_text(".user", "<b>alice").await.unwrap();
+    browser.wait_for_text("#log", "working for").await.unwrap();
+    browser.click_and_confirm("[data-delete]").await.unwrap();
+    browser.wait_for_text("#job", "KILLED").await.unwrap();
+    browser.wait_for_text("#toast", "Kill").await.unwrap();
+    let audit = server.audit();
+    let kill = audit.iter().find(|line| line["method"] == "DELETE");
+    assert_eq!(kill.unwrap()["user"], "<b>alice");
+    browser.close().await.unwrap();
+    alice.delete_context("private").await.unwrap();
+}
