@@ -24,6 +24,7 @@ mod import;
 mod jvm;
 mod keys;
 mod lifecycle;
+mod metrics;
 mod no_spark;
 mod object_stores;
 mod observe;

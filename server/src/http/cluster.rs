@@ -5,13 +5,23 @@ use super::server::Peer;
 use super::{App, guard, reply};
 use axum::http::StatusCode;
 use axum::response::Response;
+use doyen_core::identity::Address;
 use doyen_core::process::ClusterView;
 use doyen_runtime::store::Reach;
+use serde::Serialize;
 use serde_json::json;
 
 /// `GET /cluster`: what this server knows of the cluster, as `doyen members` reads it.
 pub(crate) fn show(app: &App) -> Response {
-    reply::json(StatusCode::OK, app.gateway.view().as_ref())
+    let (view, seeds) = (&*app.gateway.view(), &app.services.seeds);
+    reply::json(StatusCode::OK, &ClusterReport { view, seeds })
+}
+
+#[derive(Serialize)]
+struct ClusterReport<'a> {
+    #[serde(flatten)]
+    view: &'a ClusterView,
+    seeds: &'a [Address],
 }
 
 /// How a server stands towards its proxy.

@@ -242,6 +242,7 @@ async fn perform(
         Operation::Events => observe::events(app, asked).await?,
         Operation::Health | Operation::Live => reply::success(StatusCode::OK, None),
         Operation::Ready => cluster::ready(app),
+        Operation::Metrics => metricz::prometheus::get(app).await,
         Operation::Metricz => metricz::get(app),
         Operation::OpenApi => openapi::get(app),
         Operation::GetCluster => cluster::show(app),

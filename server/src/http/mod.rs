@@ -93,6 +93,8 @@ pub(crate) struct Services {
     pub(crate) is_https: bool,
     pub(crate) meters: metricz::Meters,
     pub(crate) observer: observe::Observer,
+    /// `spark.jobserver.ha.masters`.
+    pub(crate) seeds: Vec<doyen_core::identity::Address>,
 }
 
 /// The state that all handlers share.

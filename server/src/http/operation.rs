@@ -33,6 +33,7 @@ pub(crate) enum Operation {
     Health,
     Live,
     Ready,
+    Metrics,
     Metricz,
     OpenApi,
     GetCluster,
@@ -71,6 +72,7 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::Health, Method::GET, "/healthz"),
     (Operation::Live, Method::GET, "/livez"),
     (Operation::Ready, Method::GET, "/readyz"),
+    (Operation::Metrics, Method::GET, "/metrics"),
     (Operation::Metricz, Method::GET, "/metricz"),
     (Operation::OpenApi, Method::GET, "/openapi.json"),
     (Operation::GetCluster, Method::GET, "/cluster"),
@@ -109,6 +111,7 @@ impl Operation {
             Self::Health
                 | Self::Live
                 | Self::Ready
+                | Self::Metrics
                 | Self::Metricz
                 | Self::OpenApi
                 | Self::GetCluster
@@ -120,7 +123,12 @@ impl Operation {
     pub(crate) const fn returns_json(self) -> bool {
         !matches!(
             self,
-            Self::GetContextLog | Self::GetJobLog | Self::GetData | Self::Events | Self::Metricz
+            Self::GetContextLog
+                | Self::GetJobLog
+                | Self::GetData
+                | Self::Events
+                | Self::Metrics
+                | Self::Metricz
         )
     }
 }

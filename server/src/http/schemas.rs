@@ -219,6 +219,8 @@ struct Cluster {
     store_age_ms: Option<u64>,
     /// Whether it has lost the store while another server has it.
     others_have_store: bool,
+    /// Its `spark.jobserver.ha.masters`, in order.
+    seeds: Vec<String>,
     /// Servers by age, then drivers.
     members: Vec<Member>,
 }

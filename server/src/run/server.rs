@@ -12,6 +12,7 @@ use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::leftovers::keep_removing;
 use crate::exit;
 use crate::http::access::Access;
+use crate::http::metricz::Meters;
 use crate::http::{self, Gateway, Http, HttpSettings, ServeLimits, Services};
 use crate::tls::cluster::ClusterTlsSettings;
 use crate::tls::https::Https;
@@ -51,7 +52,7 @@ pub(super) struct Site<'a> {
 }
 
 impl Site<'_> {
-    fn services(&self, access: Access) -> Result<Services, Failure> {
+    fn services(&self, access: Access, meters: Meters) -> Result<Services, Failure> {
         Ok(Services {
             access,
             console: super::console::start(self),
@@ -61,7 +62,8 @@ impl Site<'_> {
             observer: super::observe::start(self)?,
             configured: self.settings.contexts.clone(),
             is_https: self.features.tls.https.is_some(),
-            ..Services::default()
+            meters,
+            seeds: self.settings.cluster.seeds.clone(),
         })
     }
 }
@@ -80,6 +82,8 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         binaries,
         rolled_back,
     } = Stores::open(&settings, &data_dir)?;
+    let meters = Meters::default();
+    let metadata = meters.measure(metadata);
 
     let (surroundings, seen) = watch::channel(Surroundings::default());
     let launcher = launcher(&settings, &features, &data_dir, &metadata, seen)?;
@@ -112,7 +116,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
     };
-    let services = site.services(access)?;
+    let services = site.services(access, meters)?;
     let parts = Http {
         gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
         metadata,

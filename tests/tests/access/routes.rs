@@ -28,6 +28,7 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /livez", "", NoOwner, 200),
     ("GET /readyz", "", NoOwner, 200),
     ("GET /openapi.json", "", NoOwner, 200),
+    ("GET /metrics", "metrics:read", NoOwner, 200),
     ("GET /metricz", "metrics:read", NoOwner, 200),
     ("GET /cluster", "cluster:read", NoOwner, 200),
     ("GET /events", "events:read", Filtered, 200),

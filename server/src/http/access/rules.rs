@@ -27,7 +27,7 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::UploadData => Permission::DataUpload,
         Operation::DeleteData => Permission::DataDelete,
         Operation::Events => Permission::EventsRead,
-        Operation::Metricz => Permission::MetricsRead,
+        Operation::Metrics | Operation::Metricz => Permission::MetricsRead,
         Operation::GetCluster => Permission::ClusterRead,
         Operation::Leave => Permission::ClusterLeave,
         Operation::Health | Operation::Live | Operation::Ready | Operation::OpenApi => return None,
@@ -71,6 +71,7 @@ pub(super) const fn owned(operation: Operation) -> Option<Owned> {
         | Operation::Health
         | Operation::Live
         | Operation::Ready
+        | Operation::Metrics
         | Operation::Metricz
         | Operation::OpenApi
         | Operation::GetCluster

@@ -1,27 +1,36 @@
 //! What this server measures, in no particular output format.
 
+use super::histogram::Histogram;
+use super::store::{MeteredStore, StoreMeters};
 use super::timer::Timer;
+use super::workload::WorkloadCache;
 use crate::http::App;
 use crate::http::operation::{OPERATIONS, Operation};
 use crate::http::reply::{Failure, Outcome};
 use axum::http::StatusCode;
 use doyen_core::identity::Role;
+use doyen_runtime::store::MetaDataDao;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// The meters of requests.
+/// The meters of requests and of the store.
 pub(crate) struct Meters {
     pub(super) started: Instant,
+    /// The start, as the time since 1970.
+    pub(super) start_time: Duration,
     requests: Mutex<Requests>,
+    pub(super) store: Arc<StoreMeters>,
+    pub(super) workload: WorkloadCache,
 }
 
 #[derive(Clone, Default)]
-struct Requests {
+pub(super) struct Requests {
     timers: BTreeMap<Operation, Timer>,
-    /// Responses by the first digit of their status.
-    responses: [u64; 6],
+    pub(super) durations: BTreeMap<Operation, Histogram>,
+    /// Responses by their status code.
+    pub(super) statuses: BTreeMap<(Operation, u16), u64>,
 }
 
 /// One metric as it stands.
@@ -41,12 +50,21 @@ impl Default for Meters {
     fn default() -> Self {
         Self {
             started: Instant::now(),
+            start_time: UNIX_EPOCH.elapsed().unwrap_or_default(),
             requests: Mutex::default(),
+            store: Arc::default(),
+            workload: WorkloadCache::default(),
         }
     }
 }
 
 impl Meters {
+    /// The same store, with its operations counted here.
+    pub(crate) fn measure(&self, store: Arc<dyn MetaDataDao>) -> Arc<dyn MetaDataDao> {
+        let meters = Arc::clone(&self.store);
+        Arc::new(MeteredStore { store, meters })
+    }
+
     pub(crate) fn record(&self, operation: Operation, outcome: &Outcome, took: Duration) {
         let status = match outcome {
             Ok(response) => response.status(),
@@ -57,15 +75,16 @@ impl Meters {
         let timer = requests.timers.entry(operation);
         let timer = timer.or_insert_with(|| Timer::new(self.started));
         timer.record(Instant::now(), took);
-        if let Some(count) = requests
-            .responses
-            .get_mut(usize::from(status.as_u16() / 100))
-        {
-            *count += 1;
-        }
+        requests
+            .durations
+            .entry(operation)
+            .or_default()
+            .record(took);
+        let count = requests.statuses.entry((operation, status.as_u16()));
+        *count.or_default() += 1;
     }
 
-    fn requests(&self) -> MutexGuard<'_, Requests> {
+    pub(super) fn requests(&self) -> MutexGuard<'_, Requests> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -85,7 +104,10 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
         timer.advance(Instant::now());
         add("requests", &name_of(*operation), Reading::Timer(timer));
     }
-    for (digit, count) in requests.responses.into_iter().enumerate().skip(2) {
+    for digit in 2..=5 {
+        let statuses = requests.statuses.iter();
+        let of_class = statuses.filter(|((_, status), _)| status / 100 == digit);
+        let count = of_class.map(|(_, count)| count).sum();
         add("responses", &format!("{digit}xx"), Reading::Counter(count));
     }
 
@@ -132,7 +154,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
 }
 
 /// `submit-job` for `SubmitJob`.
-fn name_of(operation: Operation) -> String {
+pub(super) fn name_of(operation: Operation) -> String {
     let mut name = String::new();
     for letter in format!("{operation:?}").chars() {
         name.extend((letter.is_uppercase() && !name.is_empty()).then_some('-'));

@@ -1,7 +1,12 @@
-//! `GET /metricz`: this server's metrics, in spark-jobserver's format.
+//! This server's metrics: `GET /metricz` in spark-jobserver's format, and [`prometheus`].
 
+mod exposition;
+mod histogram;
 mod meters;
+pub(super) mod prometheus;
+mod store;
 mod timer;
+mod workload;
 
 pub(crate) use meters::Meters;
 

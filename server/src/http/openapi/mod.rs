@@ -91,6 +91,7 @@ fn describe(operation: Operation) -> Description {
         Operation::Events => monitoring::events(),
         Operation::Health | Operation::Live => monitoring::live(),
         Operation::Ready => monitoring::ready(),
+        Operation::Metrics => monitoring::prometheus(),
         Operation::Metricz => monitoring::metrics(),
         Operation::OpenApi => monitoring::openapi(),
         Operation::GetCluster => monitoring::cluster(),

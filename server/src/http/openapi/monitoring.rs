@@ -35,6 +35,11 @@ pub(super) fn ready() -> Description {
         .json(503, &schema("Readiness"), "It is not ready.")
 }
 
+pub(super) fn prometheus() -> Description {
+    let text = "Prometheus' text format.";
+    Description::new(TAG, "Get the metrics for Prometheus").content(200, TEXT, &string(), text)
+}
+
 pub(super) fn metrics() -> Description {
     let text = "JSON by class and metric, labelled as text, as in spark-jobserver.";
     Description::new(TAG, "Get the server's metrics").content(200, TEXT, &string(), text)

@@ -152,7 +152,7 @@ pub(in crate::config::features) const KEYS: &[KeyDoc] = &[
         "doyen.access.protect-metrics",
         Switch,
         "off",
-        "Require a login with metrics:read for /metricz.",
+        "Require a login with metrics:read for /metrics and /metricz.",
     ),
     key(
         "doyen.access.audit-log",

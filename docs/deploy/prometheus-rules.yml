@@ -1,0 +1,97 @@
+# Alert rules for Doyen. Scrape every server of a cluster in one Prometheus job whose name begins
+# with "doyen". Each alert has a row under "Alerts" on the manual's troubleshooting page.
+groups:
+  - name: doyen
+    rules:
+      - alert: DoyenServerDown
+        expr: up{job=~"doyen.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+
+      - alert: DoyenNoServerReady
+        expr: max by (job) (up{job=~"doyen.*"}) unless max by (job) (doyen_ready) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No server of {{ $labels.job }} is ready."
+
+      - alert: DoyenServerNotReady
+        expr: doyen_ready == 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} runs, but is not ready."
+
+      - alert: DoyenNoSingletonHolder
+        expr: max by (job) (doyen_singleton_holder) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No server of {{ $labels.job }} holds the singleton."
+
+      - alert: DoyenMembersMissing
+        expr: max by (job) (doyen_members{role="server",reachable="true"}) < max by (job) (doyen_seed_nodes)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has only {{ $value }} reachable servers."
+
+      # A rolling restart moves the singleton about once for each server.
+      - alert: DoyenSingletonFlapping
+        expr: max by (job) (delta(doyen_singleton_epoch[15m])) > max by (job) (doyen_seed_nodes) + 2
+        labels: { severity: warning }
+        annotations:
+          summary: "The singleton of {{ $labels.job }} moves again and again."
+
+      - alert: DoyenStoreUnavailable
+        expr: doyen_store_age_seconds > 30
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the metadata store."
+
+      # By default a store operation times out after 0.8 s.
+      - alert: DoyenStoreSlow
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(doyen_store_operation_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "1 % of the store operations of {{ $labels.instance }} take over 250 ms."
+
+      - alert: DoyenBinaryStoreUnavailable
+        expr: doyen_binary_store_up == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the binary store."
+
+      # Probes and scrapes would dilute the ratio, and a server that is not ready has its own alert.
+      - alert: DoyenRequestsFailing
+        expr: |
+          sum by (job) (rate(doyen_http_requests_total{operation!~"health|live|ready|metric.",code=~"5.."}[5m]))
+            / sum by (job) (rate(doyen_http_requests_total{operation!~"health|live|ready|metric."}[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 5 % of the requests to {{ $labels.job }} get a 5xx status."
+
+      - alert: DoyenContextRestartLoop
+        expr: max by (job) (doyen_context_consecutive_restarts) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: "A context of {{ $labels.job }} has restarted {{ $value }} times in a row."
+
+      - alert: DoyenQueueStalled
+        expr: max by (job) (doyen_queue_oldest_age_seconds) > 900
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A job in {{ $labels.job }} has been queued for over 15 minutes."
+
+      - alert: DoyenCallbacksGivenUp
+        expr: sum by (job) (increase(doyen_callbacks_total{outcome="given-up"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has given up a callback."

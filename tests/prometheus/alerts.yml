@@ -1,0 +1,62 @@
+# For `promtool test rules`: a sound cluster raises no alert, and each fault raises its own.
+rule_files: [../../docs/deploy/prometheus-rules.yml]
+tests:
+  - name: a sound cluster, with one hand-over and a failing readiness probe
+    interval: 1m
+    input_series:
+      - { series: 'up{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'up{job="other",instance="x"}', values: 0x30 }
+      - { series: 'doyen_ready{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'doyen_singleton_holder{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'doyen_singleton_holder{job="doyen",instance="b"}', values: 0x30 }
+      - { series: 'doyen_singleton_epoch{job="doyen",instance="a"}', values: 7x15 8x15 }
+      - { series: 'doyen_seed_nodes{job="doyen",instance="a"}', values: 2x30 }
+      - { series: 'doyen_members{job="doyen",role="server",reachable="true"}', values: 2x30 }
+      - { series: 'doyen_store_age_seconds{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'doyen_store_operation_duration_seconds_bucket{job="doyen",le="0.1"}', values: 0+60x30 }
+      - { series: 'doyen_store_operation_duration_seconds_bucket{job="doyen",le="+Inf"}', values: 0+60x30 }
+      - { series: 'doyen_binary_store_up{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="200"}', values: 0+9x30 }
+      - { series: 'doyen_http_requests_total{job="doyen",operation="ready",code="503"}', values: 0+9x30 }
+      - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 1x30 }
+      - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 5x30 }
+      - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 4x30 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 25m, exp_samples: [] }
+
+  - name: everything is wrong
+    interval: 1m
+    input_series:
+      - { series: 'up{job="doyen",instance="a"}', values: 1x30 }
+      - { series: 'up{job="doyen",instance="b"}', values: 0x30 }
+      - { series: 'doyen_ready{job="doyen",instance="a"}', values: 0x30 }
+      - { series: 'doyen_singleton_holder{job="doyen",instance="a"}', values: 0x30 }
+      - { series: 'doyen_singleton_epoch{job="doyen",instance="a"}', values: 1+1x30 }
+      - { series: 'doyen_seed_nodes{job="doyen",instance="a"}', values: 2x30 }
+      - { series: 'doyen_members{job="doyen",role="server",reachable="true"}', values: 1x30 }
+      - { series: 'doyen_store_age_seconds{job="doyen",instance="a"}', values: 0+60x30 }
+      - { series: 'doyen_store_operation_duration_seconds_bucket{job="doyen",le="0.25"}', values: 0x30 }
+      - { series: 'doyen_store_operation_duration_seconds_bucket{job="doyen",le="1"}', values: 0+60x30 }
+      - { series: 'doyen_store_operation_duration_seconds_bucket{job="doyen",le="+Inf"}', values: 0+60x30 }
+      - { series: 'doyen_binary_store_up{job="doyen",instance="a"}', values: 0x30 }
+      - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="503"}', values: 0+9x30 }
+      - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 3x30 }
+      - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 0+60x30 }
+      - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 0x20 1x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="DoyenServerDown"}', value: 1 }
+          - { labels: '{alertname="DoyenNoServerReady"}', value: 1 }
+          - { labels: '{alertname="DoyenServerNotReady"}', value: 1 }
+          - { labels: '{alertname="DoyenNoSingletonHolder"}', value: 1 }
+          - { labels: '{alertname="DoyenMembersMissing"}', value: 1 }
+          - { labels: '{alertname="DoyenSingletonFlapping"}', value: 1 }
+          - { labels: '{alertname="DoyenStoreUnavailable"}', value: 1 }
+          - { labels: '{alertname="DoyenStoreSlow"}', value: 1 }
+          - { labels: '{alertname="DoyenBinaryStoreUnavailable"}', value: 1 }
+          - { labels: '{alertname="DoyenRequestsFailing"}', value: 1 }
+          - { labels: '{alertname="DoyenContextRestartLoop"}', value: 1 }
+          - { labels: '{alertname="DoyenQueueStalled"}', value: 1 }
+          - { labels: '{alertname="DoyenCallbacksGivenUp"}', value: 1 }
