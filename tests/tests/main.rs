@@ -14,6 +14,7 @@ mod cluster_mode;
 mod console;
 mod data;
 mod deploy;
+mod doctor;
 mod drivers;
 mod explain;
 mod failover;

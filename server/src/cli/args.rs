@@ -13,6 +13,7 @@ Examples:
   doyen server                            start a single server
   doyen server --config site.conf         start a server with this file
   doyen config check --config site.conf   validate a configuration file
+  doyen doctor --config site.conf         check this host and what it depends on
   doyen members                           list the members of the cluster
   doyen upload wordcount.jar              upload a binary
   doyen submit wordcount Main --wait      run a job and print its result
@@ -169,6 +170,9 @@ pub(crate) enum Verb {
     /// Validate a configuration, or list all keys
     #[command(subcommand, after_help = CONFIG_EXAMPLES)]
     Config(ConfigVerb),
+    /// Check this host, its stores and its peers, before or after the start
+    #[command(after_help = super::doctor::EXAMPLES)]
+    Doctor(super::doctor::DoctorArgs),
     /// Copy the binaries and the job history of a spark-jobserver site
     #[command(after_help = super::import::EXAMPLES)]
     Import(super::import::ImportArgs),

@@ -5,6 +5,7 @@ mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod data_file;
+mod doctor;
 mod import;
 mod jvm_verbs;
 pub mod logging;
@@ -67,6 +68,7 @@ pub fn main() -> ExitCode {
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),
         Verb::Config(ConfigVerb::Keys(args)) => config_verbs::keys(&args),
+        Verb::Doctor(args) => doctor::run(&args),
         Verb::Jvm(verb) => with_settings(&verb.arguments().config, BTreeMap::new(), |settings| {
             jvm_verbs::run(&verb, &settings)
         }),

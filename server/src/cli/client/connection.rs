@@ -62,8 +62,16 @@ impl ConnectionArgs {
         urls.collect()
     }
 
+    /// Only the servers that `--url` names.
+    pub(crate) fn named_servers(&self) -> Result<Vec<Url>, Error> {
+        match self.url.is_empty() {
+            true => Ok(Vec::new()),
+            false => self.servers(),
+        }
+    }
+
     /// The `Authorization` header. Flags win over the environment, and there a token over a user.
-    pub(super) fn authorization(&self) -> Result<Option<HeaderValue>, Error> {
+    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, Error> {
         let token = match (&self.user, &self.password_file, &self.token_file) {
             (None, None, _) | (_, _, Some(_)) => secret(self.token_file.as_deref(), "DOYEN_TOKEN")?,
             _ => None,
@@ -101,7 +109,7 @@ impl ConnectionArgs {
 
     /// An HTTP client for these servers. It uses no proxy and follows no redirect, so a login goes
     /// nowhere else.
-    pub(super) fn http_client(&self, servers: &[Url]) -> Result<reqwest::Client, Error> {
+    pub(crate) fn http_client(&self, servers: &[Url]) -> Result<reqwest::Client, Error> {
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("doyen/", env!("CARGO_PKG_VERSION")))
             .no_proxy()
@@ -148,7 +156,7 @@ impl ConnectionArgs {
 }
 
 /// Whether what is sent to this server can be read on the network.
-pub(super) fn is_exposed(server: &Url) -> bool {
+pub(crate) fn is_exposed(server: &Url) -> bool {
     let is_loopback = match server.host() {
         Some(Host::Ipv4(address)) => address.is_loopback(),
         Some(Host::Ipv6(address)) => address.is_loopback(),

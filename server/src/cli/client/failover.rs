@@ -182,6 +182,6 @@ fn causes(error: &DynError) -> impl Iterator<Item = &DynError> {
 }
 
 /// The innermost cause, which is what helps: `Connection refused (os error 111)`.
-pub(super) fn cause(error: &DynError) -> String {
+pub(crate) fn cause(error: &DynError) -> String {
     causes(error).last().unwrap_or(error).to_string()
 }

@@ -19,8 +19,9 @@ mod settings;
 mod submit;
 
 pub(super) use args::ClientVerb;
-pub(super) use connection::ConnectionArgs;
+pub(super) use connection::{ConnectionArgs, is_exposed};
 pub(super) use error::Error;
+pub(super) use failover::cause;
 pub(super) use http::Client;
 pub(super) use message::Request;
 

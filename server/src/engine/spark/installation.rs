@@ -80,7 +80,7 @@ impl Installation {
     }
 
     /// What starts, but is outside of what Spark's own documentation supports.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let (version, supported) = (&self.version, self.supported_java());
         let mut warnings = Vec::new();
         if let Some(java) = self.java_version.filter(|java| java > supported.end()) {

@@ -170,6 +170,12 @@ impl<'a> JvmFolders<'a> {
         Ok(JvmPart { jar, libraries })
     }
 
+    /// Whether [`Self::install`] has fetched the libraries; a driver builds the rest itself.
+    pub(crate) fn has_libraries(&self) -> bool {
+        let is_here = |library: &Library| self.existing(library.name()).is_some();
+        self.libraries().iter().all(is_here)
+    }
+
     /// The folder that new files go into.
     pub(crate) fn first(&self) -> &Path {
         self.folders

@@ -246,7 +246,7 @@ impl Dialler {
 }
 
 /// The store's first frame; `None` when it closed the connection, the reason when it refuses.
-async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String> {
+pub(super) async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String> {
     let mut received = BytesMut::new();
     let answer = loop {
         match take(&mut received, ANSWER_BYTES_MAX) {

@@ -18,6 +18,8 @@ mod connection;
 mod database;
 mod folder;
 pub(crate) mod frame;
+#[cfg(feature = "server")]
+mod inspect;
 mod link;
 mod log;
 mod process;
@@ -26,6 +28,8 @@ mod worker;
 
 pub use client::EmbeddedStore;
 pub use database::FORMAT;
+#[cfg(feature = "server")]
+pub(crate) use inspect::inspect;
 pub use serve::{Ended, IDLE_EXIT, run_store, serve};
 
 use std::path::{Path, PathBuf};

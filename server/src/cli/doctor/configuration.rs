@@ -1,0 +1,39 @@
+//! Checks the configuration itself, and this server's place in the seed list.
+
+use super::finding::Finding;
+use crate::cli::ConfigArgs;
+use crate::config::Settings;
+use crate::config::settings::inspect;
+
+const MASTERS: &str = "spark.jobserver.ha.masters";
+
+/// Gives settings only if they are valid: a wrong value is replaced by its default, which may
+/// name an address that is not this site's.
+pub(super) fn check(args: &ConfigArgs) -> (Option<Settings>, Vec<Finding>) {
+    let (settings, report) = inspect(args.config.as_deref(), &args.set);
+    let remedy = "correct the configuration; `doyen config check` shows where each value is set";
+    let errors = report.errors.iter().map(|problem| {
+        let is_of_seeds = problem.key.as_deref() == Some(MASTERS);
+        Finding::failed(
+            if is_of_seeds { "seeds" } else { "config" },
+            problem,
+            remedy,
+        )
+    });
+    let warnings = report.warnings().into_iter();
+    let warnings = warnings.map(|text| Finding::warning("config", text, "correct or remove it"));
+    let mut findings: Vec<Finding> = errors.chain(warnings).collect();
+    let settings = settings.filter(|_| report.errors.is_empty());
+    if let Some(Settings { cluster, .. }) = &settings {
+        let evidence = match &args.config {
+            Some(file) => format!("{} is valid", file.display()),
+            None => "no file is given, so the defaults apply".to_owned(),
+        };
+        findings.insert(0, Finding::ok("config", evidence));
+        let (own, count) = (&cluster.address, cluster.seeds.len());
+        let place = cluster.seeds.iter().take_while(|seed| *seed != own).count() + 1;
+        let evidence = format!("this server, {own}, is seed node {place} of {count}");
+        findings.push(Finding::ok("seeds", evidence));
+    }
+    (settings, findings)
+}

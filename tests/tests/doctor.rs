@@ -1,0 +1,234 @@
+//! `doyen doctor` on sound and broken sites. Every address here is a loopback port of the test's own.
+
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{cluster, stop_clean};
+use doyen_tests::ports;
+use doyen_tests::program::{find_doyen, spark_python};
+use doyen_tests::running::run;
+use doyen_tests::services::java;
+use doyen_tests::services::minio::{self, BUCKET, Minio};
+use doyen_tests::services::postgres::{self, Postgres};
+use doyen_tests::services::zookeeper::{self, ZooKeeper};
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::Path;
+use std::process::Command;
+
+/// A site of which no server runs.
+fn site(servers: usize) -> Cluster {
+    Cluster::prepare(Options::new(find_doyen(), servers)).unwrap()
+}
+
+struct Report(Value);
+
+impl Report {
+    fn of(site: &Cluster, flags: &[&str], settings: &[&str]) -> Self {
+        Self::of_file(&site.server(0).config, flags, settings)
+    }
+
+    fn of_file(config: &Path, flags: &[&str], settings: &[&str]) -> Self {
+        let mut command = Command::new(find_doyen());
+        command.args(["doctor", "--json", "--config"]).arg(config);
+        command.args(flags).env_remove("SPARK_HOME");
+        command.args(settings.iter().map(|one| format!("--set={one}")));
+        let output = command.output().unwrap();
+        let report = serde_json::from_slice(&output.stdout);
+        let report: Value = report.unwrap_or_else(|_| panic!("{output:?}"));
+        let checks = report["checks"].as_array().unwrap();
+        let has_failed = checks.iter().any(|check| check["verdict"] == "fail");
+        assert_eq!(output.status.code(), Some(has_failed.into()));
+        assert_eq!(report["ok"], !has_failed);
+        for check in checks {
+            assert_eq!(check["remedy"].is_null(), check["verdict"] == "ok");
+        }
+        Self(report)
+    }
+
+    #[track_caller]
+    fn has(&self, check: &str, verdict: &str, evidence: &str) -> &Self {
+        let found = self.0["checks"].as_array().unwrap().iter().any(|line| {
+            let says_it = line["evidence"].as_str().unwrap().contains(evidence);
+            line["check"] == check && line["verdict"] == verdict && says_it
+        });
+        assert!(found, "no {check} {verdict} {evidence}: {:#}", self.0);
+        self
+    }
+}
+
+#[test]
+fn a_site_that_has_never_run_is_checked_and_left_as_it_is() {
+    let site = site(2);
+    let files = || fs::read_dir(site.path()).unwrap().count();
+    let before = files();
+    Report::of(&site, &[], &[])
+        .has("seeds", "ok", "seed node 1 of 2")
+        .has("http-port", "ok", "is free")
+        .has("cluster-port", "ok", "is free")
+        .has("peer", "warn", &site.server(1).address())
+        .has("data-dir", "ok", "will be created")
+        .has("store", "ok", "the first server creates")
+        .has("binaries", "ok", "will be created");
+    assert_eq!(files(), before);
+    if let Some(python) = spark_python() {
+        let python = python.display();
+        let python = format!("spark.context-settings.python.executable=\"{python}\"");
+        Report::of(&site, &[], &[&python])
+            .has("spark", "ok", "Spark 3.5")
+            .has("java", "ok", "java: ")
+            .has("python", "ok", "Python 3.");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_servers_are_asked_and_their_seed_lists_compared() {
+    let cluster = cluster(2).await;
+    let other = format!("http://{}", cluster.server(1).http_address());
+    Report::of(&cluster, &[], &[]).has("seeds", "skip", "not compared");
+    Report::of(&cluster, &["--url", &other], &[])
+        .has("http-port", "ok", "in use by this server")
+        .has("cluster-port", "ok", "in use by this server")
+        .has("peer", "ok", "accepts connections")
+        .has("seeds", "ok", &format!("{other} has the same"))
+        .has("clock", "ok", &other)
+        .has("store", "ok", "responds");
+    let [first, second] = [0, 1].map(|index| cluster.server(index).address());
+    let reversed = format!("spark.jobserver.ha.masters=[\"{second}\",\"{first}\"]");
+    let differs = format!("{other} runs with [{first}, {second}]");
+    Report::of(&cluster, &["--url", &other], &[&reversed]).has("seeds", "fail", &differs);
+    let taken = format!("spark.jobserver.port={}", cluster.server(1).http);
+    Report::of(&cluster, &[], &[&taken]).has("http-port", "fail", &second);
+    stop_clean(cluster, &[]).await;
+}
+
+#[test]
+fn what_keeps_a_server_from_working_fails_with_its_evidence() {
+    let site = site(1);
+    let stranger = format!(
+        "spark.jobserver.ha.masters=[\"127.0.0.1:{}\"]",
+        site.server(0).http
+    );
+    Report::of(&site, &[], &[&stranger])
+        .has("seeds", "fail", "is not among")
+        .has("others", "skip", "valid configuration");
+
+    let _taken = TcpListener::bind(site.server(0).address()).unwrap();
+    let (store, cache) = (site.data_dir().join("store"), site.path().join("cache-0"));
+    fs::create_dir_all(&store).unwrap();
+    fs::write(store.join("meta.sqlite"), "no database").unwrap();
+    fs::write(site.data_dir().join("binaries"), "no folder").unwrap();
+    fs::create_dir(&cache).unwrap();
+    fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
+    let python = "spark.context-settings.python.executable=/no/python";
+    Report::of(&site, &[], &[python])
+        .has("cluster-port", "fail", "is in use")
+        .has("store", "fail", "not an SQLite database")
+        .has("binaries", "fail", "is not a folder")
+        .has("cache", "fail", "every user may write")
+        .has("spark", "fail", "Spark was not found")
+        .has("python", "warn", "cannot run /no/python");
+    match chown(&store, Some(54_321), None) {
+        Ok(()) => _ = Report::of(&site, &[], &[]).has("data-dir", "fail", "to user 54321"),
+        Err(error) => eprintln!("SKIPPED: a folder of another owner needs root: {error}"),
+    }
+}
+
+#[test]
+fn a_wrong_clock_is_reported() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        let mut stream = listener.accept().unwrap().0;
+        let lines = BufReader::new(&stream).lines();
+        lines.map_while(Result::ok).find(String::is_empty);
+        let response = "HTTP/1.0 200 OK\r\ndate: Sat, 01 Jan 2000 00:00:00 GMT\r\n\r\n\
+                        {\"status\": \"ready\", \"warnings\": []}";
+        stream.write_all(response.as_bytes()).unwrap();
+    });
+    Report::of(&site(1), &["--url", &url], &[]).has("clock", "warn", "behind this host");
+    server.join().unwrap();
+}
+
+#[test]
+fn it_ends_whatever_hangs() {
+    let site = site(1);
+    let _silent_http = TcpListener::bind(site.server(0).http_address()).unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let url = format!("doyen.postgres.url=\"postgres://doyen@{address}/db\"");
+    let script = site.path().join("python");
+    fs::write(&script, "#!/bin/sh\nexec sleep 300\n").unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    let python = format!(
+        "spark.context-settings.python.executable=\"{}\"",
+        script.display()
+    );
+    Report::of(
+        &site,
+        &["--timeout=5"],
+        &["doyen.store=postgres", &url, &python],
+    )
+    .has("server", "fail", "no result within 5 s")
+    .has("store", "fail", "")
+    .has("spark", "fail", "")
+    .has("data-dir", "ok", "");
+
+    let pipe = site.path().join("pipe.conf");
+    run(Command::new("mkfifo").arg(&pipe)).unwrap();
+    Report::of_file(&pipe, &["--timeout=1"], &[]).has("config", "fail", "");
+}
+
+#[tokio::test]
+async fn postgresql_is_checked_without_creating_tables() {
+    if let Err(error) = postgres::initdb(&mut |_| ()) {
+        return eprintln!("SKIPPED: {error}");
+    }
+    let (site, mut server) = (site(1), Postgres::start().await.unwrap());
+    let url = format!("doyen.postgres.url=\"{}\"", server.url(server.port));
+    let settings = ["doyen.store=postgres", "doyen.binary-store=postgres", &url];
+    Report::of(&site, &[], &settings)
+        .has("store", "ok", "the first server creates")
+        .has("binaries", "ok", "the first server creates")
+        .has("clock", "ok", "PostgreSQL");
+    server.sql("CREATE TABLE doyen_store (id text)").unwrap();
+    Report::of(&site, &[], &settings).has("store", "ok", "has doyen_store");
+    server.kill();
+    Report::of(&site, &[], &settings).has("store", "fail", "PostgreSQL at");
+}
+
+#[tokio::test]
+async fn zookeeper_is_checked_without_creating_nodes() {
+    if java().is_none() {
+        return eprintln!("SKIPPED: no Java, which ZooKeeper needs");
+    }
+    let server = ZooKeeper::start(zookeeper::Options::default(), &mut |_| ()).await;
+    let (site, server) = (site(1), server.unwrap());
+    let report = |servers: &str| {
+        let key = format!("spark.jobserver.zookeeperdao.connection-string=\"{servers}\"");
+        Report::of(&site, &[], &["doyen.store=zookeeper", &key])
+    };
+    let servers = server.connection_string();
+    for _ in 0..2 {
+        report(&servers).has("store", "ok", "the first server creates");
+    }
+    report(&format!("{servers}/none")).has("store", "fail", "chroot");
+    let closed = format!("127.0.0.1:{}", ports::free(1).unwrap()[0]);
+    report(&closed).has("store", "fail", "no ZooKeeper server");
+}
+
+#[tokio::test]
+async fn a_bucket_is_listed() {
+    if !minio::is_available() {
+        return;
+    }
+    let (site, server) = (site(1), Minio::start().await.unwrap());
+    let endpoint = format!("doyen.s3.endpoint=\"http://{}\"", server.address);
+    let keys = server.credentials_file();
+    let keys = format!("doyen.s3.credentials-file=\"{}\"", keys.display());
+    for (bucket, verdict) in [(BUCKET, "ok"), ("missing", "fail")] {
+        let url = format!("doyen.s3.url=\"s3://{bucket}\"");
+        Report::of(&site, &[], &[&url, &endpoint, &keys]).has("binaries", verdict, bucket);
+    }
+}
