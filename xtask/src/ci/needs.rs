@@ -26,6 +26,10 @@ pub(super) fn skipped() -> Vec<String> {
         ),
         ("Kerberos", kerberos::kdc(&mut say).map(drop)),
         ("HAProxy", tool("haproxy", "haproxy", &mut say).map(drop)),
+        (
+            "promtool",
+            tool("prometheus", "promtool", &mut say).map(drop),
+        ),
         ("monit", tool("monit", "monit", &mut say).map(drop)),
         ("Kubernetes and MinIO", conda::has_micromamba()),
         ("the unit of systemd", has_systemd()),
