@@ -42,11 +42,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "0f8faad9fd1208c2",
-            "1fbeccfd6f29ee49",
-            "28a13182db723289",
-            "e799785e46b2db9b",
-            "0c70b81730fbf15e"
+            "c363b1ae0542d634",
+            "ec9d6d09cece1548",
+            "cfa671de4f5bd49e",
+            "bf484fadad46022e",
+            "2a2ed26bb3fb3cd1"
         ]
     );
 }
