@@ -118,11 +118,11 @@ fn a_server_refuses_what_is_not_built_by_its_place_with_2() {
 fn a_check_in_json_has_everything_on_one_line() {
     let file = testdata("ha-complete.conf");
     let output = doyen(&["config", "check", "--config", &file, "--json"]);
-    assert_eq!(output.status.code(), Some(2));
+    assert_eq!(output.status.code(), Some(0));
     assert_eq!(out(&output).lines().count(), 1);
     let json: Value = serde_json::from_str(&out(&output)).expect("JSON");
-    assert_eq!(json["ok"], false);
-    assert_eq!(json["errors"].as_array().map(Vec::len), Some(1));
+    assert_eq!(json["ok"], true);
+    assert_eq!(json["errors"].as_array().map(Vec::len), Some(0));
     let port = json["understood"]
         .as_array()
         .and_then(|rows| rows.iter().find(|row| row["key"] == "spark.jobserver.port"));

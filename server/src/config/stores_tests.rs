@@ -9,7 +9,7 @@ use crate::store::zookeeper::{Login, Scheme};
 fn zookeeper_is_reached_as_the_keys_say_and_secrets_are_not_shown() {
     let folder = tempfile::tempdir().unwrap();
     let login = folder.path().join("login");
-    fs::write(&login, "doyen:secret").unwrap();
+    fs::write(&login, "doyen:hunter2").unwrap();
     let (settings, report) = good(&format!(
         "doyen {{ store = zookeeper, zookeeper {{ login-file = {}, login-scheme = sasl }} }}\n\
          spark.jobserver.zookeeperdao {{ connection-string = \"z1:2181,z2:2181/site\", dir = a\n\
@@ -26,7 +26,7 @@ fn zookeeper_is_reached_as_the_keys_say_and_secrets_are_not_shown() {
     let ignored = &report.without_effect[0].key;
     assert_eq!(ignored, "spark.jobserver.zookeeperdao.curator.retries");
     let said = format!("{settings:?} {report:?}");
-    assert!(!said.contains("secret"), "{said}");
+    assert!(!said.contains("hunter2"), "{said}");
 }
 
 #[test]
