@@ -277,6 +277,6 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "spark.contexts",
         Object,
         "{}",
-        "Contexts to start with the server. Not supported yet: a warning is logged.",
+        "Contexts to start with the server, once for the cluster: settings by name.",
     ),
 ];
