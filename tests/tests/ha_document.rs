@@ -32,6 +32,8 @@ const SPLIT_AND_JOIN: Duration = Duration::from_secs(180);
 
 /// An executor is a JVM that starts on a busy machine.
 const SPARK_SOON: Duration = Duration::from_secs(240);
+/// So is a driver.
+const PATIENCE: &str = "spark.context-settings.context-init-timeout = 240s\n";
 
 /// What ends first stands first.
 struct Site {
@@ -246,7 +248,7 @@ async fn callers_of_the_documents_site_notice_nothing_whatever_breaks() {
     }
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());
-    let mut site = Site::start(network, python, None, "").await;
+    let mut site = Site::start(network, python, None, PATIENCE).await;
     site.all_up().await;
     now("all up");
     let proxy = Api::new(Client::new(site.proxy.address()));
