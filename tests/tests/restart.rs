@@ -177,6 +177,18 @@ async fn a_dead_engine_and_a_terminated_driver_restart_until_a_deletion_ends_the
     context_is(&api, "RESTARTING", 3).await;
     assert_eq!(api.get("/contexts").await.unwrap().json(), json!([CONTEXT]));
     assert_eq!(api.job(&job.id).await.unwrap()["status"], "RUNNING");
+    let query = [
+        ("context", CONTEXT),
+        ("appName", "job"),
+        ("classPath", "late"),
+        ("timeout", "1"),
+    ];
+    let late = api.submit(&query, &json!({})).await.unwrap();
+    assert!(
+        late.status == 503 && late.result().contains("is restarting"),
+        "{}",
+        late.brief()
+    );
     let deleted = api.delete_context(CONTEXT).await.unwrap();
     deleted.expect(&[200]).unwrap();
     context_is(&api, "FINISHED", 3).await;

@@ -52,11 +52,11 @@ impl Account {
     }
 
     /// While the context restarts, a submission may time out: with its job, which must still run,
-    /// or with 404 and no job.
+    /// or with 503 and no job.
     pub fn excuse_restart(&mut self, time: &Range<Instant>) {
         for sample in &mut self.samples {
             let failure = sample.failure.as_deref().unwrap_or_default();
-            let is_refused = sample.kind == Kind::Submit && failure.contains("got 404");
+            let is_refused = sample.kind == Kind::Submit && failure.contains("got 503");
             if (sample.job.is_some() || is_refused) && sample.overlaps(time) {
                 sample.failure = None;
             }

@@ -30,6 +30,7 @@ pub(super) fn skipped() -> Vec<String> {
             "promtool",
             tool("prometheus", "promtool", &mut say).map(drop),
         ),
+        ("OpenLDAP", tool("slapd", "slapd", &mut say).map(drop)),
         ("monit", tool("monit", "monit", &mut say).map(drop)),
         ("Kubernetes and MinIO", conda::has_micromamba()),
         ("the unit of systemd", has_systemd()),
