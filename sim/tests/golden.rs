@@ -44,7 +44,7 @@ fn the_version_of_the_rules_rises_when_a_schedule_goes_another_way() {
     let goes = format!("{:016x}", tracker.trail().hash());
     assert_eq!(
         (RULES, files.len(), goes.as_str()),
-        (11, 33, "d24f4dd128f85f57"),
+        (12, 33, "d24f4dd128f85f57"),
         "core or the simulated world does something else now: raise `RULES` of \
          sim/src/schedule/model.rs, and note its number and the new trace here"
     );
