@@ -198,6 +198,7 @@ async fn a_client_that_never_reads_holds_up_nobody_and_is_told_everything_at_las
     let data = Data::new();
     let client = data.patient();
     commit_at_last(&client, "a").await;
+    let before = data.resident_kib();
     let mut stalled = std::os::unix::net::UnixStream::connect(data.file("socket")).unwrap();
     // Long names make long events, so that the stalled socket and its buffer are soon full.
     let long = "k".repeat(20_000);
@@ -210,9 +211,8 @@ async fn a_client_that_never_reads_holds_up_nobody_and_is_told_everything_at_las
             "{outcome:?}"
         );
     }
-    let resident = data.resident_kib();
-    // About 20 MiB of it are the debug program itself.
-    assert!(resident < 40 * 1024, "{resident} KiB resident");
+    let growth = data.resident_kib().saturating_sub(before);
+    assert!(growth < 20 * 1024, "{growth} KiB more are resident");
     stalled
         .set_read_timeout(Some(Duration::from_millis(500)))
         .unwrap();
