@@ -7,7 +7,7 @@ use super::purpose::NodeHandle;
 use crate::identity::{ContextId, Identity, Incarnation};
 use crate::input::{EffectReport, Verdict};
 use crate::output::{Effect, Output};
-use crate::records::context::{ContextRecord, IntentKind, IntentNumber};
+use crate::records::context::{ContextRecord, IntentKind, IntentNumber, Owner};
 use crate::wire::{Message, Placement};
 use std::collections::BTreeMap;
 
@@ -46,17 +46,7 @@ impl Agent {
             } => {
                 let subject = Subject::Driver(owner.driver);
                 self.requests.insert((context.clone(), subject), by);
-                node.emit(Output::Effect(match kill {
-                    Some(intent) => Effect::Kill {
-                        context,
-                        intent,
-                        owner,
-                    },
-                    None => Effect::Verify {
-                        context,
-                        owner: Some(owner),
-                    },
-                }));
+                verify_here(node, context, owner, kill);
             }
             Placement::Launched { .. } | Placement::Dead { .. } => {}
         }
@@ -120,6 +110,26 @@ impl Agent {
             respond(node, &to, response);
         }
     }
+}
+
+/// Looks for proof on this host that a driver is dead; with an intent, kills it first.
+pub(super) fn verify_here(
+    node: &mut NodeHandle<'_>,
+    context: ContextId,
+    owner: Owner,
+    kill: Option<IntentNumber>,
+) {
+    node.emit(Output::Effect(match kill {
+        Some(intent) => Effect::Kill {
+            context,
+            intent,
+            owner,
+        },
+        None => Effect::Verify {
+            context,
+            owner: Some(owner),
+        },
+    }));
 }
 
 fn respond(node: &mut NodeHandle<'_>, to: &Identity, response: Placement) {

@@ -4,10 +4,10 @@ use super::Supervisor;
 use super::contexts::ContextRecords;
 use crate::identity::{CallId, ContextId, Identity};
 use crate::input::{EffectReport, Verdict};
+use crate::jobs::agent::verify_here;
 use crate::jobs::application::is_cluster_mode;
 use crate::jobs::purpose::NodeHandle;
 use crate::jobs::settings::ContextSettings;
-use crate::output::{Effect, Output};
 use crate::planted::planted;
 use crate::records::context::{ContextRecord, Intent, IntentKind, IntentNumber, Owner};
 use crate::time::Time;
@@ -212,16 +212,6 @@ impl Supervisor {
                 node.send(&member, Message::Placement(Box::new(request)));
             }
         }
-        node.emit(Output::Effect(match kill {
-            Some(intent) => Effect::Kill {
-                context,
-                intent,
-                owner,
-            },
-            None => Effect::Verify {
-                context,
-                owner: Some(owner),
-            },
-        }));
+        verify_here(node, context, owner, kill);
     }
 }
