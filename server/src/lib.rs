@@ -3,6 +3,8 @@
 //! Without the default feature `server`, only the metadata stores of [`store`] are built.
 
 #[cfg(feature = "server")]
+mod backup;
+#[cfg(feature = "server")]
 pub mod binaries;
 #[cfg(feature = "server")]
 pub mod cli;

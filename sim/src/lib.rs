@@ -38,15 +38,19 @@
 #![forbid(unsafe_code)]
 
 pub mod backend;
+mod classic;
 pub mod cli;
 mod compat;
 pub mod coverage;
 pub mod env;
 pub mod explain;
 mod fnv;
+mod guided;
 pub mod judge;
+mod lab;
 pub mod oracle;
 mod panics;
+mod recording;
 pub mod run;
 pub mod schedule;
 pub mod shrink;

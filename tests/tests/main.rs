@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
 
 mod access;
+mod backup;
 mod bad_input;
 mod bad_start;
 mod basics;
@@ -29,11 +30,16 @@ mod metrics;
 mod no_spark;
 mod object_stores;
 mod observe;
+mod packages;
 mod postgres;
+mod recorder;
 mod restart;
+mod shards;
 mod site;
 mod spark;
 mod store;
+mod strategies;
 mod tls;
+mod upgrade;
 mod verbs;
 mod zookeeper;

@@ -173,6 +173,8 @@ pub(crate) enum Verb {
     /// Check this host, its stores and its peers, before or after the start
     #[command(after_help = super::doctor::EXAMPLES)]
     Doctor(super::doctor::DoctorArgs),
+    #[command(flatten)]
+    Backup(super::backup::BackupVerb),
     /// Copy the binaries and the job history of a spark-jobserver site
     #[command(after_help = super::import::EXAMPLES)]
     Import(super::import::ImportArgs),
@@ -182,6 +184,8 @@ pub(crate) enum Verb {
     /// Create, list and revoke the tokens that clients log in with
     #[command(subcommand, after_help = super::token_verbs::EXAMPLES)]
     Token(super::token_verbs::TokenVerb),
+    #[command(flatten)]
+    Manuals(super::manuals::ManualVerb),
     /// Show the version
     #[command(after_help = VERSION_EXAMPLES)]
     Version(JsonArgs),

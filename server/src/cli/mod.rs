@@ -1,6 +1,7 @@
 //! The command line: `doyen <verb>`.
 
 mod args;
+mod backup;
 mod client;
 mod cluster_verbs;
 mod config_verbs;
@@ -9,6 +10,7 @@ mod doctor;
 mod import;
 mod jvm_verbs;
 pub mod logging;
+mod manuals;
 pub mod text;
 mod token_verbs;
 
@@ -76,6 +78,8 @@ pub fn main() -> ExitCode {
         Verb::Import(args) => with_settings(&args.config, BTreeMap::new(), |settings| {
             import::run(&args, &settings)
         }),
+        Verb::Backup(verb) => backup::run(&verb),
+        Verb::Manuals(verb) => manuals::run(&verb),
         Verb::Version(args) => version(&args),
     }
 }

@@ -1,8 +1,12 @@
 //! The `doyen-sim` program.
 
 mod arguments;
+mod compare;
 mod corpus;
 mod explain;
+mod explore;
+mod manuals;
+mod merge;
 mod replay;
 mod run;
 mod selfcheck;
@@ -61,6 +65,14 @@ enum Verb {
     Shrink(shrink::Options),
     /// Draw the run of a schedule as an offline HTML page.
     Explain(explain::Options),
+    /// Run strategies or settings over the same schedules, and compare the outcomes.
+    Compare(compare::Options),
+    /// Run every network partition of a small cluster, for each strategy.
+    Explore(explore::Options),
+    /// Join the reports of shards into one.
+    Merge(merge::Options),
+    #[command(flatten)]
+    Manuals(manuals::Verb),
     /// Add, check and shrink the named schedules of a regression corpus.
     #[command(subcommand)]
     Corpus(corpus::Verb),
@@ -121,6 +133,10 @@ pub fn main() -> ExitCode {
         Verb::Replay(options) => replay::run(&options),
         Verb::Shrink(options) => shrink::run(&options),
         Verb::Explain(options) => explain::run(&options),
+        Verb::Compare(options) => compare::run(&options),
+        Verb::Explore(options) => explore::run(&options),
+        Verb::Merge(options) => merge::run(&options),
+        Verb::Manuals(verb) => manuals::run(&verb),
         Verb::Corpus(verb) => corpus::run(&verb),
         Verb::Selfcheck(options) => selfcheck::run(&options),
         Verb::Digests(options) => selfcheck::digests(&options),

@@ -8,8 +8,29 @@ use std::path::Path;
 
 /// The verbs of the program.
 const DOYEN_VERBS: &[&str] = &[
-    "upload", "binaries", "contexts", "submit", "wait", "jobs", "logs", "kill", "server", "driver",
-    "store", "members", "leave", "config", "jvm", "token", "import", "doctor", "version", "help",
+    "upload",
+    "binaries",
+    "contexts",
+    "submit",
+    "wait",
+    "jobs",
+    "logs",
+    "kill",
+    "server",
+    "driver",
+    "store",
+    "members",
+    "leave",
+    "config",
+    "jvm",
+    "token",
+    "import",
+    "doctor",
+    "backup",
+    "restore",
+    "completions",
+    "version",
+    "help",
 ];
 
 /// Checks the commands in the fenced blocks of a page.

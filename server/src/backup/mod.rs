@@ -1,0 +1,1 @@
+//! Backups of the metadata store and the binary store.

@@ -1,0 +1,1 @@
+//! The baseline `classic`: keep-oldest as spark-jobserver has it.

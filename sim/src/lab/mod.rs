@@ -1,0 +1,1 @@
+//! Measures of availability, and experiments that compare them.

@@ -1,0 +1,1 @@
+//! Replays the flight recording of a real server.

@@ -1,0 +1,1 @@
+//! Packages, images and the Helm chart.

@@ -1,0 +1,1 @@
+//! Simulation in other people's CI.

@@ -1,0 +1,1 @@
+//! Split-brain strategies on real servers.
