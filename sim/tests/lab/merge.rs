@@ -1,0 +1,1 @@
+//! `doyen-sim merge`.
