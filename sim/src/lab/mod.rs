@@ -1,1 +1,4 @@
 //! Measures of availability, and experiments that compare them.
+
+pub(crate) mod measures;
+pub(crate) mod timeline;
