@@ -314,6 +314,10 @@ mod catalogue {
         PlacesOnLeaving "places-on-leaving" ["sound_placement"],
         /// A context reaches its time limit while it has jobs (E11).
         ExpiresWhileBusy "expires-while-busy" ["harmless_expiry"],
+        /// Keep-majority gives a tie to the oldest member, not to the lowest address (R4).
+        TieGoesToOldest "tie-goes-to-oldest" ["justified_downing"],
+        /// Static-quorum counts the deciding server twice (R4).
+        QuorumCountsItselfTwice "quorum-counts-itself-twice" ["justified_downing"],
     }
 
     thread_local! {

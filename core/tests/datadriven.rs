@@ -3,7 +3,8 @@
 //! Lines that begin with `#` are for readers. `UPDATE_TESTDATA=1 cargo test -p doyen-core --test
 //! datadriven` writes the answers that the code gives into the tables; review the difference.
 
-use doyen_core::downing::keep_oldest::is_preferred;
+use doyen_core::cluster::downing::is_preferred;
+use doyen_core::config::{Config, Strategy, switch};
 use doyen_core::gossip::{Gossip, Tombstones, VectorClock};
 use doyen_core::identity::{Address, CallId, ContextId, Identity, Incarnation, JobId};
 use doyen_core::membership::{Member, Status};
@@ -20,7 +21,12 @@ use std::sync::Arc;
 
 #[test]
 fn keep_oldest_prefers_the_side_that_its_table_says() {
-    assert_eq!(run("keep_oldest.txt", keep_oldest), 21);
+    assert_eq!(run("keep_oldest.txt", preferred_sides), 21);
+}
+
+#[test]
+fn keep_majority_and_static_quorum_prefer_the_sides_that_their_table_says() {
+    assert_eq!(run("strategies.txt", preferred_sides), 17);
 }
 
 #[test]
@@ -90,16 +96,16 @@ fn servers(list: &str) -> Vec<Identity> {
     ages.map(server).collect()
 }
 
-fn keep_oldest(command: &Command<'_>) -> String {
-    assert_eq!(command.words, ["keep-oldest"]);
-    let down_if_alone = match command.value("down-if-alone") {
-        "on" => true,
-        "off" => false,
-        other => panic!(
-            "`{}`: down-if-alone is on or off, not {other}",
-            command.line
-        ),
-    };
+fn preferred_sides(command: &Command<'_>) -> String {
+    let size = command.values.get("quorum-size");
+    let size = size.map(|size| size.parse().expect("a quorum size"));
+    let strategy = Strategy::from_name(&command.words.join(" "), size).expect("a strategy");
+    let mut config = Config::new(Vec::new());
+    if strategy == Strategy::KeepOldest {
+        config.down_if_alone = switch(command.value("down-if-alone")).expect("on or off");
+    }
+    let config = config.validate().expect("the defaults hold");
+    let config = config.with_strategy(strategy);
     let roster = Roster {
         generation: Generation(1),
         listed: servers(command.value("listed")),
@@ -108,7 +114,7 @@ fn keep_oldest(command: &Command<'_>) -> String {
         let side: BTreeSet<Identity> = servers(side).into_iter().collect();
         let ages = side.iter().map(|one| one.incarnation.0.to_string());
         let ages: Vec<String> = ages.collect();
-        let preferred = is_preferred(&roster, &side, down_if_alone);
+        let preferred = is_preferred(&config, &roster, &side);
         let word = if preferred { "preferred" } else { "waits" };
         format!("{}: {word}", ages.join(","))
     });

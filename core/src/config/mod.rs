@@ -1,9 +1,11 @@
 //! The configuration of a process, and the check of its inequalities.
 
+mod strategy;
 mod units;
 
 use crate::identity::Address;
 use std::time::Duration;
+pub use strategy::{Strategy, StrategyError};
 pub use units::{duration, size};
 
 /// Every time and bound that a decision uses.
@@ -17,7 +19,7 @@ pub struct Config {
     pub times: Times,
     /// The bounds.
     pub limits: Limits,
-    /// Whether a lone oldest goes down when at least two others stay together.
+    /// Under keep-oldest: whether a lone oldest goes down when at least two others stay together.
     pub down_if_alone: bool,
 }
 
@@ -188,11 +190,23 @@ pub struct ConfigError {
     pub right_ms: u128,
 }
 
-/// A configuration whose inequalities hold.
+/// A configuration whose inequalities hold, and the split-brain strategy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidConfig(Config);
+pub struct ValidConfig(Config, Strategy);
 
 impl ValidConfig {
+    /// The same with this split-brain strategy in place of the default, keep-oldest.
+    #[must_use]
+    pub fn with_strategy(self, strategy: Strategy) -> Self {
+        Self(self.0, strategy)
+    }
+
+    /// The split-brain strategy.
+    #[must_use]
+    pub const fn strategy(&self) -> Strategy {
+        self.1
+    }
+
     /// The settings.
     #[must_use]
     pub const fn get(&self) -> &Config {
@@ -301,7 +315,7 @@ impl Config {
                 });
             }
         }
-        Ok(ValidConfig(self))
+        Ok(ValidConfig(self, Strategy::default()))
     }
 }
 

@@ -20,11 +20,7 @@ pub fn is_preferred(roster: &Roster, connected: &BTreeSet<Identity>, down_if_alo
     let Some(oldest) = roster.oldest() else {
         return false; // Nobody is listed: nothing to keep.
     };
-    let here = roster
-        .listed
-        .iter()
-        .filter(|one| connected.contains(*one))
-        .count();
+    let here = super::members_among(roster, connected);
     let elsewhere = roster.listed.len() - here;
     if connected.contains(oldest) {
         let alone = here == 1 && elsewhere >= 2;

@@ -9,8 +9,8 @@
 //! | unstable for `stable-after`, preferred | | replace the roster |
 //! | unstable for `stable-after`, not preferred | | announce, wait `witness-delay`, replace |
 
+use super::is_preferred;
 use super::joiners::Joiners;
-use super::keep_oldest::is_preferred;
 use crate::cluster::membership::Membership;
 use crate::cluster::reachability::connectivity::Peers;
 use crate::cluster::reachability::detector::UNNOTICED;
@@ -258,8 +258,7 @@ impl RosterKeeper {
         let Some(roster) = state.roster() else {
             return;
         };
-        let down_if_alone = state.config.get().down_if_alone;
-        let preferred = is_preferred(roster, &self.connected, down_if_alone);
+        let preferred = is_preferred(&state.config, roster, &self.connected);
         planted!(SplitUnannounced => let preferred = true);
         if preferred || self.announcement.is_some() {
             // `connected` is of this very moment: it is worked out again with every change.
