@@ -80,11 +80,12 @@ const SIMULATIONS: [(&str, &str); 7] = [
 ];
 
 /// What `ci --full` also simulates, in an optimised build.
-const LONG_SIMULATIONS: [(&str, &str); 9] = [
+const LONG_SIMULATIONS: [(&str, &str); 10] = [
     ("named schedules", "corpus check tests/corpus"),
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: restarts", "run --suite sim/suites/restarts.toml"),
+    ("long: strategies", "run --suite sim/suites/strategies.toml"),
     ("long: madsim", "run --suite sim/suites/madsim.toml"),
     (
         "long: determinism",

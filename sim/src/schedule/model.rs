@@ -126,7 +126,7 @@ pub struct Server {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "expected a time like `20s`, a whole number, `true` or `false`"
+    expecting = "expected a time like `20s`, a whole number, `true`, `false` or a strategy's name"
 )]
 pub enum Setting {
     /// Yes or no.
@@ -135,6 +135,8 @@ pub enum Setting {
     Number(u64),
     /// A duration.
     Time(At),
+    /// A name, such as that of a strategy.
+    Word(String),
 }
 
 /// How a store behaves without faults.

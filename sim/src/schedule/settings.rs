@@ -2,9 +2,10 @@
 
 use super::model::{At, Schedule, Server, Setting};
 use super::names::SETTINGS;
-use doyen_core::config::{Config, Limits, Times, ValidConfig};
+use doyen_core::config::{Config, Limits, Strategy, StrategyError, Times, ValidConfig};
 use doyen_core::identity::Address;
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 /// A time longer than this is a typing error.
@@ -13,6 +14,10 @@ pub const SETTING_TIME_MAX: At = At::from_secs(100 * 3600);
 pub const SETTING_NUMBER_MAX: u64 = 1_000_000;
 /// The port of every simulated server.
 pub const PORT: u16 = 2552;
+/// The setting that names the split-brain strategy.
+pub(crate) const STRATEGY: &str = "strategy";
+/// The setting that static-quorum needs.
+pub(crate) const QUORUM_SIZE: &str = "quorum-size";
 
 /// Why settings cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,12 +87,34 @@ pub fn config_of(
     if let Some(server) = server {
         apply(&mut config, &server.settings)?;
     }
-    config
-        .validate()
-        .map_err(|error| SettingError::Rule(error.to_string()))
+    let strategy = strategy_of(&schedule.settings, server.map(|server| &server.settings))?;
+    let config = config.validate();
+    let config = config.map_err(|error| SettingError::Rule(error.to_string()))?;
+    Ok(config.with_strategy(strategy))
 }
 
-/// Puts settings into a configuration.
+/// The split-brain strategy of the `common` settings, or of a server that has its `own` too.
+pub(crate) fn strategy_of(
+    common: &BTreeMap<String, Setting>,
+    own: Option<&BTreeMap<String, Setting>>,
+) -> Result<Strategy, SettingError> {
+    let get = |name: &str| own.and_then(|own| own.get(name)).or(common.get(name));
+    let size = get(QUORUM_SIZE).map(|size| number_in(QUORUM_SIZE, size));
+    let size = size.transpose()?.and_then(NonZeroUsize::new);
+    let Some(setting) = get(STRATEGY) else {
+        return Ok(Strategy::default());
+    };
+    Strategy::from_name(strategy_in(setting)?, size).map_err(|error| {
+        if error == StrategyError::Unknown {
+            form(STRATEGY, setting, STRATEGIES)
+        } else {
+            SettingError::Rule(error.to_string())
+        }
+    })
+}
+
+/// Puts settings into a configuration. That has no place for `strategy` and `quorum-size`, of which
+/// only the form is checked: [`config_of`] applies them.
 ///
 /// # Errors
 /// [`SettingError`] when one is unknown or of a wrong form.
@@ -101,6 +128,10 @@ pub fn apply(
                 return Err(form(name, setting, "`true` or `false`"));
             };
             config.down_if_alone = *on;
+        } else if name == STRATEGY {
+            strategy_in(setting)?;
+        } else if name == QUORUM_SIZE {
+            number_in(name, setting)?;
         } else if let Some(field) = time(&mut config.times, name) {
             *field = time_in(name, setting)?;
         } else {
@@ -110,10 +141,28 @@ pub fn apply(
     Ok(())
 }
 
+const STRATEGIES: &str = "`keep-oldest`, `keep-majority` or `static-quorum`";
+
+fn strategy_in(setting: &Setting) -> Result<&str, SettingError> {
+    match setting {
+        Setting::Word(word) => Ok(word),
+        _ => Err(form(STRATEGY, setting, STRATEGIES)),
+    }
+}
+
+fn number_in(name: &str, setting: &Setting) -> Result<usize, SettingError> {
+    match setting {
+        Setting::Number(number) if (1..=SETTING_NUMBER_MAX).contains(number) => {
+            Ok(usize::try_from(*number).unwrap_or(usize::MAX))
+        }
+        _ => Err(form(name, setting, "a whole number from 1 to 1000000")),
+    }
+}
+
 fn time_in(name: &str, setting: &Setting) -> Result<Duration, SettingError> {
     match setting {
         Setting::Time(at) if *at > At(0) && *at <= SETTING_TIME_MAX => Ok(at.duration()),
-        Setting::Time(_) | Setting::Number(_) | Setting::Switch(_) => Err(form(
+        _ => Err(form(
             name,
             setting,
             "a time from `1us` to `360000s`, like `7s`",
@@ -128,14 +177,7 @@ fn limit(limits: &mut Limits, name: &str, setting: &Setting) -> Result<(), Setti
             name: name.to_owned(),
         });
     }
-    let expected = "a whole number from 1 to 1000000";
-    let number = match setting {
-        Setting::Number(number) if (1..=SETTING_NUMBER_MAX).contains(number) => *number,
-        Setting::Number(_) | Setting::Switch(_) | Setting::Time(_) => {
-            return Err(form(name, setting, expected));
-        }
-    };
-    let size = usize::try_from(number).unwrap_or(usize::MAX);
+    let size = number_in(name, setting)?;
     match name {
         "calls-max" => limits.calls_max = size,
         "held-max" => limits.held_max = size,
@@ -143,9 +185,9 @@ fn limit(limits: &mut Limits, name: &str, setting: &Setting) -> Result<(), Setti
         "contexts-max" => limits.contexts_max = size,
         "monitored-by" => limits.monitored_by = size,
         "queued-per-context" => {
-            limits.queued_per_context = u32::try_from(number).unwrap_or(u32::MAX);
+            limits.queued_per_context = u32::try_from(size).unwrap_or(u32::MAX);
         }
-        _ => limits.jobs_per_context = u32::try_from(number).unwrap_or(u32::MAX),
+        _ => limits.jobs_per_context = u32::try_from(size).unwrap_or(u32::MAX),
     }
     Ok(())
 }
@@ -155,6 +197,7 @@ fn form(name: &str, found: &Setting, expected: &'static str) -> SettingError {
         Setting::Switch(on) => format!("`{on}`"),
         Setting::Number(number) => format!("`{number}`"),
         Setting::Time(at) => format!("`{at}`"),
+        Setting::Word(word) => format!("`{}`", word.escape_debug()),
     };
     SettingError::Form {
         name: name.to_owned(),
@@ -230,7 +273,9 @@ times! {
 /// The names of all settings.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
-    let others = LIMITS.iter().chain(&["down-if-alone"]);
+    let others = LIMITS
+        .iter()
+        .chain(&["down-if-alone", STRATEGY, QUORUM_SIZE]);
     TIMES.iter().chain(others).copied().collect()
 }
 
@@ -249,6 +294,8 @@ mod tests {
             let plain = Config::new(Vec::new());
             let mut config = plain.clone();
             let setting = match name {
+                // Not part of `Config`; `tests/lab/strategies.rs` sets them.
+                STRATEGY | QUORUM_SIZE => continue,
                 "down-if-alone" => Setting::Switch(false),
                 name if TIMES.contains(&name) => Setting::Time(At::from_millis(123)),
                 _ => Setting::Number(7),

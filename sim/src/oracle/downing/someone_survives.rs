@@ -1,8 +1,9 @@
 //! `someone_survives`: resolving a partition leaves a side that can serve. One fault never ends all
 //! servers, and one bad link or server never gets two downed.
 //!
-//! That a new roster has a live member assumes nothing. The rest holds until a second fault starts,
-//! and "never two" needs `down-if-alone` on every server. Rules F2, R4, R6.
+//! That a new roster has a live member assumes nothing. The rest holds until a second fault starts.
+//! "Never two" holds under keep-majority, under keep-oldest with `down-if-alone`, and under
+//! static-quorum while the quorum is at least two and less than the members. Rules F2, R4, R6.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -25,6 +26,8 @@ pub(crate) struct SomeoneSurvives {
     begun: Vec<(usize, usize)>,
     /// The downed servers by name, since one that rejoins may be downed again.
     left_out: BTreeSet<String>,
+    /// Members were removed from a roster in which the strategies may let a lone server win.
+    lone_may_win: bool,
 }
 
 impl Oracle for SomeoneSurvives {
@@ -57,6 +60,9 @@ impl Oracle for SomeoneSurvives {
                     if let Change::Cluster(step) = change
                         && let (Some(old), Some(new)) = (step.was(), step.now())
                     {
+                        let members = old.roster.listed.len();
+                        self.lone_may_win |= new.roster.listed.len() < members
+                            && !facts.strategies.spare_the_rest(members);
                         let lives = |one| facts.life(one).is_some_and(|life| life.lives());
                         let someone = new.roster.listed.iter().any(|one| lives(one.incarnation));
                         let others = old
@@ -93,8 +99,7 @@ impl SomeoneSurvives {
         let Some(kind) = facts.faults.get(*index) else {
             return Ok(());
         };
-        // With `down-if-alone` off, a lone oldest member downs all others by design.
-        let yields = facts.down_if_alone && !facts.mixed;
+        let yields = !self.lone_may_win && !facts.mixed;
         ensure!(
             NAME,
             at,

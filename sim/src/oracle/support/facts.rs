@@ -2,7 +2,9 @@
 
 use super::envelope::{self, Envelope};
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
+use super::strategies::Strategies;
 use crate::schedule::model::{At, FaultKind, Schedule};
+use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
 use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
 use doyen_core::config::{Config, Limits, Times};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
@@ -86,9 +88,9 @@ pub struct Facts {
     pub limits: Limits,
     /// Whether the oldest member is downed when it is alone.
     pub down_if_alone: bool,
-    /// Some server has its own settings, so checks of times do not apply.
+    /// Some server has its own settings, other than a strategy, so checks of times do not apply.
     pub mixed: bool,
-    /// All servers prefer the same side of a partition, so checks of announcements apply.
+    /// No server has its own `down-if-alone`, so checks of announcements apply.
     pub prefer_alike: bool,
     /// The faults of the schedule.
     pub faults: Vec<FaultKind>,
@@ -116,6 +118,8 @@ pub struct Facts {
     pub runs: BTreeMap<JobId, Incarnation>,
     /// Every driver that was started.
     pub launched: BTreeMap<Incarnation, Launched>,
+    /// The split-brain strategy of each server.
+    pub(crate) strategies: Strategies,
     lives: Vec<Process>,
     by_incarnation: BTreeMap<Incarnation, usize>,
     /// The index of each node's latest incarnation.
@@ -136,13 +140,14 @@ impl Facts {
             let list = if own.is_empty() { all.clone() } else { own };
             (server.name.clone(), list)
         });
+        let mut own_settings = schedule.servers.iter().flat_map(|one| one.settings.keys());
         Self {
             at: Time::ZERO,
             phase: (Phase::WarmUp, Time::ZERO),
             times: config.times.clone(),
             limits: config.limits.clone(),
             down_if_alone: config.down_if_alone,
-            mixed: schedule.servers.iter().any(|one| !one.settings.is_empty()),
+            mixed: own_settings.any(|name| name != STRATEGY && name != QUORUM_SIZE),
             prefer_alike: !schedule
                 .servers
                 .iter()
@@ -160,6 +165,7 @@ impl Facts {
             progressed: Time::ZERO,
             runs: BTreeMap::new(),
             launched: BTreeMap::new(),
+            strategies: Strategies::new(schedule, config.down_if_alone),
             lives: Vec::new(),
             by_incarnation: BTreeMap::new(),
             by_node: Vec::new(),

@@ -10,3 +10,4 @@ pub(crate) mod names;
 pub mod records;
 pub mod report;
 pub(crate) mod shape;
+pub(crate) mod strategies;

@@ -5,6 +5,7 @@ mod faults;
 mod options;
 pub mod profile;
 mod random_settings;
+mod strategies;
 mod stream;
 pub mod swarm;
 #[cfg(test)]
@@ -60,8 +61,9 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
         drivers: contexts.iter().cloned().map(Target::DriverOf).collect(),
     };
     let mut stream = Stream::of(seed, "settings");
-    let common = random_settings::common(profile, &cast, &mut stream);
+    let mut common = random_settings::common(profile, &cast, &mut stream);
     random_settings::mixed(profile, &common, &mut servers, &mut stream);
+    strategies::draw(seed, &mut common, &mut servers);
     let store = profile.store.unwrap_or_else(|| {
         if stream.percent(30) {
             StoreProfile::Zookeeper

@@ -1,7 +1,7 @@
 //! What a suite may say about the schedules that are drawn for it: who takes part, which settings
 //! are fixed, how often each kind of fault comes, how long runs are.
 
-use super::swarm;
+use super::{strategies, swarm};
 use crate::schedule::check::{FAULTS_MAX, NAME_MAX, SERVERS_MAX, TIME_MAX};
 use crate::schedule::model::{At, Setting, StoreProfile, Target};
 use crate::schedule::{names, settings};
@@ -57,7 +57,7 @@ pub struct Profile {
     pub names: Vec<String>,
     /// The seed list of every server; empty for all servers, and for lists that differ at times.
     pub seed_list: Vec<String>,
-    /// Settings of every run.
+    /// Settings of every run; `strategy = "random"` draws a strategy for each.
     #[serde(deserialize_with = "names::settings")]
     pub settings: BTreeMap<String, Setting>,
     /// Whether other settings than the defaults are drawn for what `settings` leaves open.
@@ -148,6 +148,9 @@ impl Profile {
         let mut config = Config::new(Vec::new());
         settings::apply(&mut config, &self.settings)
             .and_then(|()| {
+                if !strategies::is_random(&self.settings) {
+                    settings::strategy_of(&self.settings, None)?;
+                }
                 let most = config.limits.members_max;
                 if self.servers.most as usize > most {
                     let what = format!(

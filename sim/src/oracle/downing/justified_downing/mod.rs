@@ -1,7 +1,7 @@
-//! `justified_downing`: the split-brain resolver downs a member only when keep-oldest allows it.
+//! `justified_downing`: the split-brain resolver downs a member only when its strategy allows it.
 //!
 //! A decision is judged by what its server knew when it sent the new roster, because the store may
-//! commit it much later. Only committed rosters count.
+//! commit it much later, and by that server's own strategy. Only committed rosters count.
 //!
 //! | check | assumes |
 //! | --- | --- |
@@ -11,7 +11,7 @@
 //! | both waits count from when the server was last connected with all members (R4) | accurate clocks; all pairs exchange heartbeats |
 //! | each downed member was disconnected from the server for `stable-after` (R4) | the same, for that long |
 //! | a side keeps only the members that it is connected with (R3, R4) | the same; the server was not paused |
-//! | the preferred side makes no announcement (R4) | all servers prefer the same side |
+//! | the preferred side makes no announcement (R4) | no server has its own `down-if-alone` |
 //! | dead members are removed, and a clean partition is resolved, in time | no other fault |
 
 mod connectivity;
@@ -212,7 +212,7 @@ impl JustifiedDowning {
             new.generation
         );
         let kept: BTreeSet<Identity> = new.listed.iter().cloned().collect();
-        let preferred = is_preferred(old, &kept, facts.down_if_alone);
+        let preferred = facts.strategies.prefers(&name, old, &kept);
         let current = |known: Option<&(Generation, Time)>| {
             let known = known.filter(|(generation, _)| *generation == old.generation);
             known.map(|(_, at)| *at)
@@ -371,21 +371,6 @@ fn after_whole(
     Ok(())
 }
 
-/// Whether keep-oldest prefers the side `kept`: the side with the oldest member, unless that member
-/// is alone against two or more; then the side with all the others. Implemented independently of
-/// core, so that a bug there cannot hide itself.
-fn is_preferred(old: &Roster, kept: &BTreeSet<Identity>, down_if_alone: bool) -> bool {
-    let Some((oldest, others)) = old.listed.split_first() else {
-        return false;
-    };
-    let with_us = others.iter().filter(|one| kept.contains(*one)).count();
-    if kept.contains(oldest) {
-        with_us > 0 || others.len() < 2 || !down_if_alone
-    } else {
-        down_if_alone && with_us == others.len() && others.len() >= 2
-    }
-}
-
 /// The preferred side acts at once and makes no announcement (R4).
 fn announces(
     at: Time,
@@ -394,7 +379,9 @@ fn announces(
     roster: &Roster,
     facts: &Facts,
 ) -> Result<(), Violation> {
-    let preferred = is_preferred(roster, &split.connected, facts.down_if_alone);
+    let preferred = facts
+        .strategies
+        .prefers(&life.name, roster, &split.connected);
     ensure!(
         NAME,
         at,
