@@ -222,6 +222,9 @@ pub(crate) struct CheckArgs {
     /// Also show keys that have their default value
     #[arg(long)]
     pub all: bool,
+    /// Do not check this host's files, accounts and credentials, e.g. on a CI machine
+    #[arg(long)]
+    pub skip_host_checks: bool,
     /// Print one JSON object instead of tables
     #[arg(long)]
     pub json: bool,

@@ -3,8 +3,9 @@
 use super::args::{CheckArgs, JsonArgs};
 use super::text::{cut, keyed_table, line, rendered, width, wrapped};
 use crate::binaries::hdfs::{self, HdfsOptions};
+use crate::config::effective::effective;
 use crate::config::report::Report;
-use crate::config::settings::inspect;
+use crate::config::settings::{inspect, inspect_without_host};
 use crate::config::{BinaryKind, Effect, KeyDoc, Source, key_table};
 use crate::exit;
 use serde_json::json;
@@ -22,20 +23,32 @@ const CELL_MAX: usize = 300;
 
 /// Says what a configuration means; exit 2 when a server would not start with it.
 pub(super) fn check(args: &CheckArgs) -> ExitCode {
-    let (settings, mut report) = inspect(args.config.config.as_deref(), &args.config.set);
+    let file = args.config.config.as_deref();
+    let (settings, mut report) = if args.skip_host_checks {
+        inspect_without_host(file, &args.config.set)
+    } else {
+        inspect(file, &args.config.set)
+    };
     let ok = report.errors.is_empty();
-    if ok && let Some(BinaryKind::Hdfs(options)) = settings.map(|settings| settings.binaries) {
+    let settings = settings.filter(|_| ok);
+    let effective = settings.as_ref().map(effective);
+    if !args.skip_host_checks
+        && let Some(BinaryKind::Hdfs(options)) = settings.map(|settings| settings.binaries)
+    {
         report.notes.extend(out_of_reach(options));
     }
     if args.json {
         let mut value = json!(report);
         if let Some(map) = value.as_object_mut() {
             map.insert("ok".to_owned(), json!(ok));
+            map.insert("effective".to_owned(), json!(effective));
         }
         line(&value.to_string());
     } else {
-        let file = args.config.config.as_deref();
         line(&for_people(&report, file, args.all, width()));
+        if args.skip_host_checks {
+            line("The host's files, accounts and credentials were not checked.");
+        }
     }
     ExitCode::from(if ok { exit::STOPPED } else { exit::USAGE })
 }

@@ -17,6 +17,8 @@ const PORT: &str = "akka.remote.netty.tcp.port";
 pub(super) struct Context<'a> {
     pub(super) values: &'a Values,
     pub(super) report: &'a mut Report,
+    /// Whether this is a host of the site, so that its files and credentials should be here.
+    pub(super) is_site_host: bool,
 }
 
 impl Context<'_> {
@@ -26,6 +28,13 @@ impl Context<'_> {
             key: Some(key.to_owned()),
             message: message.into(),
         });
+    }
+
+    /// Refuses what is wrong with this host and may be right on another, such as a missing file.
+    pub(super) fn refuse_on_host(&mut self, key: &str, message: impl Into<String>) {
+        if self.is_site_host {
+            self.refuse(key, message);
+        }
     }
 
     pub(super) fn note(&mut self, key: &str, message: &str) {
@@ -65,7 +74,7 @@ pub(super) fn shared_file(context: &mut Context<'_>, key: &str) -> Option<PathBu
 pub(super) fn readable_file(context: &mut Context<'_>, key: &str) -> Option<PathBuf> {
     let file = shared_file(context, key)?;
     if let Err(error) = std::fs::File::open(&file) {
-        context.refuse(key, format!("cannot read {}: {error}", file.display()));
+        context.refuse_on_host(key, format!("cannot read {}: {error}", file.display()));
     }
     Some(file)
 }
@@ -78,6 +87,9 @@ pub(super) fn data_dir(context: &mut Context<'_>) -> Option<PathBuf> {
     }
     let found = directories::ProjectDirs::from("", "", "doyen");
     if found.is_none() {
+        if !context.is_site_host {
+            return Some(PathBuf::new());
+        }
         context.refuse(
             key,
             "this user has no home directory: set the key to a persistent directory",
@@ -145,7 +157,11 @@ fn check_seeds(context: &mut Context<'_>, own: &Address, seeds: &[Address]) {
              them, spelled the same way, or add it",
             list.join(", ")
         );
-        context.refuse(MASTERS, message);
+        // Hosts that share a file get their names from the command line or the environment.
+        match context.values.source(HOSTNAME).place() {
+            Some(_) => context.refuse(MASTERS, message),
+            None => context.refuse_on_host(MASTERS, message),
+        }
     }
 }
 

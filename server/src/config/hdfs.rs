@@ -20,7 +20,8 @@ pub(super) fn options(context: &mut Context<'_>) -> HdfsOptions {
         );
     }
     if let Err(error) = options.check() {
-        context.refuse(DIR, error.to_string());
+        // The host's Hadoop files say what the folder's name means.
+        context.refuse_on_host(DIR, error.to_string());
     }
     options
 }

@@ -7,6 +7,7 @@
 mod checks;
 mod context_defaults;
 mod defaults;
+pub(crate) mod effective;
 mod fault;
 pub(crate) mod features;
 mod hdfs;

@@ -53,6 +53,7 @@ impl Predecessor {
         let mut context = Context {
             values: &values,
             report: &mut report,
+            is_site_host: true,
         };
         let metadata = metadata(&mut context);
         let binaries = match metadata {

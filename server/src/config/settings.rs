@@ -203,7 +203,7 @@ impl Settings {
         overrides: &[String],
         variables: BTreeMap<String, String>,
     ) -> Result<(Self, Report), ConfigErrors> {
-        let (settings, report) = inspect_given(file, overrides, variables, |_, _| {});
+        let (settings, report) = inspect_given(file, overrides, variables, Scope::Stores);
         match settings {
             Some(settings) if report.errors.is_empty() => Ok((settings, report)),
             _ => Err(ConfigErrors(report.errors)),
@@ -214,14 +214,32 @@ impl Settings {
 /// Reads a configuration as far as it goes: the report has everything, also what is wrong.
 #[must_use]
 pub fn inspect(file: Option<&Path>, overrides: &[String]) -> (Option<Settings>, Report) {
-    inspect_given(file, overrides, BTreeMap::new(), Features::verify)
+    inspect_given(file, overrides, BTreeMap::new(), Scope::Server)
+}
+
+/// The same on a machine that is no host of the site, and lacks its files and credentials.
+pub(crate) fn inspect_without_host(
+    file: Option<&Path>,
+    overrides: &[String],
+) -> (Option<Settings>, Report) {
+    inspect_given(file, overrides, BTreeMap::new(), Scope::Nothing)
+}
+
+/// What is checked of this host, besides the configuration itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Nothing,
+    /// The files and credentials that every process needs to reach the stores.
+    Stores,
+    /// Also those that only a server needs.
+    Server,
 }
 
 fn inspect_given(
     file: Option<&Path>,
     overrides: &[String],
     variables: BTreeMap<String, String>,
-    verify: fn(&Features, &mut Context<'_>),
+    scope: Scope,
 ) -> (Option<Settings>, Report) {
     let mut environment = defaults::variables();
     environment.extend(variables);
@@ -243,7 +261,7 @@ fn inspect_given(
     protection::check(&document, &mut report);
     spray::rename(&mut document, &mut report);
     let values = Values::read(Some(&document), &mut report);
-    let settings = build(&values, file, overrides, verify, &mut report).map(|mut settings| {
+    let settings = build(&values, file, overrides, scope, &mut report).map(|mut settings| {
         settings.environment = document.environment;
         if let BinaryKind::S3(options) = &settings.binaries {
             settings.environment.extend(options.credentials.variables());
@@ -268,17 +286,24 @@ fn build(
     values: &Values,
     file: Option<&Path>,
     overrides: &[String],
-    verify: fn(&Features, &mut Context<'_>),
+    scope: Scope,
     report: &mut Report,
 ) -> Option<Settings> {
-    let mut context = Context { values, report };
+    let mut context = Context {
+        values,
+        report,
+        is_site_host: scope != Scope::Nothing,
+    };
     let data_dir = checks::data_dir(&mut context);
     let cluster = checks::cluster(&mut context);
     let http = http(values);
     checks::http(&mut context, &http, &cluster);
     let (store, binaries) = stores::stores(&mut context, &cluster);
     checks::features(&mut context);
-    verify(&Features::read(&mut context), &mut context);
+    let features = Features::read(&mut context);
+    if scope == Scope::Server {
+        features.verify(&mut context);
+    }
     let core = times::core(&mut context, &cluster.seeds, http.request_timeout)?;
     let token_file = checks::path(&mut context, "doyen.token-file");
     let cache_dir = checks::path(&mut context, "spark.jobserver.daorootdir");

@@ -38,7 +38,10 @@ pub(super) fn options(context: &mut Context<'_>) -> ZooKeeperOptions {
         context.refuse(SCHEME, message);
     }
     if let Err(error) = options.check() {
-        context.refuse(key_of(&options, &error), error.to_string());
+        match key_of(&options, &error) {
+            key @ (SERVERS | DIR) => context.refuse(key, error.to_string()),
+            key => context.refuse_on_host(key, error.to_string()),
+        }
     }
     options
 }

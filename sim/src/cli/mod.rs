@@ -11,6 +11,7 @@ mod replay;
 mod run;
 mod selfcheck;
 mod shrink;
+mod site_config;
 mod subject;
 mod unknown;
 

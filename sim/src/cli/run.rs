@@ -1,9 +1,9 @@
 //! `doyen-sim run`: generated schedules, or a suite, on every core.
 
 use super::arguments::{parse_seeds, parse_shard, parse_time, shard_of};
+use super::site_config::{require_seed, suite_with};
 use super::{
     BackendName, Exit, Outcome, backend_name, backend_of, note, remark, say_json, schedule_of,
-    suite_of,
 };
 use crate::coverage::CoveragePoint;
 use crate::run::report::{Counts, Report, Tried, summary};
@@ -53,6 +53,10 @@ pub(super) struct Options {
     /// A suite file: settings, fault weights, seeds and named schedules.
     #[arg(long, value_name = "FILE")]
     suite: Option<PathBuf>,
+    /// A server's configuration file. Generated schedules get its settings, its number of servers
+    /// and its kind of store. Needs the `doyen` program.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Run this schedule once for each crash point: a kill, a pause or a lost response at each of
     /// its store operations and effects.
     #[arg(long, value_name = "FILE|SEED", conflicts_with_all = ["seeds", "shard"])]
@@ -67,7 +71,10 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let suite = suite_of(options.suite.as_deref())?;
+    if let Some(what) = &options.sweep {
+        require_seed(what, options.config.as_deref())?;
+    }
+    let suite = suite_with(options.suite.as_deref(), options.config.as_deref())?;
     let options = &Options {
         for_: time_limit(options, &suite)?,
         ..options.clone()

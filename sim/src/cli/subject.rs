@@ -1,6 +1,7 @@
 //! The arguments that `replay`, `shrink` and `explain` share: a schedule and a backend.
 
-use super::{BackendName, backend_name, backend_of, plant, schedule_of, suite_of};
+use super::site_config::{require_seed, suite_with};
+use super::{BackendName, backend_name, backend_of, plant, schedule_of};
 use crate::backend::Backend;
 use crate::run::suite::Suite;
 use crate::schedule::model::Schedule;
@@ -19,6 +20,9 @@ pub(super) struct Subject {
     /// The suite that the seed or name belongs to. Its profile generates the schedule.
     #[arg(long, value_name = "FILE")]
     suite: Option<PathBuf>,
+    /// The server's configuration file that the seed was run with.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Turn on this planted bug. Needs a build with `--features planted`.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
@@ -27,7 +31,8 @@ pub(super) struct Subject {
 impl Subject {
     /// The suite, and the schedule. The suite is read once: its file may be a pipe.
     pub(super) fn read(&self) -> Result<(Suite, Schedule), String> {
-        let suite = suite_of(self.suite.as_deref())?;
+        require_seed(&self.what, self.config.as_deref())?;
+        let suite = suite_with(self.suite.as_deref(), self.config.as_deref())?;
         let schedule = schedule_of(&self.what, &suite)?;
         Ok((suite, schedule))
     }

@@ -133,8 +133,13 @@ impl Counters {
 
     /// Counts this point once.
     pub fn note(&mut self, point: CoveragePoint) {
+        self.add(point, 1);
+    }
+
+    /// Counts this point several times.
+    pub(crate) fn add(&mut self, point: CoveragePoint, times: u64) {
         if let Some(count) = self.counts.get_mut(point as usize) {
-            *count = count.saturating_add(1);
+            *count = count.saturating_add(times);
         }
     }
 

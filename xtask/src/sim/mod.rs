@@ -5,6 +5,7 @@ mod tuned;
 
 use crate::{Verdict, say};
 use clap::Args;
+use doyen_tests::program::Profile;
 use doyen_tests::{Outcome, program, trouble};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -156,13 +157,21 @@ fn named(path: &Path, error: &std::io::Error) -> std::io::Error {
     trouble(format!("{}: {error}", path.display()))
 }
 
+/// Builds `doyen` if the simulator will ask it to read a server's configuration.
+fn doyen_for(arguments: &[String]) -> Result<Option<PathBuf>, String> {
+    let doyen = value_of("--config", arguments).map(|_| program::build_doyen(Profile::Debug));
+    doyen.transpose().map_err(|error| error.to_string())
+}
+
 /// Builds it and becomes it, so that signals and exit codes are its own; returns only if that fails.
 pub(crate) fn main(options: &Options) -> ExitCode {
     let arguments = &options.arguments;
-    let error = match Flavour::of(arguments).build() {
+    let built = Flavour::of(arguments).build();
+    let error = match built.and_then(|program| Ok((program, doyen_for(arguments)?))) {
         Err(error) => error,
-        Ok(program) => {
+        Ok((program, doyen)) => {
             let mut simulator = Command::new(&program);
+            simulator.envs(doyen.map(|doyen| ("DOYEN_BIN", doyen)));
             simulator.current_dir(program::root()).args(arguments);
             format!("{}: {}", program.display(), simulator.exec())
         }

@@ -81,7 +81,7 @@ pub(super) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
     }
     let programs_dir = checks::path(context, PROGRAMS_DIR);
     if let Some(folder) = programs_dir.as_ref().filter(|folder| !folder.is_dir()) {
-        context.refuse(
+        context.refuse_on_host(
             PROGRAMS_DIR,
             format!("{} is not a directory", folder.display()),
         );

@@ -83,6 +83,7 @@ impl Features {
         let features = Self::read(&mut Context {
             values: &values,
             report: &mut report,
+            is_site_host: true,
         });
         if report.errors.is_empty() {
             Ok(features)

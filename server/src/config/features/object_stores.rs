@@ -104,7 +104,7 @@ pub(in crate::config) fn s3(context: &mut Context<'_>, url_key: &str) -> S3Optio
         ca_file: shared_file(context, CA_FILE),
     };
     if let Err(reason) = options.certificates() {
-        context.refuse(CA_FILE, reason);
+        context.refuse_on_host(CA_FILE, reason);
     }
     options
 }
@@ -152,7 +152,7 @@ fn credentials(context: &mut Context<'_>) -> Credentials {
         );
         context.refuse(CREDENTIALS_FILE, message);
     } else if let Err(reason) = credentials.check() {
-        context.refuse(key, reason);
+        context.refuse_on_host(key, reason);
     }
     credentials
 }
