@@ -142,7 +142,7 @@ fn work_of(options: &Options, suite: &Suite) -> Result<Work, String> {
 
 /// A flag that the first SIGINT or SIGTERM sets, so that a long run still writes its report. A
 /// second signal exits, unless it comes at once, as with `timeout`.
-fn stop_flag() -> Result<Arc<AtomicBool>, String> {
+pub(super) fn stop_flag() -> Result<Arc<AtomicBool>, String> {
     let stopped = Arc::new(AtomicBool::new(false));
     let told = stopped.clone();
     let mut first: Option<Instant> = None;
