@@ -7,6 +7,7 @@ mod chromium;
 mod ci;
 mod demo;
 mod madsim;
+mod package;
 mod python;
 mod say;
 mod services;
@@ -34,6 +35,7 @@ const EXAMPLES: &str = "Examples:
   cargo xtask demo --engine process      the same without Spark, Java or downloads
   cargo xtask demo --keep                leave the servers running afterwards
   cargo xtask ci                         everything that CI checks
+  cargo xtask package                    a tarball and a .deb in target/package
   cargo xtask bench failover --fault kill --rounds 300 --json
   cargo xtask bench idle --json
   cargo xtask services up zookeeper --servers 3
@@ -85,6 +87,8 @@ enum Verb {
         #[arg(long)]
         tuned: bool,
     },
+    /// Build a tarball and a Debian package into target/package.
+    Package(package::Options),
     /// Check dependency directions, and the commands and paths in the docs.
     Tidy,
     /// Build the book into target/book/html and check its links.
@@ -184,6 +188,7 @@ fn main() -> ExitCode {
         Verb::Madsim { arguments } => madsim::run(&arguments),
         Verb::Services(verb) => block_on(services::run(verb)),
         Verb::Chaos(options) => block_on(chaos::run(options)),
+        Verb::Package(options) => package::run(&options),
         Verb::Tidy => tidy::run(),
         Verb::Book => book::main(),
         Verb::BareHolder => bench::bare::hold().map(|()| Verdict::Good),

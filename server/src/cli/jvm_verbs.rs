@@ -2,7 +2,7 @@
 
 use super::{ConfigArgs, text};
 use crate::config::Settings;
-use crate::engine::spark::{Installation, JvmFolders};
+use crate::engine::spark::{Installation, JvmFolders, fetch_libraries};
 use crate::engine::{environment, settings};
 use crate::exit;
 use clap::{Args, Subcommand};
@@ -16,14 +16,21 @@ Examples:
   doyen jvm install --spark-home /opt/spark4  for a second Spark
   javac -cp \"$(doyen jvm classpath)\" MyJob.java
 
-Without a network: run `doyen jvm install --dir jvm` on another machine with
-the same Spark, and copy that folder to DATA-DIR/jvm.";
+The packages carry the libraries and need no network. Otherwise, without a
+network: run `doyen jvm install --libraries-only --dir jvm` on another machine,
+and copy that folder to DATA-DIR/jvm.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum JvmVerb {
     /// Prepare this host for Scala and Java jobs: fetch two libraries and compile the job API
     #[command(after_help = EXAMPLES)]
-    Install(JvmArgs),
+    Install {
+        #[command(flatten)]
+        common: JvmArgs,
+        /// Only fetch the libraries into --dir, for all Scala versions; needs no Spark or Java
+        #[arg(long, requires = "dir", conflicts_with = "spark_home")]
+        libraries_only: bool,
+    },
     /// Print the jars to compile a job against, joined by `:`; installs first if needed
     #[command(after_help = EXAMPLES)]
     Classpath {
@@ -50,7 +57,7 @@ pub(crate) struct JvmArgs {
 impl JvmVerb {
     pub(super) const fn arguments(&self) -> &JvmArgs {
         match self {
-            Self::Install(common) | Self::Classpath { common, .. } => common,
+            Self::Install { common, .. } | Self::Classpath { common, .. } => common,
         }
     }
 }
@@ -72,6 +79,17 @@ pub(super) fn run(verb: &JvmVerb, server: &Settings) -> ExitCode {
 /// Looks for Spark and for the jars exactly as the driver of a context with default settings does.
 async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     let arguments = verb.arguments();
+    let progress = |step: &str| text::error(&format!("doyen: {step}"));
+    if let JvmVerb::Install {
+        libraries_only: true,
+        ..
+    } = verb
+        && let Some(folder) = &arguments.dir
+    {
+        let fetched = fetch_libraries(folder, &progress).await;
+        fetched.map_err(|error| error.to_string())?;
+        return Ok(format!("The libraries are in {}", folder.display()));
+    }
     let mut defaults = server.context_defaults.clone();
     for (key, path) in [
         ("spark.home", &arguments.spark_home),
@@ -86,9 +104,7 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     let environment = environment::allowed();
     let spark = Installation::find(&context, &server.python, &environment).await?;
     let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
-    let part = folders
-        .install(&|step| text::error(&format!("doyen: {step}")))
-        .await;
+    let part = folders.install(&progress).await;
     let part = part.map_err(|error| format!("cannot install the job API: {error}"))?;
     let JvmVerb::Classpath { without_spark, .. } = verb else {
         return Ok(format!(

@@ -1,8 +1,8 @@
 //! The JVM part of the engine: its Scala sources, carried in this program, and their build.
 //!
 //! Spark ships the Scala compiler, so the build needs nothing else, except for two libraries that
-//! the job API has in its signatures. Only [`JvmFolders::install`] fetches those. Without them the
-//! host alone is built, which runs Python jobs.
+//! the job API has in its signatures. Packages carry those, or [`JvmFolders::install`] fetches them.
+//! Without them the host alone is built, which runs Python jobs.
 
 use super::installation::Installation;
 use crate::binaries::checked::hex;
@@ -101,7 +101,8 @@ pub(crate) struct JvmFolders<'a> {
 }
 
 impl<'a> JvmFolders<'a> {
-    /// The setting `doyen.jvm-dir`; else `jvm` in this data folder and in the user's default one.
+    /// The setting `doyen.jvm-dir`; else `jvm` in this data folder, in the user's default one, and in
+    /// the package.
     pub(crate) fn new(
         settings: &Settings,
         data_dir: &Path,
@@ -113,7 +114,8 @@ impl<'a> JvmFolders<'a> {
             None => {
                 let user = directories::ProjectDirs::from("", "", "doyen");
                 let user = user.map(|folders| folders.data_dir().join("jvm"));
-                [data_dir.join("jvm")].into_iter().chain(user).collect()
+                let own = std::iter::once(data_dir.join("jvm"));
+                own.chain(user).chain(packaged_folder()).collect()
             }
         };
         Self {
@@ -131,7 +133,8 @@ impl<'a> JvmFolders<'a> {
         for library in self.libraries() {
             if self.existing(library.name()).is_none() {
                 progress(&format!("fetching {}", library.name()));
-                self.fetch(&library).await?;
+                let hadoop = self.java(&[], "org.apache.hadoop.fs.FsShell")?;
+                library.fetch(self.first(), Some(hadoop)).await?;
             }
         }
         self.prepare(progress).await
@@ -197,23 +200,9 @@ impl<'a> JvmFolders<'a> {
 
     /// Contexts that start together build once.
     async fn lock(&self) -> io::Result<File> {
-        let path = self.make_first()?.join(".lock");
+        let path = created(self.first())?.join(".lock");
         let file = File::create(&path).map_err(|e| named(&e, "cannot write", &path))?;
         tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await?
-    }
-
-    fn make_first(&self) -> io::Result<&Path> {
-        let folder = self.first();
-        fs::create_dir_all(folder).map_err(|e| named(&e, "cannot make the folder", folder))?;
-        Ok(folder)
-    }
-
-    fn scratch(&self) -> io::Result<tempfile::TempDir> {
-        let folder = self.make_first()?;
-        let made = tempfile::Builder::new()
-            .prefix(".build-")
-            .tempdir_in(folder);
-        made.map_err(|e| named(&e, "cannot write into", folder))
     }
 
     async fn compile(
@@ -222,7 +211,7 @@ impl<'a> JvmFolders<'a> {
         libraries: &[PathBuf],
         jar: &Path,
     ) -> io::Result<()> {
-        let scratch = self.scratch()?;
+        let scratch = scratch_in(self.first())?;
         let mut scalac = self.java(libraries, "scala.tools.nsc.Main")?;
         scalac.args(["-usejavacp", "-encoding", "UTF-8", "-d", "built.jar"]);
         scalac.args(["-deprecation", "-feature", "-unchecked", SILENCED]);
@@ -240,43 +229,6 @@ impl<'a> JvmFolders<'a> {
             io::Error::other(format!("it does not compile against Spark {version}: {e}"))
         })?;
         fs::rename(scratch.path().join("built.jar"), jar)
-    }
-
-    /// By `curl`, which knows the proxy variables, else by Hadoop's shell, which Spark brings.
-    async fn fetch(&self, library: &Library) -> io::Result<()> {
-        let central = std::env::var("DOYEN_MAVEN_CENTRAL").unwrap_or_else(|_| CENTRAL.to_owned());
-        let url = format!("{}/{}", central.trim_end_matches('/'), library.path);
-        let mut curl = Command::new("curl");
-        curl.args([
-            "-sSfL",
-            "--connect-timeout",
-            "20",
-            "--max-time",
-            "300",
-            &url,
-        ]);
-        let bytes = match run(&mut curl).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let mut hadoop = self.java(&[], "org.apache.hadoop.fs.FsShell")?;
-                run(hadoop.args(["-cat", &url])).await
-            }
-            other => other,
-        };
-        let remedy = format!(
-            "Name a mirror of Maven Central with DOYEN_MAVEN_CENTRAL, or put the file into {}",
-            self.first().display()
-        );
-        let refuse = |why: String| io::Error::other(format!("cannot fetch {url}: {why}. {remedy}"));
-        let bytes = bytes.map_err(|error| refuse(error.to_string()))?;
-        let found = hex(&Sha256::digest(&bytes));
-        if found != library.sha256 {
-            let expected = library.sha256;
-            return Err(refuse(format!("its SHA-256 is {found}, not {expected}")));
-        }
-        let scratch = self.scratch()?;
-        let partial = scratch.path().join(library.name());
-        fs::write(&partial, bytes)?;
-        fs::rename(partial, self.first().join(library.name()))
     }
 
     /// A short-lived JVM with Spark's jars on its class path.
@@ -297,6 +249,71 @@ impl Library {
     fn name(&self) -> &'static str {
         self.path.rsplit('/').next().unwrap_or(self.path)
     }
+
+    /// By `curl`, which knows the proxy variables, else by Hadoop's shell, which Spark brings.
+    async fn fetch(&self, folder: &Path, hadoop: Option<Command>) -> io::Result<()> {
+        let central = std::env::var("DOYEN_MAVEN_CENTRAL").unwrap_or_else(|_| CENTRAL.to_owned());
+        let url = format!("{}/{}", central.trim_end_matches('/'), self.path);
+        let mut curl = Command::new("curl");
+        curl.args(["-sSfL", "--connect-timeout", "20", "--max-time", "300"]);
+        let bytes = match run(curl.arg(&url)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => match hadoop {
+                Some(mut hadoop) => run(hadoop.args(["-cat", &url])).await,
+                None => Err(io::Error::other("`curl` is not installed")),
+            },
+            other => other,
+        };
+        let remedy = format!(
+            "Name a mirror of Maven Central with DOYEN_MAVEN_CENTRAL, or put the file into {}",
+            folder.display()
+        );
+        let refuse = |why: String| io::Error::other(format!("cannot fetch {url}: {why}. {remedy}"));
+        let bytes = bytes.map_err(|error| refuse(error.to_string()))?;
+        let found = hex(&Sha256::digest(&bytes));
+        if found != self.sha256 {
+            let expected = self.sha256;
+            return Err(refuse(format!("its SHA-256 is {found}, not {expected}")));
+        }
+        let scratch = scratch_in(folder)?;
+        let partial = scratch.path().join(self.name());
+        fs::write(&partial, bytes)?;
+        fs::rename(partial, folder.join(self.name()))
+    }
+}
+
+/// Fetches the libraries of every Scala version that this folder lacks. Needs no Spark.
+///
+/// # Errors
+/// A library cannot be fetched or written.
+pub(crate) async fn fetch_libraries(
+    folder: &Path,
+    progress: &(dyn Fn(&str) + Sync),
+) -> io::Result<()> {
+    for library in [CONFIG, SCALACTIC_2_12, SCALACTIC_2_13] {
+        if !folder.join(library.name()).is_file() {
+            progress(&format!("fetching {}", library.name()));
+            library.fetch(folder, None).await?;
+        }
+    }
+    Ok(())
+}
+
+/// `PREFIX/share/doyen/jvm` for the program `PREFIX/bin/doyen`.
+fn packaged_folder() -> Option<PathBuf> {
+    let program = std::env::current_exe().ok()?;
+    Some(program.parent()?.parent()?.join("share/doyen/jvm"))
+}
+
+fn created(folder: &Path) -> io::Result<&Path> {
+    fs::create_dir_all(folder).map_err(|e| named(&e, "cannot make the folder", folder))?;
+    Ok(folder)
+}
+
+fn scratch_in(folder: &Path) -> io::Result<tempfile::TempDir> {
+    let made = tempfile::Builder::new()
+        .prefix(".build-")
+        .tempdir_in(created(folder)?);
+    made.map_err(|e| named(&e, "cannot write into", folder))
 }
 
 /// Its standard output; an error has all that it printed.

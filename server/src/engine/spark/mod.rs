@@ -17,7 +17,7 @@ mod python;
 mod submit;
 
 pub(crate) use installation::Installation;
-pub(crate) use jvm_part::{JvmFolders, JvmPart};
+pub(crate) use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};

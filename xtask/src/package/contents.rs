@@ -1,0 +1,172 @@
+//! What both packages hold, and where it goes below the prefix.
+
+use super::tree::{Tree, named};
+use super::{PROGRAMS, VERSION, licenses};
+use doyen_tests::running::run;
+use doyen_tests::{Outcome, program, trouble};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The example configuration in the repository.
+pub(super) const CONFIGURATION: &str = "docs/deploy/doyen.conf";
+/// Where the files of `docs/deploy` expect the program.
+const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
+/// The program looks for the job API here, relative to its own path.
+const JVM: &str = "share/doyen/jvm";
+
+/// Files and folders of the repository that are copied unchanged, and their places.
+const COPIED: [(&str, &str); 10] = [
+    (CONFIGURATION, "share/doyen/deploy/doyen.conf"),
+    ("docs/deploy/haproxy.cfg", "share/doyen/deploy/haproxy.cfg"),
+    (
+        "docs/deploy/prometheus-rules.yml",
+        "share/doyen/deploy/prometheus-rules.yml",
+    ),
+    (
+        "docs/deploy/grafana-dashboard.json",
+        "share/doyen/deploy/grafana-dashboard.json",
+    ),
+    ("server/drivers/examples/jvm", "share/doyen/examples/jvm"),
+    (
+        "server/drivers/examples/wordcount",
+        "share/doyen/examples/wordcount",
+    ),
+    (
+        "server/drivers/examples/process",
+        "share/doyen/examples/process",
+    ),
+    ("server/clients/python", "share/doyen/python-client"),
+    ("docs/src", "share/doc/doyen/manual"),
+    ("xtask/src/package/files/README", "share/doc/doyen/README"),
+];
+
+/// The parts that are the same in both packages, collected once.
+pub(super) struct Contents {
+    common: Tree,
+}
+
+/// The parts that differ.
+pub(super) struct Layout {
+    /// The installed program.
+    pub(super) program: &'static str,
+    /// The folder of zsh's completions, below the prefix.
+    pub(super) zsh: &'static str,
+    /// The folder of systemd's units, relative to the tree's root.
+    pub(super) units: &'static str,
+    /// The prefix, relative to the tree's root.
+    pub(super) prefix: &'static str,
+}
+
+impl Contents {
+    /// Collects them below `scratch`. `programs` are the files of [`PROGRAMS`].
+    pub(super) fn collect(
+        programs: &[PathBuf; 2],
+        spark_homes: &[PathBuf],
+        scratch: &Path,
+    ) -> Outcome<Self> {
+        let contents = Self {
+            common: Tree::new(scratch.join("common")),
+        };
+        let pages = scratch.join("man");
+        for (name, file) in PROGRAMS.into_iter().zip(programs) {
+            contents.add_program(name, file)?;
+            run(contents.command(name).arg("man-pages").arg(&pages))?;
+        }
+        let mut gzip = Command::new("gzip");
+        run(gzip
+            .args(["--best", "--no-name", "--recursive"])
+            .arg(&pages))?;
+        contents.common.copy(&pages, "share/man/man1")?;
+        contents.add_job_api(spark_homes)?;
+        for (source, path) in COPIED {
+            contents.common.copy(&program::root().join(source), path)?;
+        }
+        let notices = licenses::third_party()?;
+        let path = "share/doc/doyen/THIRD-PARTY-NOTICES";
+        contents.common.write(path, notices)?;
+        Ok(contents)
+    }
+
+    /// Puts them into the tree of a package.
+    pub(super) fn lay_out(&self, tree: &Tree, layout: &Layout) -> Outcome<()> {
+        let Layout { prefix, zsh, .. } = layout;
+        tree.copy(self.common.root(), prefix)?;
+        for name in PROGRAMS {
+            for (shell, path) in [
+                ("bash", format!("share/bash-completion/completions/{name}")),
+                (
+                    "fish",
+                    format!("share/fish/vendor_completions.d/{name}.fish"),
+                ),
+                ("zsh", format!("{zsh}/_{name}")),
+            ] {
+                let script = run(self.command(name).args(["completions", shell]))?;
+                tree.write(&format!("{prefix}/{path}"), script)?;
+            }
+        }
+        let program = (LOCAL_PROGRAM, layout.program);
+        let unit = adapted("docs/deploy/doyen@.service", &[program])?;
+        tree.write(&format!("{}/doyen@.service", layout.units), unit)?;
+        // monit must watch the port of the example configuration, or it restarts a healthy server.
+        let port = ("port 8091", "port 8090");
+        let monit = adapted("docs/deploy/doyen.monitrc", &[program, port])?;
+        tree.write(&format!("{prefix}/share/doyen/deploy/doyen.monitrc"), monit)
+    }
+
+    fn command(&self, name: &str) -> Command {
+        Command::new(self.common.root().join("bin").join(name))
+    }
+
+    fn add_program(&self, name: &str, file: &Path) -> Outcome<()> {
+        if !file.is_file() {
+            return Err(trouble(format!(
+                "{} does not exist: build it, or leave out --programs",
+                file.display()
+            )));
+        }
+        self.common.copy(file, &format!("bin/{name}"))?;
+        let found = run(self.command(name).arg("--version"))?;
+        if found.trim() != format!("{name} {VERSION}") {
+            return Err(trouble(format!(
+                "{} is `{}`, but this source is {name} {VERSION}: build it again",
+                file.display(),
+                found.trim()
+            )));
+        }
+        let mut strip = Command::new("strip");
+        strip.args(["--remove-section=.comment", "--remove-section=.note"]);
+        run(strip.arg(self.command(name).get_program())).map(drop)
+    }
+
+    /// The API links against Spark's internals and so fits one exact version. Hosts compile it with
+    /// Spark's own compiler; the package carries what would need a network, for all Scala versions.
+    fn add_job_api(&self, spark_homes: &[PathBuf]) -> Outcome<()> {
+        let install = |folder: &Path| {
+            let mut command = self.command("doyen");
+            command.args(["jvm", "install", "--dir"]).arg(folder);
+            command
+        };
+        let cache = program::target().join("package-libraries");
+        run(install(&cache).arg("--libraries-only"))?;
+        self.common.copy(&cache, JVM)?;
+        let packaged = self.common.root().join(JVM);
+        for home in spark_homes {
+            run(install(&packaged).arg("--spark-home").arg(home))?;
+        }
+        Ok(())
+    }
+}
+
+/// A file of the repository with some texts replaced.
+fn adapted(source: &str, replacements: &[(&str, &str)]) -> Outcome<String> {
+    let file = program::root().join(source);
+    let mut text = fs::read_to_string(&file).map_err(|error| named(&file, &error))?;
+    for (old, new) in replacements {
+        if !text.contains(old) {
+            return Err(trouble(format!("{source} no longer contains `{old}`")));
+        }
+        text = text.replace(old, new);
+    }
+    Ok(text)
+}

@@ -1,0 +1,189 @@
+//! `package`: a tarball and a Debian package with the programs and all that a site needs.
+//!
+//! Both hold the same tree ([`contents`]), below `/usr/local` or `/usr`. Archives are written by the
+//! system's `tar`, `gzip` and `dpkg-deb`: this program is built without optimisation.
+
+mod contents;
+mod debian;
+mod licenses;
+mod tarball;
+mod tree;
+
+use crate::Verdict;
+use crate::say::{self, Step};
+use crate::sim::Flavour;
+use clap::{Args, ValueEnum};
+use contents::Contents;
+use doyen_tests::running::run as output_of;
+use doyen_tests::{Outcome, program, trouble};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const PROGRAMS: [&str; 2] = ["doyen", "doyen-sim"];
+
+const EXAMPLES: &str = "Examples:
+  cargo xtask package                                  build both packages, optimised
+  cargo xtask package --format tar                     on a system without dpkg
+  cargo xtask package --spark-home /opt/spark          include the job API for this Spark
+  cargo xtask package --programs target/debug --fast   package programs that are already built
+
+The packages run on this architecture, with this system's C library or a newer one.
+DEBFULLNAME and DEBEMAIL name the maintainer of the .deb. SOURCE_DATE_EPOCH sets the
+time of all files; the default is that of the last commit.";
+
+#[derive(Args, Clone, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Options {
+    /// The packages to build.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "tar,deb")]
+    format: Vec<Format>,
+    /// Where the packages and SHA256SUMS go [default: target/package].
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Package `doyen` and `doyen-sim` of this directory instead of building them.
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// Include the job API compiled for this Spark, so that hosts with exactly this version need
+    /// not compile it. Needs Java; may be repeated.
+    #[arg(long, value_name = "DIR")]
+    spark_home: Vec<PathBuf>,
+    /// The Debian revision. Raise it to package another commit of the same version.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    revision: u32,
+    /// Compress quickly instead of well.
+    #[arg(long)]
+    fast: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Format {
+    /// A .tar.gz with an install script, for any Linux.
+    Tar,
+    /// A package for Debian and Ubuntu.
+    Deb,
+}
+
+impl Format {
+    /// The programs that building it runs, each with the Debian package that has it.
+    const fn tools(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Tar => &[("strip", "binutils"), ("tar", "tar"), ("gzip", "gzip")],
+            Self::Deb => &[("dpkg-deb", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev")],
+        }
+    }
+}
+
+/// What writing either package needs.
+struct Packaging<'a> {
+    options: &'a Options,
+    contents: Contents,
+    /// An empty folder that is deleted afterwards.
+    scratch: &'a Path,
+    /// The time of every file in seconds since 1970, so that equal programs give equal packages.
+    epoch: u64,
+}
+
+/// # Errors
+/// A tool is missing, a build or a download fails, or the packages cannot be written.
+pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+    check_tools(&options.format)?;
+    let epoch = epoch()?;
+    let out = options.out.clone();
+    let out = std::path::absolute(out.unwrap_or_else(|| program::target().join("package")))?;
+    fs::create_dir_all(&out).map_err(|error| tree::named(&out, &error))?;
+    // Beside the packages, so that a finished one is moved into place and never seen in part.
+    let scratch = tempfile::tempdir_in(&out).map_err(|error| tree::named(&out, &error))?;
+    let programs = match &options.programs {
+        Some(folder) => PROGRAMS.map(|name| folder.join(name)),
+        None => step("build the programs, optimised (several minutes)", build)?,
+    };
+    let contents = step("collect the contents", || {
+        Contents::collect(&programs, &options.spark_home, scratch.path())
+    })?;
+    let packaging = Packaging {
+        options,
+        contents,
+        scratch: scratch.path(),
+        epoch,
+    };
+    let mut files = Vec::new();
+    if options.format.contains(&Format::Tar) {
+        files.push(step("write the tarball", || tarball::write(&packaging))?);
+    }
+    if options.format.contains(&Format::Deb) {
+        files.push(step("write the .deb", || debian::write(&packaging))?);
+    }
+    let sums = output_of(Command::new("sha256sum").args(&files).current_dir(&scratch))?;
+    fs::write(scratch.path().join("SHA256SUMS"), sums)?;
+    for file in files.iter().map(String::as_str).chain(["SHA256SUMS"]) {
+        fs::rename(scratch.path().join(file), out.join(file))?;
+        say::line(out.join(file).display().to_string());
+    }
+    Ok(Verdict::Good)
+}
+
+fn step<T>(name: &str, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+    let step = Step::begin(name);
+    let outcome = work();
+    match &outcome {
+        Ok(_) => drop(step.done("")),
+        Err(_) => step.failed(),
+    }
+    outcome
+}
+
+/// Reports a missing tool before the long build.
+fn check_tools(formats: &[Format]) -> Outcome<()> {
+    for format in [Format::Tar].iter().chain(formats) {
+        for (tool, package) in format.tools() {
+            if output_of(Command::new(tool).arg("--version")).is_err() {
+                let other = match format {
+                    Format::Tar => "",
+                    Format::Deb => ", or build only the tarball with `--format tar`",
+                };
+                return Err(trouble(format!(
+                    "cannot run `{tool}`: install the package {package}{other}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Builds [`PROGRAMS`], each with the profile that it is measured in.
+fn build() -> Outcome<[PathBuf; 2]> {
+    let target = program::target();
+    for (package, profile) in [("doyen", "release"), ("doyen-sim", "sim")] {
+        let mut cargo = cargo();
+        cargo.args(["build", "--locked", "--quiet", "--profile", profile]);
+        cargo.args(["--package", package, "--bin", package, "--target-dir"]);
+        let status = cargo.arg(&target).status()?;
+        if !status.success() {
+            return Err(trouble(format!("cargo cannot build {package}: {status}")));
+        }
+    }
+    Ok([target.join("release/doyen"), Flavour::Direct.program()])
+}
+
+fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(program::root());
+    cargo
+}
+
+/// `SOURCE_DATE_EPOCH`, else the time of the last commit, else now.
+fn epoch() -> Outcome<u64> {
+    if let Ok(text) = std::env::var("SOURCE_DATE_EPOCH") {
+        let expected = format!("SOURCE_DATE_EPOCH is `{text}`; expected seconds since 1970");
+        return text.parse().map_err(|_| trouble(expected));
+    }
+    let mut git = Command::new("git");
+    git.args(["log", "-1", "--format=%ct"]);
+    let committed = output_of(git.current_dir(program::root())).ok();
+    let committed = committed.and_then(|text| text.trim().parse().ok());
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    Ok(committed.unwrap_or(now.unwrap_or_default().as_secs()))
+}

@@ -1,0 +1,39 @@
+//! The tarball: a prefix that runs where it is unpacked, and a script that installs it.
+
+use super::contents::Layout;
+use super::tree::Tree;
+use super::{Packaging, VERSION};
+use doyen_tests::running::run;
+use doyen_tests::{Outcome, program};
+use std::process::Command;
+
+const LAYOUT: Layout = Layout {
+    program: "/usr/local/bin/doyen",
+    zsh: "share/zsh/site-functions",
+    units: "lib/systemd/system",
+    prefix: ".",
+};
+
+/// Writes it into the scratch folder; its file name.
+pub(super) fn write(packaging: &Packaging<'_>) -> Outcome<String> {
+    let name = format!("doyen-{VERSION}-linux-{}", std::env::consts::ARCH);
+    let tree = Tree::new(packaging.scratch.join(&name));
+    packaging.contents.lay_out(&tree, &LAYOUT)?;
+    tree.write_script("install.sh", include_str!("files/install.sh"))?;
+    tree.write("README", include_str!("files/README"))?;
+    for file in ["LICENSE", "CHANGELOG.md"] {
+        let source = program::root().join(file);
+        tree.copy(&source, &format!("share/doc/doyen/{file}"))?;
+    }
+    let file = format!("{name}.tar.gz");
+    let level = if packaging.options.fast { 1 } else { 9 };
+    let mut tar = Command::new("tar");
+    tar.current_dir(packaging.scratch)
+        .args(["--create", "--sort=name", "--format=gnu"])
+        .args(["--owner=root:0", "--group=root:0"])
+        .arg(format!("--mtime=@{}", packaging.epoch))
+        .arg(format!("--use-compress-program=gzip --no-name -{level}"))
+        .args(["--file", &file, &name]);
+    run(&mut tar)?;
+    Ok(file)
+}
