@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a service manager (systemd, monit) waits before a restart, in microseconds.
-const RESTART_DELAY: (u64, u64) = (1_000_000, 1_500_000);
+pub(crate) const RESTART_DELAY: (u64, u64) = (1_000_000, 1_500_000);
 /// A process that wakes more often than this in one millisecond is in a busy loop.
 const WAKES_PER_MILLI_MAX: u32 = 50;
 

@@ -10,7 +10,7 @@
 //! | `events`, `phases` | the event queue, and the phases of a run |
 //! | `node`, `lifecycle` | nodes, and how their processes start, pause, resume and end |
 //! | `outputs` | carrying out what a process decided, and the crash points in between |
-//! | `faults`, `targets` | what each fault kind does, and to which nodes |
+//! | `faults`, `targets`, `topology` | what each fault kind does, and to which nodes |
 //! | [`paths`] | partitions, and slow or lossy links |
 //! | [`store`] | the metadata store: latency, lost responses, watches |
 //! | [`hosts`], `launcher`, [`job_processes`], `leases` | machines, and the drivers and jobs on them |
@@ -34,6 +34,7 @@ pub(crate) mod phases;
 pub mod random;
 pub mod store;
 mod targets;
+pub(crate) mod topology;
 
 use crate::schedule::model::{LaunchFault, Schedule};
 use crate::schedule::settings::{address_of, config_of};

@@ -5,6 +5,7 @@ use super::Env;
 use super::executor::Executor;
 use super::node::Node;
 use super::paths::Side;
+use super::topology::Network;
 use crate::schedule::model::{Target, Topology};
 use crate::trace::seen::{NodeId, Sink};
 use doyen_core::identity::{Identity, Role};
@@ -44,14 +45,6 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let sides = targets.iter().filter_map(|target| self.resolve(target));
         let nodes: BTreeSet<NodeId> = sides.filter_map(Side::node).collect();
         nodes.into_iter().collect()
-    }
-
-    fn sides_of(&self, targets: &[Target]) -> Vec<Side> {
-        let sides: BTreeSet<Side> = targets
-            .iter()
-            .filter_map(|target| self.resolve(target))
-            .collect();
-        sides.into_iter().collect()
     }
 
     /// The server of this name.
@@ -105,79 +98,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// The one-way paths that a topology cuts.
     pub(crate) fn paths_cut_by(&self, topology: &Topology) -> Vec<(Side, Side)> {
-        let both = |pairs: &mut Vec<(Side, Side)>, one: &[Side], other: &[Side]| {
-            for a in one {
-                for b in other.iter().filter(|b| *b != a) {
-                    pairs.push((*a, *b));
-                    pairs.push((*b, *a));
-                }
-            }
+        let network = Network {
+            resolve: &|target| self.resolve(target),
+            paths: &self.paths,
+            servers: self.nodes.servers().map(|node| node.id).collect(),
         };
-        let mut pairs = Vec::new();
-        match topology {
-            Topology::Sides(sides) => {
-                let sides: Vec<_> = sides.iter().map(|one| self.sides_of(one)).collect();
-                for (index, one) in sides.iter().enumerate() {
-                    for other in sides.iter().skip(index + 1) {
-                        // Whoever is on both sides, as the store may be, is cut off from none.
-                        let only = |side: &[Side], not: &[Side]| -> Vec<Side> {
-                            side.iter().filter(|x| !not.contains(x)).copied().collect()
-                        };
-                        both(&mut pairs, &only(one, other), &only(other, one));
-                    }
-                }
-            }
-            Topology::Isolate(alone) => {
-                let alone = self.sides_of(alone);
-                for one in &alone {
-                    let all = self.paths.sides();
-                    // The store is reached by all unless it is named.
-                    let others: Vec<Side> = all
-                        .filter(|side| side != one)
-                        .filter(|side| *side != Side::STORE || alone.contains(&Side::STORE))
-                        .collect();
-                    both(&mut pairs, &[*one], &others);
-                }
-            }
-            Topology::OneWay(from, to) => {
-                for a in self.sides_of(from) {
-                    let to = self.sides_of(to);
-                    pairs.extend(to.into_iter().filter(|b| *b != a).map(|b| (a, b)));
-                }
-            }
-            Topology::Bridge(left, middle, right) => {
-                let middle = self.resolve(middle);
-                let without = |targets: &[Target]| -> Vec<Side> {
-                    let sides = self.sides_of(targets).into_iter();
-                    sides.filter(|side| Some(*side) != middle).collect()
-                };
-                both(&mut pairs, &without(left), &without(right));
-            }
-            Topology::MajoritiesRing => pairs = self.majorities_ring(),
-        }
-        pairs.sort_unstable();
-        pairs.dedup();
-        pairs
-    }
-
-    /// Each server hears only a majority around itself in the ring.
-    fn majorities_ring(&self) -> Vec<(Side, Side)> {
-        let ring: Vec<NodeId> = self.nodes.servers().map(|node| node.id).collect();
-        let count = ring.len();
-        let others = count / 2;
-        let mut pairs = Vec::new();
-        for (index, one) in ring.iter().enumerate() {
-            for distance in 1..count {
-                // Next, before, second next, second before, and so on.
-                let (ahead, behind) = (distance * 2 - 1, (count - distance) * 2);
-                let is_near = ahead.min(behind) <= others;
-                if let Some(other) = ring.get((index + distance) % count)
-                    && !is_near
-                {
-                    pairs.push((Side::of(*other), Side::of(*one)));
-                }
-            }
-        }
-        pairs
+        network.paths_cut_by(topology)
     }
 }

@@ -1,0 +1,147 @@
+//! What the baseline takes from a schedule, what it ignores, and what it refuses.
+
+use crate::env::HarnessFault;
+use crate::schedule::model::{Ask, FaultKind, Request, Schedule};
+use crate::schedule::names::{FAULTS, SETTINGS};
+use crate::schedule::options::RESTART;
+use doyen_core::config::Config;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Every driver is a member, and each change is gossiped to all of them.
+const DRIVERS_MAX: usize = 200;
+
+/// The settings that [`Settings::of`] reads.
+const COUNTERPARTS: [&str; 7] = [
+    "stable-after",
+    "down-if-alone",
+    "detection",
+    "slow-beat",
+    "monitored-by",
+    "seed-node-timeout",
+    "join-retry",
+];
+
+/// The settings of one process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Settings {
+    pub(super) stable_after: Duration,
+    pub(super) down_if_alone: bool,
+    pub(super) heartbeat_interval: Duration,
+    pub(super) acceptable_pause: Duration,
+    pub(super) monitored_by: usize,
+    pub(super) seed_node_timeout: Duration,
+    pub(super) join_retry: Duration,
+}
+
+impl Settings {
+    /// The counterparts of Doyen's settings. Doyen's defaults give those of spark-jobserver.
+    pub(super) fn of(config: &Config) -> Self {
+        let times = &config.times;
+        Self {
+            stable_after: times.stable_after,
+            down_if_alone: config.down_if_alone,
+            heartbeat_interval: times.slow_beat,
+            // Phi adds one interval and a margin to the pause, so both detectors take about as long.
+            acceptable_pause: times.detection.saturating_sub(times.slow_beat * 2),
+            monitored_by: config.limits.monitored_by,
+            seed_node_timeout: times.seed_node_timeout,
+            join_retry: times.join_retry,
+        }
+    }
+}
+
+/// Refuses a schedule that would mean something else on the baseline.
+pub(super) fn check(schedule: &Schedule) -> Result<(), HarnessFault> {
+    let mut faults = schedule.faults.iter();
+    if let Some(index) = faults.position(|fault| matches!(fault.kind, FaultKind::AtAct { .. })) {
+        return Err(HarnessFault(format!(
+            "`faults[{index}]`: classic cannot run a `crash-point`, which counts Doyen's \
+             operations: use `crash` or `pause` at a fixed time"
+        )));
+    }
+    let launches = |ask: &&Ask| {
+        matches!(
+            ask.what,
+            Request::CreateContext { .. } | Request::Submit { adhoc: true, .. }
+        )
+    };
+    let drivers = schedule.workload.iter().filter(launches).count();
+    if drivers > DRIVERS_MAX {
+        return Err(HarnessFault(format!(
+            "the workload creates {drivers} contexts: classic runs at most {DRIVERS_MAX}"
+        )));
+    }
+    Ok(())
+}
+
+/// The fault kinds, settings and options of a schedule that have no effect on the baseline, each
+/// like "fault `store-slow`".
+pub(crate) fn ignored(schedule: &Schedule) -> BTreeSet<String> {
+    let kinds = schedule.faults.iter().map(|fault| &fault.kind);
+    let faults = kinds.filter(|kind| !has_effect(kind));
+    let faults = faults.map(|kind| format!("fault `{}`", FAULTS.clear(kind.name())));
+    let servers = schedule.servers.iter();
+    let names = servers.flat_map(|server| server.settings.keys());
+    let settings = names
+        .chain(schedule.settings.keys())
+        .filter(|name| !COUNTERPARTS.contains(&name.as_str()))
+        .map(|name| format!("setting `{}`", SETTINGS.clear(name)));
+    let mut requests = schedule.workload.iter();
+    let restart = requests.find(|ask| ask.rest.contains_key(RESTART));
+    let restart = restart.map(|_| format!("option `{RESTART}`"));
+    faults.chain(settings).chain(restart).collect()
+}
+
+/// False for faults of mechanisms that the baseline's membership and singleton do not have.
+pub(super) const fn has_effect(kind: &FaultKind) -> bool {
+    !matches!(
+        kind,
+        FaultKind::Replay { .. }
+            | FaultKind::StampStep { .. }
+            | FaultKind::StoreSlow { .. }
+            | FaultKind::SessionLost { .. }
+            | FaultKind::AnswersLost { .. }
+            | FaultKind::EventsMerged { .. }
+            | FaultKind::Launches { .. }
+            | FaultKind::IgnoresTerm { .. }
+            | FaultKind::DataLost { .. }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schedule::model::{At, Setting};
+    use crate::schedule::settings::{apply, names};
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_defaults_are_those_of_spark_jobserver() {
+        let defaults = Settings {
+            stable_after: Duration::from_secs(20),
+            down_if_alone: true,
+            heartbeat_interval: Duration::from_secs(1),
+            acceptable_pause: Duration::from_secs(3),
+            monitored_by: 9,
+            seed_node_timeout: Duration::from_secs(5),
+            join_retry: Duration::from_secs(10),
+        };
+        assert_eq!(Settings::of(&Config::new(Vec::new())), defaults);
+    }
+
+    #[test]
+    fn a_setting_has_an_effect_exactly_if_it_is_not_reported_as_ignored() {
+        let defaults = Config::new(Vec::new());
+        for name in names() {
+            let mut config = defaults.clone();
+            let time = Setting::Time(At::from_millis(123));
+            for value in [time, Setting::Number(7), Setting::Switch(false)] {
+                // A setting takes one of the three, and refuses the others.
+                _ = apply(&mut config, &BTreeMap::from([(name.to_owned(), value)]));
+            }
+            let has_effect = Settings::of(&config) != Settings::of(&defaults);
+            assert_eq!(has_effect, COUNTERPARTS.contains(&name), "{name}");
+        }
+    }
+}
