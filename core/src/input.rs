@@ -88,7 +88,7 @@ pub enum LinkEvent {
 }
 
 /// What the host asks of its process.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Take a call that changes contexts.
     Call {
@@ -121,7 +121,7 @@ pub enum Command {
 }
 
 /// A key of idempotency that came with a request (C5).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestKey {
     /// The digest of user, route and key: where the record lies.
     pub digest: String,
@@ -130,7 +130,7 @@ pub struct RequestKey {
 }
 
 /// A call as the gateway takes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewCall {
     /// A fresh id.
     pub id: CallId,
@@ -148,7 +148,7 @@ pub struct NewCall {
 }
 
 /// The context of its own that a job gets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAdhoc {
     /// A fresh id: that of the call that creates the context, and so of the context.
     pub call: CallId,
@@ -159,7 +159,7 @@ pub struct NewAdhoc {
 }
 
 /// A job as the gateway takes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewJob {
     /// A fresh id.
     pub id: JobId,

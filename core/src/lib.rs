@@ -127,6 +127,7 @@ pub mod outbox;
 pub mod output;
 pub mod planted;
 pub mod process;
+pub mod recording;
 pub mod records;
 pub mod splitmix;
 pub mod store;

@@ -14,7 +14,7 @@ const LAYERS: [&[&str]; 9] = [
     &["input", "outbox", "output"],
     &["cluster"],
     &["jobs"],
-    &["compat", "process"],
+    &["compat", "process", "recording"],
 ];
 
 /// What `cluster` may name of `records`; the other records are those of jobs.

@@ -1,0 +1,184 @@
+//! Placeholders for secrets and payloads.
+//!
+//! A [`Shape`] lists the fields that may be recorded. Whatever it does not list is replaced, name and
+//! value, so a new field cannot leak. A placeholder keeps what decisions depend on:
+//!
+//! | of | it keeps | for |
+//! | --- | --- | --- |
+//! | a text | its size, raw and as a JSON string | the limits of transactions and settings (W6, C6) |
+//! | a request's digest | which digests are equal | idempotency keys (C5) |
+//! | a context's settings | its size, and [`DECISIVE_SETTINGS`] | placement and restarts (E10, E12) |
+
+use crate::jobs::application::WAITING_FOR;
+use crate::records::cluster::Secret;
+use crate::records::restart::RestartPolicy;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
+use std::iter::repeat_n;
+
+/// The settings of a context that a server decides from, besides the restart policy.
+const DECISIVE_SETTINGS: [&str; 5] = [
+    "doyen.engine",
+    "doyen.placement",
+    "spark.submit.deployMode",
+    "launcher.spark.submit.deployMode",
+    "passthrough.spark.submit.deployMode",
+];
+const RESTART_POLICY: Shape = Shape::Object(
+    &[
+        "when",
+        "max_restarts",
+        "backoff_ms",
+        "max_backoff_ms",
+        "reset_after_ms",
+        "lease_ms",
+    ],
+    &[],
+);
+/// The field that stands for all unlisted fields of an object, and its size when it is empty.
+const UNLISTED: (&str, usize) = ("_", r#""_":"","#.len());
+
+/// What may be recorded of a JSON value, or of each element of an array.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shape {
+    /// A number, a boolean or a text that is no secret.
+    Plain,
+    /// A text that is replaced.
+    Text,
+    /// A digest of users' data. Short data could be guessed from it, so it is hashed with a secret.
+    Digest,
+    /// The settings of a context, as JSON text.
+    Settings,
+    /// An object: its plain fields, and those of other shapes. A variant without fields counts as a
+    /// plain field.
+    Object(&'static [&'static str], &'static [(&'static str, Self)]),
+}
+
+/// What takes the place of data that is not recorded.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Redaction<'a> {
+    /// Placeholders, for inputs. The secret is not recorded anywhere.
+    Placeholders(&'a Secret),
+    /// Nothing, for the digests of outputs: they must not differ between data and its placeholder.
+    Erase,
+}
+
+impl Redaction<'_> {
+    pub(super) fn of(self, shape: Shape, data: &impl Serialize) -> Value {
+        // Plain structures with text keys, for which serde_json cannot fail.
+        self.value(shape, &serde_json::to_value(data).unwrap_or_default())
+    }
+
+    /// A stored record. One that is no JSON stays unreadable.
+    pub(super) fn record(self, shape: Shape, text: &str) -> Option<Value> {
+        let value = serde_json::from_str(text).ok()?;
+        Some(self.value(shape, &value))
+    }
+
+    fn value(self, shape: Shape, value: &Value) -> Value {
+        match (shape, value) {
+            (_, Value::Null) => Value::Null,
+            (_, Value::Array(all)) => all.iter().map(|each| self.value(shape, each)).collect(),
+            (Shape::Object(plain, others), Value::Object(fields)) => {
+                self.object(plain, others, fields)
+            }
+            (Shape::Object(variants, _), Value::String(name)) if variants.contains(&&**name) => {
+                value.clone()
+            }
+            (Shape::Plain, Value::Object(_)) => Map::new().into(),
+            (Shape::Plain, _) => value.clone(),
+            (_, Value::String(text)) => self.text(shape, text).into(),
+            // A value of the wrong type stays one.
+            _ => false.into(),
+        }
+    }
+
+    fn object(self, plain: &[&str], others: &[(&str, Shape)], all: &Map<String, Value>) -> Value {
+        let (mut kept, mut unlisted_bytes) = (Map::new(), 0);
+        for (name, value) in all {
+            let other = others.iter().find(|(listed, _)| listed == name);
+            let plain = plain.contains(&name.as_str()).then_some(Shape::Plain);
+            if let Some(shape) = plain.or(other.map(|(_, shape)| *shape)) {
+                kept.insert(name.clone(), self.value(shape, value));
+            } else {
+                unlisted_bytes += name.len() + r#""":,"#.len() + value.to_string().len();
+            }
+        }
+        if unlisted_bytes > 0 && matches!(self, Self::Placeholders(_)) {
+            let filler = "*".repeat(unlisted_bytes.saturating_sub(UNLISTED.1));
+            kept.insert(UNLISTED.0.to_owned(), filler.into());
+        }
+        kept.into()
+    }
+
+    fn text(self, shape: Shape, text: &str) -> String {
+        match (self, shape) {
+            (Self::Erase, _) => String::new(),
+            (Self::Placeholders(secret), Shape::Digest) => {
+                let hash = Sha256::new().chain_update(&secret.0).chain_update(text);
+                let hash = hash.finalize();
+                let digits: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+                format!("{digits:*<0$}", text.len().min(u16::MAX.into()))
+            }
+            (Self::Placeholders(_), Shape::Settings) => self.settings(text),
+            (Self::Placeholders(_), _) => placeholder(text),
+        }
+    }
+
+    /// The decisive settings, padded with white space to both sizes of the original.
+    fn settings(self, text: &str) -> String {
+        let all: Option<Map<String, Value>> = serde_json::from_str(text).ok();
+        let Some(all) = all else {
+            return placeholder(text);
+        };
+        let mut kept = decisive(&all, "");
+        if let Some(policy) = all.get(RestartPolicy::SETTING) {
+            let policy = Self::Erase.value(RESTART_POLICY, policy);
+            kept.insert(RestartPolicy::SETTING.to_owned(), policy);
+        }
+        let mut kept = Value::from(kept).to_string();
+        let newlines = escapes(text).0.saturating_sub(escapes(&kept).0);
+        let spaces = text.len().saturating_sub(kept.len() + newlines);
+        kept.extend(repeat_n(' ', spaces).chain(repeat_n('\n', newlines)));
+        kept
+    }
+}
+
+/// A text of the same size, also as a JSON string.
+pub(super) fn placeholder(text: &str) -> String {
+    // The holder quotes a launcher's output if it begins like this.
+    let (start, rest) = match text.strip_prefix(WAITING_FOR) {
+        Some(rest) => (WAITING_FOR, rest),
+        None => ("", text),
+    };
+    let (short, long) = escapes(rest);
+    let plain = repeat_n('*', rest.len() - short - long);
+    let filler = plain.chain(repeat_n('\n', short));
+    let filler = filler.chain(repeat_n('\u{1}', long));
+    start.chars().chain(filler).collect()
+}
+
+/// How many bytes JSON escapes with two characters, and how many with six.
+fn escapes(text: &str) -> (usize, usize) {
+    text.bytes().fold((0, 0), |(short, long), byte| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => (short + 1, long),
+        0..0x20 => (short, long + 1),
+        _ => (short, long),
+    })
+}
+
+/// The part of a tree of settings that leads to decisive ones, nested or dotted as it is.
+fn decisive(all: &Map<String, Value>, above: &str) -> Map<String, Value> {
+    let kept = all.iter().filter_map(|(name, value)| {
+        let path = format!("{above}{name}");
+        if DECISIVE_SETTINGS.contains(&path.as_str()) {
+            return Some((name.clone(), value.as_str()?.into()));
+        }
+        let path = format!("{path}.");
+        let leads_on = DECISIVE_SETTINGS.iter().any(|key| key.starts_with(&path));
+        let below = value.as_object().filter(|_| leads_on)?;
+        Some((name.clone(), decisive(below, &path).into()))
+    });
+    kept.collect()
+}
