@@ -16,6 +16,7 @@ pub mod long_lived;
 pub mod orphans;
 mod placement;
 pub mod restart;
+pub mod restore;
 pub mod singleton;
 
 #[doc(hidden)]

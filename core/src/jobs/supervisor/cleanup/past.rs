@@ -8,6 +8,7 @@ use crate::records::job::{JobContextRecord, JobRecord, JobState};
 use crate::records::layout::Layout;
 use crate::records::long_lived::{LIFE_HOURS, LongLivedRecord};
 use crate::records::orphans::payloads;
+use crate::records::restore::last_written;
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Stored, Version};
 use crate::store::{RecordError, Versioned, decode};
@@ -76,7 +77,7 @@ impl Rules {
     }
 
     fn is_past(&self, stored: &Stored, after: Duration) -> bool {
-        stored.modified <= self.ago(after)
+        last_written(stored) <= self.ago(after)
     }
 
     /// The hours of a pass, newest first: those whose keys or records became past lately, or, far

@@ -1,0 +1,1 @@
+//! Backups made by hand, and the sites that they become.
