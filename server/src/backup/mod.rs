@@ -1,1 +1,25 @@
-//! Backups of the metadata store and the binary store.
+//! Backups of the metadata store and the binary store: one file, for any kind of store.
+//!
+//! [`create`] reads a site into a file, [`verify`] checks and describes one, and [`restore`] makes a
+//! new site of one. What becomes of each record is decided in [`doyen_core::records::restore`].
+//!
+//! All of this blocks, and runs on a thread of its own: a slow disk or pipe must not stall the
+//! connections to the stores.
+
+mod create;
+pub(crate) mod format;
+pub(crate) mod marker;
+mod progress;
+mod restore;
+mod site;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub(crate) use create::create;
+pub(crate) use restore::{RestoreOptions, Restored, restore};
+pub(crate) use site::{Folders, Site};
+pub(crate) use verify::{Summary, Verified, verify};
+
+/// A failure, as a sentence for the operator.
+pub(crate) type Result<T> = std::result::Result<T, String>;

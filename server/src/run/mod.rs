@@ -1,6 +1,7 @@
 //! What each verb starts: where configuration, stores, runtime, engines and REST meet.
 
 mod access;
+pub(crate) mod backup;
 mod callbacks;
 mod console;
 mod data_files;
@@ -10,6 +11,7 @@ mod given_up;
 mod heeded;
 mod import;
 mod observe;
+mod ownership;
 mod server;
 mod stores;
 mod sweep;

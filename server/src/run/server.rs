@@ -82,6 +82,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         binaries,
         rolled_back,
     } = Stores::open(&settings, &data_dir)?;
+    let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
     let meters = Meters::default();
     let metadata = meters.measure(metadata);
 
@@ -129,6 +130,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
             biased;
             reason = stopped => Ok(reason),
             what = rolled_back => Ok(Ok(StopReason::ClusterChanged { what })),
+            failure = half_restored => Err(failure),
             failure = leave_on_signal(&handle, Signals::new()?) => Err(failure),
         }
     };
@@ -249,6 +251,7 @@ fn environment_of_drivers(settings: &Settings) -> BTreeMap<String, String> {
 }
 
 fn data_dir(settings: &Settings) -> Result<PathBuf, Failure> {
+    super::ownership::check_server(settings)?;
     let folder = &settings.data_dir;
     let made = std::fs::create_dir_all(folder).and_then(|()| std::fs::canonicalize(folder));
     made.map_err(|error| {

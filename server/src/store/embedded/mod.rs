@@ -21,6 +21,8 @@ pub(crate) mod frame;
 #[cfg(feature = "server")]
 mod inspect;
 mod link;
+#[cfg(feature = "server")]
+pub(crate) mod listing;
 mod log;
 mod process;
 mod serve;

@@ -7,6 +7,8 @@
 mod connect;
 mod history;
 #[cfg(feature = "server")]
+pub(crate) mod listing;
+#[cfg(feature = "server")]
 mod plain;
 pub(crate) mod tls;
 

@@ -86,7 +86,7 @@ impl ZooKeeperStore {
     }
 
     /// The way to the store, once it is there.
-    async fn link(&self) -> Option<Arc<Link>> {
+    pub(super) async fn link(&self) -> Option<Arc<Link>> {
         let mut state = self.state.clone();
         let here = state.wait_for(|state| matches!(state, State::Here(_)));
         match &*here.await.ok()? {

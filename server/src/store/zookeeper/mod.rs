@@ -26,6 +26,8 @@
 mod access;
 mod client;
 mod clock;
+#[cfg(feature = "server")]
+mod listing;
 mod multi;
 mod node;
 mod read;

@@ -1,0 +1,331 @@
+//! Makes a new site of a verified backup.
+//!
+//! The [`Marker`] is written first and becomes the `cluster` record last, so the site is there whole
+//! or not at all. A run that finds the marker deletes the records of the run before and starts over.
+
+use super::format::{Entry, Reader};
+use super::marker::Marker;
+use super::progress::Progress;
+use super::verify::{Summary, Verified};
+use super::{Result, Site};
+use bytes::Bytes;
+use doyen_core::identity::ClusterId;
+use doyen_core::records::Rest;
+use doyen_core::records::cluster::{ClusterRecord, Roster, Secret};
+use doyen_core::records::layout::{Layout, cluster_key};
+use doyen_core::records::restore::{Callbacks, Restoration, StartContexts, transaction_id};
+use doyen_core::store::encode;
+use doyen_core::store::key::Key;
+use doyen_core::store::model::over_bounds;
+use doyen_core::store::transaction::{FOLDER_RECORDS_MAX, Operation, Stored, Transaction, Version};
+use doyen_core::time::Stamp;
+use doyen_runtime::store::BinaryError;
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use std::io::Read;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+/// A site whose singleton holder has written its store heartbeat this recently is running.
+const IN_USE_WITHIN: Duration = Duration::from_secs(10);
+const TAKEN_OVER: &str = "another `doyen restore` or a server has begun to use this store; run only \
+     one restore, and start no server before it has finished";
+
+/// The choices of a restore.
+pub(crate) struct RestoreOptions {
+    pub(crate) contexts: StartContexts,
+    pub(crate) callbacks: Callbacks,
+    /// Whether the binary store may hold objects already.
+    pub(crate) reuses_binaries: bool,
+    /// How long the new site keeps its history.
+    pub(crate) retention: Duration,
+}
+
+/// What a restore did. The names of the fields are those of `--json`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Restored {
+    pub(crate) backup: Summary,
+    /// The id of the new cluster.
+    pub(crate) cluster: String,
+    pub(crate) started_contexts: Vec<String>,
+    /// Jobs that are older than the new site keeps them.
+    pub(crate) expired_jobs: u64,
+}
+
+/// Writes the backup in `input`, which was `verified` before, into an empty site. `keep_tokens` is
+/// given its token file before the site can start.
+pub(crate) fn restore(
+    site: &Site,
+    verified: Verified,
+    input: impl Read,
+    options: &RestoreOptions,
+    mut keep_tokens: impl FnMut(&[u8]) -> Result<()>,
+) -> Result<Restored> {
+    check_limits(site, &verified)?;
+    let mut target = Target::claim(site, options)?;
+    let restored = (|| {
+        target.delete_leftovers()?;
+        let (mut reader, header) = Reader::open(input).map_err(changed)?;
+        let (survey, now) = (verified.survey, target.now);
+        let mut restoration =
+            Restoration::new(survey, &header.cluster, header.created, &target.id, now)
+                .with(options.contexts, options.callbacks);
+        let expired_jobs = target.copy(&mut reader, &mut restoration, options, &mut keep_tokens)?;
+        if reader.checksum != verified.summary.checksum {
+            return Err(changed("has other content".to_owned()));
+        }
+        let started_contexts = restoration.started_contexts().to_vec();
+        for (key, value) in restoration.finish() {
+            target.add(Operation::Create { key, value }, now)?;
+        }
+        target.publish(header.cluster_fields)?;
+        Ok(Restored {
+            backup: verified.summary,
+            cluster: target.id.to_string(),
+            started_contexts,
+            expired_jobs,
+        })
+    })();
+    restored.map_err(|error: String| {
+        format!("{error}\nThe site is half restored, and no server starts with it. Remove the cause, and run `doyen restore` again.")
+    })
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn changed(error: String) -> String {
+    format!("the backup was verified, but now it {error}")
+}
+
+/// What ZooKeeper has held, it can hold again.
+fn check_limits(site: &Site, verified: &Verified) -> Result<()> {
+    let (folder, records) = verified.survey.largest_folder();
+    let is_new_to_it = site.store_kind() == "zookeeper" && verified.summary.store != "zookeeper";
+    if is_new_to_it && records > FOLDER_RECORDS_MAX {
+        return Err(format!(
+            "the backup has {records} records in `{folder}`, and ZooKeeper takes \
+             {FOLDER_RECORDS_MAX} in one folder; restore into PostgreSQL or the embedded store"
+        ));
+    }
+    Ok(())
+}
+
+/// A store that this restore has marked as its own.
+struct Target<'a> {
+    site: &'a Site,
+    id: ClusterId,
+    now: Stamp,
+    /// The version of the marker.
+    fence: Version,
+    /// Operations that wait for their transaction, and the latest original write among them.
+    batch: Vec<Operation>,
+    modified: Stamp,
+}
+
+impl<'a> Target<'a> {
+    fn claim(site: &'a Site, options: &RestoreOptions) -> Result<Self> {
+        let found = site.read([cluster_key()])?;
+        let claim = Transaction::new(transaction_id(found.stamp, unique()));
+        let (id, claim, fence) = match (found.records.get(&cluster_key()), Marker::of(&found)) {
+            (Some(stored), Some(marker)) => {
+                let claim = claim.put(cluster_key(), encode(&marker), stored.version);
+                (marker.restoring, claim, stored.version.next())
+            }
+            (Some(stored), None) => return Err(occupied(site, stored)?),
+            (None, _) => {
+                check_binary_store(site, options)?;
+                let restoring = ClusterId::new(Uuid::new_v4().to_string());
+                let marker = Marker { restoring };
+                let claim = claim.create(cluster_key(), encode(&marker));
+                (marker.restoring, claim, Version(0))
+            }
+        };
+        if !site.commit(&claim)? {
+            return Err(TAKEN_OVER.to_owned());
+        }
+        Ok(Self {
+            site,
+            id,
+            now: found.stamp,
+            fence,
+            batch: Vec::new(),
+            modified: Stamp(0),
+        })
+    }
+
+    /// The objects of an interrupted run stay: their names stand for their content.
+    fn delete_leftovers(&mut self) -> Result<()> {
+        let (site, now) = (self.site, self.now);
+        for folder in site.folders(Layout::new(&self.id).root())? {
+            site.walk(&folder, |key: &Key, _| {
+                let (key, version) = (key.clone(), None);
+                self.add(Operation::Delete { key, version }, now)
+            })?;
+        }
+        self.flush()
+    }
+
+    /// Returns the number of jobs that are past the retention.
+    fn copy(
+        &mut self,
+        reader: &mut Reader<'_>,
+        restoration: &mut Restoration,
+        options: &RestoreOptions,
+        keep_tokens: &mut impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<u64> {
+        let mut progress = Progress::new("restoring");
+        let (mut folder, mut expired_jobs) = (String::new(), 0);
+        loop {
+            match reader.next().map_err(changed)? {
+                Entry::Records(records) => {
+                    for record in records {
+                        // A transaction has one time, and a folder of history holds one hour.
+                        if record.folder() != folder {
+                            self.flush()?;
+                            record.folder().clone_into(&mut folder);
+                        }
+                        let modified = restoration.modified(&record);
+                        for (key, value) in restoration.place(&record) {
+                            self.add(Operation::Create { key, value }, modified)?;
+                        }
+                        let is_past = modified.after(options.retention) < self.now;
+                        expired_jobs += u64::from(record.kind() == "done" && is_past);
+                        progress.add_record();
+                    }
+                }
+                Entry::Object(name) => self.put_object(&name, reader, &mut progress)?,
+                Entry::Tokens(tokens) => keep_tokens(&tokens)?,
+                Entry::End(_) => return self.flush().map(|()| expired_jobs),
+            }
+        }
+    }
+
+    fn put_object(
+        &self,
+        name: &str,
+        reader: &mut Reader<'_>,
+        progress: &mut Progress,
+    ) -> Result<()> {
+        // `None` is the object's end. A channel that closes before it must not leave half an object.
+        let (parts, received) = mpsc::channel::<Option<Bytes>>(2);
+        let content = stream::try_unfold(received, async |mut received| {
+            let part = received.recv().await;
+            let part = part.ok_or_else(|| BinaryError::Content("the restore ended".to_owned()))?;
+            Ok(part.map(|bytes| (bytes, received)))
+        });
+        let (binaries, owned) = (Arc::clone(&self.site.binaries), name.to_owned());
+        let put = async move { binaries.put(&owned, content.fuse().boxed()).await };
+        let put = self.site.runtime.spawn(put);
+        // A store that has the object, or has failed, reads no further; its answer says which.
+        while let Some(bytes) = reader.data().map_err(changed)? {
+            progress.add_bytes(bytes.len());
+            let _ = parts.blocking_send(Some(bytes.into()));
+        }
+        let _ = parts.blocking_send(None);
+        let put = self.site.runtime.block_on(put);
+        let put = put.map_err(|error| error.to_string())?;
+        put.map_err(|error| format!("cannot write {name}: {error}"))?;
+        progress.add_object();
+        Ok(())
+    }
+
+    fn add(&mut self, operation: Operation, modified: Stamp) -> Result<()> {
+        self.batch.push(operation);
+        // With the longest id that it can get.
+        let id = transaction_id(Stamp(u64::MAX), u64::MAX);
+        let mut transaction = Transaction::new(id).check(cluster_key(), self.fence);
+        transaction.operations.append(&mut self.batch);
+        let is_full = over_bounds(&transaction).is_some();
+        self.batch = transaction.operations.split_off(1);
+        if is_full {
+            let last = self.batch.pop();
+            self.flush()?;
+            self.batch.extend(last);
+        }
+        self.modified = self.modified.max(modified);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let id = transaction_id(std::mem::take(&mut self.modified), unique());
+        let mut transaction = Transaction::new(id).check(cluster_key(), self.fence);
+        transaction.operations.append(&mut self.batch);
+        if over_bounds(&transaction).is_some() {
+            // One record that fills a transaction by itself.
+            transaction.operations.remove(0);
+        }
+        if self.site.commit(&transaction)? {
+            return Ok(());
+        }
+        let found = self.site.read([cluster_key()])?;
+        Err(match found.records.get(&cluster_key()) {
+            Some(marker) if marker.version == self.fence => "the backup holds a record twice",
+            _ => TAKEN_OVER,
+        }
+        .to_owned())
+    }
+
+    /// Replaces the marker with a cluster that has no members yet.
+    fn publish(&mut self, rest: Rest) -> Result<()> {
+        self.flush()?;
+        let cluster = ClusterRecord {
+            id: self.id.clone(),
+            secret: Secret(
+                [Uuid::new_v4(), Uuid::new_v4()]
+                    .map(|id| id.simple().to_string())
+                    .concat(),
+            ),
+            roster: Roster::default(),
+            rest,
+        };
+        let transaction = Transaction::new(transaction_id(self.now, unique()));
+        match (self.site).commit(&transaction.put(cluster_key(), encode(&cluster), self.fence))? {
+            true => Ok(()),
+            false => Err(TAKEN_OVER.to_owned()),
+        }
+    }
+}
+
+fn unique() -> u64 {
+    Uuid::new_v4().as_u64_pair().1
+}
+
+/// Why a store with a `cluster` record is refused.
+fn occupied(site: &Site, stored: &Stored) -> Result<String> {
+    let remedy = match site.store_kind() {
+        "zookeeper" => "set spark.jobserver.zookeeperdao.dir to a new path",
+        "postgres" => "set doyen.postgres.url to an empty database",
+        _ => "move `store` and `binaries` out of the data folder, or set another doyen.data-dir",
+    };
+    let mut state = "already holds a site".to_owned();
+    if let Ok(cluster) = stored.value.read::<ClusterRecord>() {
+        let pulse = Layout::new(&cluster.id).pulse();
+        let found = site.read([pulse.clone()])?;
+        let is_recent = |pulse: &Arc<Stored>| pulse.modified.after(IN_USE_WITHIN) > found.stamp;
+        let oldest = cluster.roster.oldest();
+        if let Some(server) = oldest.filter(|_| found.records.get(&pulse).is_some_and(is_recent)) {
+            state = format!("is in use by the server at {}", server.address);
+        }
+    }
+    Ok(format!(
+        "the {} store {state}, and a restore needs an empty one. Stop its contexts and servers; \
+         then {remedy}. Nothing was written",
+        site.store_kind()
+    ))
+}
+
+/// Each site deletes the objects that its own records do not name, so two cannot share a store.
+fn check_binary_store(site: &Site, options: &RestoreOptions) -> Result<()> {
+    let objects = site.object_names()?.len();
+    if objects == 0 || options.reuses_binaries {
+        return Ok(());
+    }
+    Err(format!(
+        "the binary store already holds {objects} objects. Configure an empty one; or, if the site \
+         that used it will never run again, pass --reuse-binaries. Nothing was written"
+    ))
+}
