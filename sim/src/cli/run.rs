@@ -1,11 +1,14 @@
 //! `doyen-sim run`: generated schedules, or a suite, on every core.
 
 use super::arguments::{parse_seeds, parse_shard, parse_time, shard_of};
-use super::site_config::{require_seed, suite_with};
+use super::site_config::{SiteConfig, require_seed};
 use super::{
     BackendName, Exit, Outcome, backend_name, backend_of, note, remark, say_json, schedule_of,
+    suite_of,
 };
-use crate::coverage::CoveragePoint;
+use crate::backend::Backend;
+use crate::fnv::fnv;
+use crate::run::manifest::{Manifest, Stop, Totals, version};
 use crate::run::report::{Counts, Report, Tried, summary};
 use crate::run::runner::run_all;
 use crate::run::suite::{Suite, Work, swept};
@@ -21,13 +24,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How many failures are printed. The others are only in the report.
-const FAILURES_PRINTED_MAX: u64 = 10;
+pub(super) const FAILURES_PRINTED_MAX: u64 = 10;
 /// The run stops after this many failures, since each is saved to disk.
 const FAILURES_MAX: u64 = 100;
 /// Seeds when neither command nor suite names any.
 const SEEDS: Range<u64> = 0..1_000;
-/// From this many schedules on, every coverage point must be reached.
-const FULL_COVERAGE_FROM: u64 = 10_000;
+/// Seeds of a run that only a time limit ends.
+const ENDLESS: Range<u64> = 0..u64::MAX / 2;
+/// How often progress is printed where no bar can be drawn, as in a CI log.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Signals within this time of the first count as one.
 const AT_ONCE: Duration = Duration::from_secs(1);
@@ -47,7 +52,8 @@ pub(super) struct Options {
     /// then.
     #[arg(long = "for", value_name = "TIME", value_parser = parse_time)]
     for_: Option<Duration>,
-    /// Run only part I of N equal parts of the seeds, counting from 1.
+    /// Run only part I of N equal parts of the seeds, counting from 1. `merge` joins the reports,
+    /// and checks the required coverage of the whole.
     #[arg(long, value_name = "I/N", value_parser = parse_shard)]
     shard: Option<(u64, u64)>,
     /// A suite file: settings, fault weights, seeds and named schedules.
@@ -74,60 +80,123 @@ pub(super) fn run(options: &Options) -> Outcome {
     if let Some(what) = &options.sweep {
         require_seed(what, options.config.as_deref())?;
     }
-    let suite = suite_with(options.suite.as_deref(), options.config.as_deref())?;
+    let mut suite = suite_of(options.suite.as_deref())?;
+    let site = options
+        .config
+        .as_deref()
+        .map(SiteConfig::read)
+        .transpose()?;
+    if let Some(site) = &site {
+        site.apply(&mut suite);
+    }
     let options = &Options {
         for_: time_limit(options, &suite)?,
         ..options.clone()
     };
     let engine = backend_of(backend_name(options.engine, &suite)?)?;
-    let work = work_of(options, &suite)?;
-    let jobs = options.jobs.map_or_else(cores, NonZeroUsize::get);
-    let stopped = stop_flag()?;
+    let all_seeds = seeds_of(options, &suite)?;
+    let shard = options.shard.unwrap_or((1, 1));
+    let seeds = shard_of(&all_seeds, shard);
+    let work = work_of(options, &suite, seeds.clone())?;
+    let mut manifest = Manifest {
+        version: version(),
+        suite: suite.name.clone(),
+        suite_hash: suite_hash(&suite, &work),
+        coverage: suite.sometimes.clone(),
+        config: site.as_ref().map(SiteConfig::values),
+        all_seeds,
+        seeds,
+        shard: options.shard,
+        jobs: options.jobs.map_or_else(cores, NonZeroUsize::get),
+        stopped: None,
+        named: Totals::default(),
+        generated: Totals::default(),
+    };
+    let interrupted = stop_flag()?;
     let mut report = Report::new(engine.name(), options.report.clone())?;
-    let started = Instant::now();
-    let mut failure = None;
-    let bar = progress_bar(&work, options);
-    run_all(
-        0..work.len(),
-        jobs,
-        |number| {
-            let schedule = work.schedule(number)?;
-            let result = tried(&*engine, &schedule);
-            Some((schedule, result))
-        },
-        |_, tried: Option<Tried>| {
-            match tried.map_or(Ok(None), |tried| report.add(&tried)) {
-                Ok(Some(text)) if failures(report.counts()) <= FAILURES_PRINTED_MAX => {
-                    bar.suspend(|| note(&text));
-                }
-                Ok(_) => {}
-                Err(error) => failure = Some(error),
+    let mut progress = Progress::new(&work, options.for_);
+    let stop = run_work(
+        &*engine,
+        &work,
+        &mut manifest,
+        &mut report,
+        &mut |counts, text| {
+            progress.show(counts, text);
+            if interrupted.load(Ordering::Relaxed) {
+                Some(Stop::Signal)
+            } else if failures(counts) >= FAILURES_MAX {
+                Some(Stop::TooManyFailures)
+            } else {
+                progress.is_time_up().then_some(Stop::TimeLimit)
             }
-            show(&bar, report.counts(), started, options.for_);
-            let in_time = options.for_.is_none_or(|bound| started.elapsed() < bound);
-            let goes_on = in_time && !stopped.load(Ordering::Relaxed);
-            failure.is_none() && goes_on && failures(report.counts()) < FAILURES_MAX
         },
     );
-    bar.finish_and_clear();
-    if stopped.load(Ordering::Relaxed) {
-        note("stopped by a signal: the summary covers the schedules that have run");
+    let took = progress.finish();
+    let stop = stop?.filter(|_| report.counts().trials < work.len());
+    match stop {
+        Some(Stop::Signal) => {
+            note("stopped by a signal: the summary covers the schedules that have run");
+        }
+        Some(Stop::TooManyFailures) => note(&format!("stopped after {FAILURES_MAX} failures")),
+        Some(Stop::TimeLimit) | None => {}
     }
-    if failures(report.counts()) >= FAILURES_MAX {
-        note(&format!("stopped after {FAILURES_MAX} failures"));
-    }
-    match failure {
-        Some(error) => Err(error),
-        None => end(options, &suite, report, started.elapsed(), jobs),
-    }
+    // Without a seed range, the time limit is how the run is meant to end.
+    let is_timed = manifest.all_seeds == ENDLESS && manifest.named.schedules == named_count(&work);
+    manifest.stopped = stop.filter(|stop| !(is_timed && *stop == Stop::TimeLimit));
+    conclude(report, &manifest, took, options.json)
+}
+
+/// Runs schedules into the report and the manifest. After each, `observe` gets the counts and the
+/// text of a failure, and may stop the run.
+fn run_work(
+    engine: &(dyn Backend + Sync),
+    work: &Work,
+    manifest: &mut Manifest,
+    report: &mut Report,
+    observe: &mut dyn FnMut(Counts, Option<&str>) -> Option<Stop>,
+) -> Result<Option<Stop>, String> {
+    let mut stop = Ok(None);
+    run_all(
+        0..work.len(),
+        manifest.jobs,
+        |number| {
+            let schedule = work.schedule(number)?;
+            let result = tried(engine, &schedule);
+            Some((schedule, result))
+        },
+        |number, tried: Option<Tried>| {
+            let is_named = number < named_count(work);
+            let totals = if is_named {
+                &mut manifest.named
+            } else {
+                &mut manifest.generated
+            };
+            let added = tried.map_or(Ok(None), |tried| report.add_to(totals, &tried, is_named));
+            let counts = report.counts();
+            let is_printed = failures(counts) <= FAILURES_PRINTED_MAX;
+            stop = added.map(|text| observe(counts, text.as_deref().filter(|_| is_printed)));
+            stop == Ok(None)
+        },
+    );
+    stop
+}
+
+fn named_count(work: &Work) -> u64 {
+    work.named().len() as u64
+}
+
+/// Equal for two runs of one version if the same seeds mean the same work, wherever the files are.
+fn suite_hash(suite: &Suite, work: &Work) -> String {
+    let content = (&suite.profile, &suite.sometimes, work.named());
+    format!("{:016x}", fnv(&format!("{content:?}")))
 }
 
 /// The schedules to run. Prints the warnings for named schedules.
-fn work_of(options: &Options, suite: &Suite) -> Result<Work, String> {
+fn work_of(options: &Options, suite: &Suite, seeds: Range<u64>) -> Result<Work, String> {
     if let Some(what) = &options.sweep {
         return Ok(Work::of(swept(&schedule_of(what, suite)?)?));
     }
-    let work = Work::new(suite, seeds_of(options, suite)?)?;
+    let work = Work::new(suite, seeds)?;
     for schedule in work.named() {
         remark(&schedule.name, schedule);
     }
@@ -157,11 +226,13 @@ pub(super) fn stop_flag() -> Result<Arc<AtomicBool>, String> {
 }
 
 /// Writes the report and prints the summary.
-fn end(options: &Options, suite: &Suite, report: Report, took: Duration, jobs: usize) -> Outcome {
+pub(super) fn conclude(report: Report, manifest: &Manifest, took: Duration, json: bool) -> Outcome {
     let counts = report.counts();
-    let missing = never(suite, &report);
-    let line = summary(&report, took, jobs, &missing);
-    report.finish(&suite.name, took, &line, &missing)?;
+    let never = report.sometimes().never();
+    let missing: Vec<_> = never.filter(|point| manifest.requires(*point)).collect();
+    let mut line = summary(&report, took, manifest.jobs, &missing);
+    line["run"] = serde_json::json!(manifest);
+    report.finish(&manifest.suite, took, &line, &missing)?;
     note(&format!(
         "{} schedules, {} simulated seconds in {:.1} s ({} a second): {} violations, {} undecided, \
          {} errors",
@@ -180,7 +251,10 @@ fn end(options: &Options, suite: &Suite, report: Report, took: Duration, jobs: u
             point.sentence()
         ));
     }
-    if options.json || !std::io::stdout().is_terminal() {
+    if manifest.is_partial() {
+        note("this is one shard: `doyen-sim merge` joins the reports and checks their coverage");
+    }
+    if json || !std::io::stdout().is_terminal() {
         say_json(&line);
     }
     Ok(match counts {
@@ -189,16 +263,6 @@ fn end(options: &Options, suite: &Suite, report: Report, took: Duration, jobs: u
         counts if counts.undecided > 0 => Exit::Undecided,
         _ => Exit::Passed,
     })
-}
-
-/// The required coverage points that were never reached.
-fn never(suite: &Suite, report: &Report) -> Vec<CoveragePoint> {
-    let all = report.counts().trials >= FULL_COVERAGE_FROM;
-    let needed = |point: &CoveragePoint| match &suite.sometimes {
-        Some(things) => things.contains(point),
-        None => all,
-    };
-    report.sometimes().never().filter(needed).collect()
 }
 
 /// The number of schedules that are reported, including undecided ones.
@@ -214,20 +278,21 @@ fn time_limit(options: &Options, suite: &Suite) -> Result<Option<Duration>, Stri
     Ok(options.for_.or(of_suite))
 }
 
+/// The seeds of all shards together.
 fn seeds_of(options: &Options, suite: &Suite) -> Result<Range<u64>, String> {
+    if options.sweep.is_some() {
+        return Ok(0..0);
+    }
     let named = match (&options.seeds, &suite.seeds) {
         (Some(seeds), _) => Some(seeds.clone()),
         (None, Some(text)) => Some(parse_seeds(text)?),
         (None, None) => None,
     };
-    let all = match (named, options.for_) {
+    Ok(match (named, options.for_) {
         (Some(seeds), _) => seeds,
-        (None, Some(_)) => 0..u64::MAX / 2,
+        (None, Some(_)) => ENDLESS,
         (None, None) => SEEDS,
-    };
-    Ok(options
-        .shard
-        .map_or(all.clone(), |shard| shard_of(&all, shard)))
+    })
 }
 
 /// One thread for each core.
@@ -235,33 +300,55 @@ pub(super) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
 }
 
-fn progress_bar(work: &Work, options: &Options) -> ProgressBar {
-    let length = options
-        .for_
-        .map_or(work.len(), |bound| bound.as_secs().max(1));
-    let bar = ProgressBar::with_draw_target(Some(length), ProgressDrawTarget::stderr_with_hz(5));
-    let style = ProgressStyle::with_template("{wide_bar} {percent}% {msg}");
-    if let Ok(style) = style {
-        bar.set_style(style);
-    }
-    bar
+/// A progress bar on a terminal, and elsewhere a line now and then.
+struct Progress {
+    bar: ProgressBar,
+    started: Instant,
+    time_limit: Option<Duration>,
+    printed: Instant,
 }
 
-fn show(bar: &ProgressBar, counts: Counts, started: Instant, bound: Option<Duration>) {
-    let elapsed = started.elapsed();
-    bar.set_position(if bound.is_some() {
-        elapsed.as_secs()
-    } else {
-        counts.trials
-    });
-    let millis = u64::try_from(elapsed.as_millis())
-        .unwrap_or(u64::MAX)
-        .max(1);
-    let per_second = counts.trials.saturating_mul(1_000).checked_div(millis);
-    bar.set_message(format!(
-        "{} schedules, {}/s, {} failed",
-        counts.trials,
-        per_second.unwrap_or_default(),
-        failures(counts)
-    ));
+impl Progress {
+    fn new(work: &Work, time_limit: Option<Duration>) -> Self {
+        let length = time_limit.map_or(work.len(), |limit| limit.as_secs().max(1));
+        let target = ProgressDrawTarget::stderr_with_hz(5);
+        let bar = ProgressBar::with_draw_target(Some(length), target);
+        if let Ok(style) = ProgressStyle::with_template("{wide_bar} {percent}% {msg}") {
+            bar.set_style(style);
+        }
+        Self {
+            bar,
+            started: Instant::now(),
+            time_limit,
+            printed: Instant::now(),
+        }
+    }
+
+    fn show(&mut self, counts: Counts, failure: Option<&str>) {
+        if let Some(text) = failure {
+            self.bar.suspend(|| note(text));
+        }
+        let elapsed = self.started.elapsed();
+        let position = self.time_limit.map_or(counts.trials, |_| elapsed.as_secs());
+        let per_second = u128::from(counts.trials) * 1_000 / elapsed.as_millis().max(1);
+        let (schedules, failed) = (counts.trials, failures(counts));
+        let message = format!("{schedules} schedules, {per_second}/s, {failed} failed");
+        if self.bar.is_hidden() && self.printed.elapsed() >= PROGRESS_INTERVAL {
+            self.printed = Instant::now();
+            note(&message);
+        }
+        self.bar.set_position(position);
+        self.bar.set_message(message);
+    }
+
+    fn is_time_up(&self) -> bool {
+        let elapsed = self.started.elapsed();
+        self.time_limit.is_some_and(|limit| elapsed >= limit)
+    }
+
+    /// Removes the bar, and returns how long the run took.
+    fn finish(self) -> Duration {
+        self.bar.finish_and_clear();
+        self.started.elapsed()
+    }
 }

@@ -8,10 +8,12 @@ use crate::run::suite::Suite;
 use crate::schedule::generate::profile::Between;
 use crate::schedule::model::{At, Setting, StoreProfile};
 use crate::schedule::names::{self, SETTINGS};
-use crate::schedule::settings::{self, SETTING_NUMBER_MAX, SETTING_TIME_MAX};
-use doyen_core::config::Config;
+use crate::schedule::settings::{
+    self, QUORUM_SIZE, SETTING_NUMBER_MAX, SETTING_TIME_MAX, STRATEGY,
+};
+use doyen_core::config::{Config, Strategy};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -153,6 +155,18 @@ impl SiteConfig {
         suite.sometimes.get_or_insert_default();
     }
 
+    /// What a report records.
+    pub(super) fn values(&self) -> Map<String, Value> {
+        let cluster = [
+            ("servers", json!(self.servers)),
+            ("store", json!(self.store)),
+        ];
+        let settings = self.settings.iter();
+        let settings = settings.map(|(name, value)| (SETTINGS.clear(name), json!(value)));
+        let all = cluster.into_iter().chain(settings);
+        all.map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
     fn describe(&self, store: &str) -> String {
         let servers = match self.servers {
             1 => "1 server".to_owned(),
@@ -172,13 +186,17 @@ impl SiteConfig {
 
 fn is_default(name: &str, value: &Setting) -> bool {
     let default = Config::new(Vec::new());
-    // A schedule cannot say "no queue" except by leaving the setting out.
-    if name == "queued-per-context" {
-        return *value == Setting::Number(default.limits.queued_per_context.into());
+    match name {
+        // A schedule cannot say "no queue" except by leaving the setting out.
+        "queued-per-context" => *value == Setting::Number(default.limits.queued_per_context.into()),
+        STRATEGY => *value == Setting::Word(Strategy::default().name().to_owned()),
+        QUORUM_SIZE => false,
+        _ => {
+            let mut config = default.clone();
+            let setting = BTreeMap::from([(name.to_owned(), value.clone())]);
+            settings::apply(&mut config, &setting).is_ok() && config == default
+        }
     }
-    let mut config = default.clone();
-    let setting = BTreeMap::from([(name.to_owned(), value.clone())]);
-    settings::apply(&mut config, &setting).is_ok() && config == default
 }
 
 /// The nearest value that a schedule can hold. No run is long or busy enough to tell them apart.

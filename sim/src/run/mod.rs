@@ -1,5 +1,7 @@
 //! Running schedules: one [`trial`], a [`suite`] of many on several threads, and their [`report`].
 
+pub(crate) mod failure;
+pub(crate) mod manifest;
 pub mod report;
 pub mod runner;
 pub mod suite;

@@ -1,5 +1,7 @@
-//! What came of many trials: counted, written to a folder, summed up in one line.
+//! The report of many trials: their counts, the failing schedules, JUnit and a JSON summary.
 
+use super::failure::{Failure, FailureKind, portable_command};
+use super::manifest::Totals;
 use super::suite::write_schedule;
 use super::trial::Trial;
 use crate::backend::Backend;
@@ -137,13 +139,12 @@ pub struct Counts {
 pub struct Report {
     engine: &'static str,
     folder: Option<PathBuf>,
-    failures: PathBuf,
-    /// The names of the failures there.
+    failures_folder: PathBuf,
+    /// The names of the files there, in lower case: a report may be copied to any file system.
     kept: BTreeSet<String>,
+    failures: Vec<Failure>,
     counts: Counts,
     sometimes: Counters,
-    cases: Vec<TestCase>,
-    passed_in_case: u64,
 }
 
 impl Report {
@@ -161,12 +162,11 @@ impl Report {
         Ok(Self {
             engine,
             folder,
-            failures: inner.unwrap_or_else(|| PathBuf::from(FAILURES)),
+            failures_folder: inner.unwrap_or_else(|| PathBuf::from(FAILURES)),
             kept: BTreeSet::new(),
             counts: Counts::default(),
             sometimes: Counters::default(),
-            cases: Vec::new(),
-            passed_in_case: 0,
+            failures: Vec::new(),
         })
     }
 
@@ -186,74 +186,102 @@ impl Report {
     ///
     /// # Errors
     /// The schedule of a failure cannot be kept.
-    pub fn add(&mut self, (schedule, result): &Tried) -> Result<Option<String>, String> {
-        self.counts.trials = self.counts.trials.saturating_add(1);
-        if let Ok(trial) = result {
-            self.counts.events = self.counts.events.saturating_add(trial.events);
-            self.counts.simulated = self.counts.simulated.saturating_add(trial.simulated);
-            self.sometimes.merge(&trial.sometimes);
-        }
-        let (word, kind, why) = match standing(schedule, result) {
-            Standing::AsExpected => {
-                self.passed();
-                return Ok(None);
-            }
-            Standing::Failed(why) => {
-                self.counts.violations = self.counts.violations.saturating_add(1);
-                ("VIOLATION", NonSuccessKind::Failure, why)
-            }
-            Standing::Undecided(why) => {
-                self.counts.undecided = self.counts.undecided.saturating_add(1);
-                ("undecided", NonSuccessKind::Error, why)
-            }
-            Standing::Fault(why) => {
-                self.counts.faults = self.counts.faults.saturating_add(1);
-                ("FAULT", NonSuccessKind::Error, why)
-            }
+    pub fn add(&mut self, tried: &Tried) -> Result<Option<String>, String> {
+        self.add_to(&mut Totals::default(), tried, false)
+    }
+
+    /// The same, and adds it to `totals` too.
+    pub(crate) fn add_to(
+        &mut self,
+        totals: &mut Totals,
+        tried: &Tried,
+        is_named: bool,
+    ) -> Result<Option<String>, String> {
+        let (schedule, result) = tried;
+        let standing = standing(schedule, result);
+        let own = Totals::of(tried, &standing);
+        self.count(&own);
+        totals.add(&own);
+        let Some((kind, message)) = FailureKind::of(standing) else {
+            return Ok(None);
         };
-        let replay = self.keep(schedule)?;
-        let mut status = TestCaseStatus::non_success(kind);
-        status
-            .set_message(why.clone())
-            .set_description(replay.clone());
-        self.cases
-            .push(TestCase::new(schedule.name.clone(), status));
-        let engine = self.engine;
-        Ok(Some(format!(
-            "{word} {}: {why}\n  again: {} replay --engine {engine} {replay}",
-            schedule.name,
-            program()
-        )))
+        let failure = Failure {
+            name: schedule.name.clone(),
+            named: is_named,
+            kind,
+            message,
+            file: String::new(),
+            replay: String::new(),
+        };
+        self.keep(failure, schedule).map(Some)
     }
 
-    fn passed(&mut self) {
-        self.passed_in_case = self.passed_in_case.saturating_add(1);
-        if self.passed_in_case == TRIALS_PER_CASE {
-            self.close_case();
+    /// Counts trials. Their failures are added by [`Self::keep`].
+    pub(crate) fn count(&mut self, totals: &Totals) {
+        let counts = &mut self.counts;
+        counts.trials = counts.trials.saturating_add(totals.schedules);
+        counts.violations = counts.violations.saturating_add(totals.violations);
+        counts.undecided = counts.undecided.saturating_add(totals.undecided);
+        counts.faults = counts.faults.saturating_add(totals.errors);
+        counts.events = counts.events.saturating_add(totals.events);
+        counts.simulated = counts.simulated.saturating_add(totals.simulated);
+        for (point, times) in &totals.counters {
+            self.sometimes.add(*point, *times);
         }
     }
 
-    fn close_case(&mut self) {
-        if self.passed_in_case > 0 {
-            let name = format!("{} schedules that passed", self.passed_in_case);
-            let case = TestCase::new(name, TestCaseStatus::success());
-            self.cases.push(case);
-            self.passed_in_case = 0;
-        }
+    /// Saves a failing schedule, and lists the failure with that file. Returns the text to print.
+    pub(crate) fn keep(
+        &mut self,
+        mut failure: Failure,
+        schedule: &Schedule,
+    ) -> Result<String, String> {
+        make(&self.failures_folder)?;
+        let name = self.unused_file_name(&schedule.name);
+        let file = self.failures_folder.join(&name);
+        write_schedule(&file, schedule)?;
+        failure.file = match self.folder {
+            Some(_) => format!("failures/{name}"),
+            None => format!("{FAILURES}/{name}"),
+        };
+        failure.replay = portable_command(self.engine, &failure.file);
+        let text = failure.describe(self.engine, &file);
+        self.failures.push(failure);
+        Ok(text)
     }
 
-    /// Keeps a schedule that failed; what to call it in a replay. Several may have one name.
-    fn keep(&mut self, schedule: &Schedule) -> Result<String, String> {
-        make(&self.failures)?;
-        let first = plain(&schedule.name);
+    /// Several schedules may have one name. No file is hidden: uploads of artifacts skip those.
+    fn unused_file_name(&mut self, schedule: &str) -> String {
+        let mut first = plain(schedule);
+        if first.is_empty() || first.starts_with('.') {
+            first.insert(0, '_');
+        }
         let (mut name, mut number) = (first.clone(), 1_u32);
-        while !self.kept.insert(name.clone()) {
+        while !self.kept.insert(name.to_lowercase()) {
             number = number.saturating_add(1);
             name = format!("{first}-{number}");
         }
-        let file = self.failures.join(format!("{name}.toml"));
-        write_schedule(&file, schedule)?;
-        Ok(file.display().to_string())
+        format!("{name}.toml")
+    }
+
+    fn test_cases(&self, never: &[CoveragePoint]) -> Vec<TestCase> {
+        let mut cases: Vec<_> = self.failures.iter().map(Failure::test_case).collect();
+        let mut passed = self.counts.trials.saturating_sub(cases.len() as u64);
+        while passed > 0 {
+            let group = passed.min(TRIALS_PER_CASE);
+            let name = format!("{group} schedules that passed");
+            cases.push(TestCase::new(name, TestCaseStatus::success()));
+            passed -= group;
+        }
+        for point in never {
+            let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
+            status.set_message(format!(
+                "never happened in this suite: {}",
+                point.sentence()
+            ));
+            cases.push(TestCase::new(point.word(), status));
+        }
+        cases
     }
 
     /// Writes `junit.xml` and `summary.json`. What should have happened and never did fails there, too.
@@ -261,27 +289,18 @@ impl Report {
     /// # Errors
     /// They cannot be written.
     pub fn finish(
-        mut self,
+        self,
         suite: &str,
         took: Duration,
         summary: &Value,
         never: &[CoveragePoint],
     ) -> Result<(), String> {
-        self.close_case();
-        for thing in never {
-            let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-            status.set_message(format!(
-                "never happened in this suite: {}",
-                thing.sentence()
-            ));
-            self.cases.push(TestCase::new(thing.word(), status));
-        }
         let Some(folder) = &self.folder else {
             return Ok(());
         };
         let mut cases = TestSuite::new(format!("{suite} ({})", self.engine));
         cases.set_time(took);
-        cases.add_test_cases(self.cases);
+        cases.add_test_cases(self.test_cases(never));
         let mut junit = quick_junit::Report::new("doyen-sim");
         junit.set_time(took).add_test_suite(cases);
         let text = junit
@@ -298,12 +317,6 @@ fn make(folder: &Path) -> Result<(), String> {
         let folder = folder.display();
         format!("{folder}, where failures are kept: {error}; name another folder with --report")
     })
-}
-
-/// What this program was called by, so that a line can be pasted.
-fn program() -> String {
-    let called = std::env::args().next();
-    called.unwrap_or_else(|| "doyen-sim".to_owned())
 }
 
 /// The last line of `run`, for programs. Its field names are stable.
@@ -327,6 +340,7 @@ pub fn summary(report: &Report, took: Duration, jobs: usize, never: &[CoveragePo
         "simulated_seconds": counts.simulated.as_secs(),
         "sometimes": counted(report.sometimes()),
         "never": never.iter().map(|thing| thing.word()).collect::<Vec<_>>(),
+        "failures": report.failures,
     })
 }
 

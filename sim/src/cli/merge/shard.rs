@@ -1,0 +1,95 @@
+//! Reads the report of one shard.
+
+use crate::run::failure::Failure;
+use crate::run::manifest::{Manifest, version};
+use crate::run::suite::read_schedule;
+use crate::schedule::format::text_file::read_text;
+use crate::schedule::model::Schedule;
+use serde::Deserialize;
+use serde_json::Value;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const BACKENDS: [&str; 2] = ["direct", "madsim"];
+const DAMAGED: &str = "copy the shard's folder again, or run the shard again";
+
+/// A complete report of this version.
+pub(super) struct Shard {
+    pub(super) folder: PathBuf,
+    pub(super) backend: &'static str,
+    pub(super) took: Duration,
+    pub(super) run: Manifest,
+    pub(super) failures: Vec<(Failure, Schedule)>,
+}
+
+/// The part of `summary.json` that is read here.
+#[derive(Deserialize)]
+struct Summary {
+    engine: String,
+    seconds: f64,
+    run: Manifest,
+    failures: Vec<Failure>,
+}
+
+impl Shard {
+    /// The error is worded to follow the folder's name.
+    pub(super) fn read(folder: &Path) -> Result<Self, String> {
+        let summary = read_summary(folder)?;
+        let backend = BACKENDS.into_iter().find(|name| *name == summary.engine);
+        let unknown = || format!("the backend `{}` is not known; {DAMAGED}", summary.engine);
+        let backend = backend.ok_or_else(unknown)?;
+        let mut failures = Vec::new();
+        for failure in summary.failures {
+            // A report names only files in its own folder.
+            let name = Path::new(&failure.file).file_name().unwrap_or_default();
+            let schedule = read_schedule(&folder.join("failures").join(name))
+                .map_err(|error| format!("a failing schedule is lost: {error}; {DAMAGED}"))?;
+            failures.push((failure, schedule));
+        }
+        Ok(Self {
+            folder: folder.to_owned(),
+            backend,
+            took: Duration::try_from_secs_f64(summary.seconds).unwrap_or_default(),
+            run: summary.run,
+            failures,
+        })
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.folder.display())?;
+        match self.run.shard {
+            Some((index, count)) => write!(f, " (shard {index}/{count})"),
+            None => Ok(()),
+        }
+    }
+}
+
+fn read_summary(folder: &Path) -> Result<Summary, String> {
+    if !folder.is_dir() {
+        return Err("no such folder: name the folders that `run --report` wrote".to_owned());
+    }
+    let file = folder.join("summary.json");
+    if !file.exists() {
+        let cause = if folder.join("failures").is_dir() {
+            "the shard was killed or is still running; run it again, or wait for it"
+        } else {
+            "name each folder that `run --report` wrote, e.g. reports/*"
+        };
+        return Err(format!("no summary.json: {cause}"));
+    }
+    let damaged = |error: serde_json::Error| format!("summary.json is damaged: {error}; {DAMAGED}");
+    let summary: Value = serde_json::from_str(&read_text(&file)?).map_err(damaged)?;
+    // First, since another version may have other fields and counters.
+    let (theirs, ours) = (summary.pointer("/run/version"), version());
+    if theirs.and_then(Value::as_str) != Some(&ours) {
+        let theirs = theirs.and_then(Value::as_str).unwrap_or("without `merge`");
+        return Err(format!(
+            "written by another version, {theirs}, and this is {ours}: run and merge all shards \
+             with one version of doyen-sim"
+        ));
+    }
+    serde_json::from_value(summary).map_err(damaged)
+}
