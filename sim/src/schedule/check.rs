@@ -1,9 +1,9 @@
 //! Validates a schedule. Every limit has a name here.
 
+use super::coverage_point::CoveragePoint;
 use super::model::{Act, Ask, At, FORMAT, Fault, FaultKind, Request, Schedule, Target, Topology};
 pub use super::path::{Path, Step};
 use super::settings;
-use crate::coverage::CoveragePoint;
 use std::collections::BTreeSet;
 use std::fmt;
 

@@ -5,6 +5,7 @@
 //! replayed.
 
 pub mod check;
+pub(crate) mod coverage_point;
 pub mod crash_point;
 pub mod fairness;
 mod fault;

@@ -1,7 +1,7 @@
 //! The schedule as data. Unknown fields of later versions are kept in `rest`.
 
+use super::coverage_point::CoveragePoint;
 use super::{names, tagged};
-use crate::coverage::CoveragePoint;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 

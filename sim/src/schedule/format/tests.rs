@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use super::{read, rules_mismatch, write};
-use crate::coverage::CoveragePoint;
+use crate::schedule::coverage_point::CoveragePoint;
 use crate::schedule::model::{RULES, Schedule, Server};
 use crate::schedule::names::FAULTS;
 
