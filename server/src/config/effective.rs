@@ -4,31 +4,34 @@
 //! and values are those of a schedule's `settings`. They include no address, path or secret.
 
 use super::settings::{Settings, StoreKind};
-use doyen_core::config::{Config, Times};
+use doyen_core::config::{Times, ValidConfig};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
 /// The number of servers, the kind of store, and every setting of core that a file can change.
 pub(crate) fn effective(settings: &Settings) -> Value {
-    let config = settings.core.get();
+    let config = &settings.core;
     let store = match settings.store {
         StoreKind::Embedded => "embedded",
         StoreKind::ZooKeeper(_) => "zookeeper",
         StoreKind::Postgres(_) => "postgres",
     };
-    let mut values = times(&config.times);
+    let mut values = times(config.times());
     values.extend(others(config).map(|(name, value)| (name.to_owned(), value)));
-    json!({ "servers": config.seeds.len(), "store": store, "settings": values })
+    json!({ "servers": config.get().seeds.len(), "store": store, "settings": values })
 }
 
-fn others(config: &Config) -> impl Iterator<Item = (&'static str, Value)> {
-    let limits = &config.limits;
+fn others(config: &ValidConfig) -> impl Iterator<Item = (&'static str, Value)> {
+    let (limits, strategy) = (config.limits(), config.strategy());
+    let quorum_size = strategy.quorum_size();
     [
-        ("down-if-alone", json!(config.down_if_alone)),
+        ("strategy", json!(strategy.name())),
+        ("down-if-alone", json!(config.get().down_if_alone)),
         ("jobs-per-context", json!(limits.jobs_per_context)),
         ("queued-per-context", json!(limits.queued_per_context)),
     ]
     .into_iter()
+    .chain(quorum_size.map(|size| ("quorum-size", json!(size))))
 }
 
 fn times(times: &Times) -> Map<String, Value> {
