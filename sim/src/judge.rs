@@ -7,7 +7,7 @@ use crate::oracle::support::names::Names;
 use crate::oracle::support::{kinds, liveness, report};
 use crate::oracle::{self, Oracles, Violation};
 use crate::schedule::model::Schedule;
-use crate::trace::seen::{Phase, Seen, Sink};
+use crate::trace::seen::{NodeId, Phase, Seen, Sink};
 use crate::trace::trail::Gossips;
 use doyen_core::config::Config;
 use doyen_core::time::Time;
@@ -173,5 +173,11 @@ impl Sink for Judge<'_> {
         let healed = matches!(self.facts.phase.0, Phase::Converge | Phase::Final);
         self.violation.is_some()
             || (healed && self.oracles.each().all(|oracle| oracle.is_settled()))
+    }
+
+    fn connectivity(&mut self, at: Time, reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.connectivity(at, reaches);
+        }
     }
 }

@@ -256,6 +256,10 @@ pub trait Sink {
     /// Whether everything has converged after the faults, so that the run may end early. Called
     /// after each `Seen::Views` of the last phases.
     fn is_settled(&self) -> bool;
+
+    /// A fault changed what can be reached. `reaches` says whether a node's packets get to another
+    /// node or, for `None`, whether it can use the store. This is not part of the trace.
+    fn connectivity(&mut self, _at: Time, _reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {}
 }
 
 impl<T: Sink + ?Sized> Sink for &mut T {
@@ -265,5 +269,9 @@ impl<T: Sink + ?Sized> Sink for &mut T {
 
     fn is_settled(&self) -> bool {
         (**self).is_settled()
+    }
+
+    fn connectivity(&mut self, at: Time, reaches: &dyn Fn(NodeId, Option<NodeId>) -> bool) {
+        (**self).connectivity(at, reaches);
     }
 }

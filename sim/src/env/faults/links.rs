@@ -3,7 +3,7 @@
 use super::Undo;
 use crate::env::Env;
 use crate::env::executor::{Executor, PathChange};
-use crate::env::paths::{Quality, Side};
+use crate::env::paths::{Path, Quality, Side};
 use crate::schedule::model::Target;
 use crate::trace::seen::{NodeId, Sink};
 use std::collections::BTreeSet;
@@ -17,6 +17,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
             PathChange::Repaired => self.resume_store_sessions(),
             PathChange::Quality => {}
         }
+        self.report_connectivity();
+    }
+
+    /// Tells the sink which links work now, and who reaches the store.
+    pub(super) fn report_connectivity(&mut self) {
+        let ids = self.nodes.ids();
+        let with_store: BTreeSet<NodeId> = ids.filter(|id| self.store_is_open(*id)).collect();
+        let paths = &self.paths;
+        self.sink.connectivity(self.now, &|from, to| match to {
+            Some(to) => paths.path(Side::of(from), Side::of(to)) == Path::Open,
+            None => with_store.contains(&from),
+        });
     }
 
     /// Blocks these one-way paths until the fault ends.

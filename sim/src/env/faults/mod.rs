@@ -381,6 +381,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.undo_later(number, Undo::Store);
         self.store.begin(number, nodes, fault);
         self.note_store_outages();
+        self.report_connectivity();
     }
 
     /// Loses a store call on its way there; `false` if the output is not a store call.
