@@ -33,7 +33,7 @@ use crate::schedule::model::Schedule;
 use std::time::Duration;
 
 pub(crate) use log::Log;
-pub(crate) use settings::ignored;
+pub(crate) use settings::{COUNTERPARTS, ignored};
 
 /// A finished run of the baseline.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 const DRIVERS_MAX: usize = 200;
 
 /// The settings that [`Settings::of`] reads.
-const COUNTERPARTS: [&str; 7] = [
+pub(crate) const COUNTERPARTS: [&str; 7] = [
     "stable-after",
     "down-if-alone",
     "detection",

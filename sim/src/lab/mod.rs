@@ -1,4 +1,26 @@
 //! Measures of availability, and experiments that compare them.
+//!
+//! A [`variant`] runs a schedule and yields a [`timeline`], from which the [`measures`] are
+//! computed. A [`comparison`] sums them up over many [`scenarios`]; an [`exploration`] classifies
+//! them for every reachability [`graph`].
 
+pub(crate) mod chart;
+pub(crate) mod comparison;
+pub(crate) mod exploration;
+pub(crate) mod graph;
 pub(crate) mod measures;
+pub(crate) mod observer;
+pub(crate) mod scenarios;
+mod statistics;
 pub(crate) mod timeline;
+pub(crate) mod variant;
+
+use comfy_table::{Table, presets};
+
+/// A table in Markdown, which reads well in a terminal and can be pasted into a page.
+fn table(header: Vec<String>, rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let mut table = Table::new();
+    table.load_preset(presets::ASCII_MARKDOWN);
+    table.set_header(header).add_rows(rows);
+    table.to_string()
+}

@@ -89,3 +89,31 @@ impl Timeline {
         self.changes.push((at, change));
     }
 }
+
+impl Change {
+    /// The change in words, with the names of a schedule's servers.
+    pub(crate) fn describe(self, schedule: &Schedule) -> String {
+        let name = |server: ServerIndex| &schedule.servers[server].name;
+        let (server, what) = match self {
+            Self::Started(server) => (server, "starts"),
+            Self::Stopped(server, Exit::Downed) => (server, "stops because it was downed"),
+            Self::Stopped(server, Exit::Other) => (server, "stops"),
+            Self::Paused(server, true) => (server, "is paused"),
+            Self::Paused(server, false) => (server, "resumes"),
+            Self::Joined(server) => (server, "becomes a member"),
+            Self::Downed(server) => (server, "is downed"),
+            Self::Believes(server, Singleton::NotHeld) => (server, "gives up the singleton"),
+            Self::Believes(server, Singleton::Starting) => (server, "takes the singleton"),
+            Self::Believes(server, Singleton::Serving) => (server, "serves as the singleton"),
+            Self::Fenced(Some(server)) => (server, "is the only holder that the store accepts"),
+            Self::Fenced(None) => return "the store accepts no running holder".to_owned(),
+            Self::Store(server, true) => (server, "reaches the store again"),
+            Self::Store(server, false) => (server, "loses the store"),
+            Self::Link { from, to, works } => {
+                let what = if works { "works again" } else { "breaks" };
+                return format!("the link from {} to {} {what}", name(from), name(to));
+            }
+        };
+        format!("{} {what}", name(server))
+    }
+}

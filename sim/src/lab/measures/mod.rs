@@ -79,6 +79,34 @@ impl Measures {
     }
 }
 
+/// The state of the cluster at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Snapshot {
+    /// Some server serves context operations.
+    pub(crate) serves: bool,
+    /// Every link between two members works.
+    pub(crate) connected: bool,
+    /// Every server is a member, and exactly one holds the singleton and serves.
+    pub(crate) whole: bool,
+}
+
+impl Snapshot {
+    /// The state just before the changes of this time.
+    pub(crate) fn before(timeline: &Timeline, time: Time) -> Self {
+        let mut cluster = Cluster::new(timeline.servers);
+        for (_, change) in timeline.changes.iter().take_while(|(at, _)| *at < time) {
+            cluster.apply(*change);
+        }
+        let is_member = |server: &ServerIndex| cluster.processes[*server].is_member();
+        let mut broken = cluster.broken_links.iter();
+        Self {
+            serves: cluster.count(|server| cluster.serves(server)) > 0,
+            connected: !broken.any(|(from, to)| is_member(from) && is_member(to)),
+            whole: cluster.is_whole(),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Running {
     #[default]
@@ -229,3 +257,6 @@ impl Cluster {
         with.max(self.largest_group(others))
     }
 }
+
+#[cfg(test)]
+mod tests;
