@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 const PROBLEMS_SHOWN_MAX: usize = 10;
 
 #[derive(Args, Clone, Debug)]
+#[group(skip)]
 pub(in crate::cli) struct Options {
     /// A variant to run; repeat it for more. Default: the three strategies and `classic`.
     ///
