@@ -92,12 +92,21 @@ async fn running_servers_are_asked_and_their_seed_lists_compared() {
         .has("cluster-port", "ok", "in use by this server")
         .has("peer", "ok", "accepts connections")
         .has("seeds", "ok", &format!("{other} has the same"))
+        .has("strategy", "ok", "resolved by keep-oldest")
+        .has("strategy", "ok", &format!("{other} has the same"))
         .has("clock", "ok", &other)
         .has("store", "ok", "responds");
     let [first, second] = [0, 1].map(|index| cluster.server(index).address());
     let reversed = format!("spark.jobserver.ha.masters=[\"{second}\",\"{first}\"]");
     let differs = format!("{other} runs with [{first}, {second}]");
-    Report::of(&cluster, &["--url", &other], &[&reversed]).has("seeds", "fail", &differs);
+    let majority = "akka.cluster.split-brain-resolver.active-strategy=keep-majority";
+    Report::of(&cluster, &["--url", &other], &[&reversed, majority])
+        .has("seeds", "fail", &differs)
+        .has(
+            "strategy",
+            "warn",
+            &format!("{other} runs with keep-oldest"),
+        );
     let taken = format!("spark.jobserver.port={}", cluster.server(1).http);
     Report::of(&cluster, &[], &[&taken]).has("http-port", "fail", &second);
     stop_clean(cluster, &[]).await;

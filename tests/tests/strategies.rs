@@ -1,1 +1,92 @@
-//! Split-brain strategies on real servers.
+//! Split-brain strategies on real servers: partitions after which keep-oldest would keep the other side.
+
+use doyen_tests::cluster::Options;
+use doyen_tests::fixtures::SOON;
+use doyen_tests::hosts::Way;
+use doyen_tests::http::{Call, Client};
+use doyen_tests::program::{find_doyen, is_full};
+use doyen_tests::site::Site;
+use doyen_tests::{hosts, services};
+use serde_json::{Value, json};
+
+/// Short times, but a long head start for the preferred side: the machine may be busy.
+const TIMES: &str = "custom-downing.stable-after = 6s\n\
+                     doyen.times { unreachable-after = 2s, downing-delay = 20s }";
+
+/// Servers on hosts of their own, in the order of their addresses.
+async fn site(servers: usize, resolver: &str) -> Option<Site> {
+    if services::java().is_none() || hosts::network(1).is_none() {
+        eprintln!("SKIPPED: a site needs Java and network namespaces");
+        return None;
+    }
+    let mut options = Options::new(find_doyen(), servers);
+    options.extra = format!("{TIMES}\nakka.cluster.split-brain-resolver {{ {resolver} }}");
+    Some(Site::start(options, 1, false).await.unwrap())
+}
+
+async fn get(site: &Site, server: usize, path: &str) -> doyen_tests::http::Reply {
+    let client = Client::new(site.cluster.server(server).http_address());
+    client.call(Call::get(path)).await.unwrap()
+}
+
+/// The index of the oldest member.
+async fn oldest(site: &Site) -> usize {
+    let members = site.cluster.state(0).await.unwrap().members;
+    let is_oldest = |index: &usize| site.cluster.server(*index).address() == members[0].address;
+    (0..site.cluster.len()).find(is_oldest).unwrap()
+}
+
+/// Partitions the servers, sees the `losers` downed and the `winners` go on, and heals.
+async fn partition(site: &mut Site, losers: &[usize], winners: &[usize]) {
+    for loser in losers {
+        for winner in winners {
+            site.network.between(*loser, *winner, Way::Cut).unwrap();
+        }
+    }
+    for loser in losers {
+        let status = site.cluster.reap(*loser, SOON).await.unwrap();
+        assert_eq!(status.code(), Some(75), "server {loser} is downed");
+    }
+    site.cluster.wait_up(winners).await.unwrap();
+    assert_eq!(site.double_holders().unwrap(), [""; 0]);
+    site.network.heal().unwrap();
+    for loser in losers {
+        site.cluster.start_server(*loser).unwrap();
+    }
+    let all = [losers, winners].concat();
+    site.cluster.wait_up(&all).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_servers_keep_majority_keeps_the_lower_address_and_downs_the_oldest() {
+    let Some(mut site) = site(2, "active-strategy = keep-majority").await else {
+        return;
+    };
+    site.cluster.stop(0).await.unwrap();
+    site.cluster.start_server(0).unwrap();
+    site.cluster.wait_up(&[0, 1]).await.unwrap();
+    assert_eq!(oldest(&site).await, 1);
+    let shown = get(&site, 0, "/cluster").await.json();
+    assert_eq!(shown["strategy"], "keep-majority");
+    assert_eq!(shown["quorum_size"], Value::Null);
+    partition(&mut site, &[1], &[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_servers_with_a_quorum_down_the_oldest_and_its_neighbour() {
+    if !is_full() {
+        return;
+    }
+    let resolver = "active-strategy = static-quorum, static-quorum.quorum-size = 3";
+    let Some(mut site) = site(5, resolver).await else {
+        return;
+    };
+    assert_eq!(
+        get(&site, 0, "/cluster").await.json()["quorum_size"],
+        json!(3)
+    );
+    let mut servers: Vec<usize> = (0..5).collect();
+    servers.rotate_left(oldest(&site).await);
+    let (losers, winners) = servers.split_at(2);
+    partition(&mut site, losers, winners).await;
+}

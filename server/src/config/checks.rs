@@ -203,26 +203,6 @@ pub(super) fn features(context: &mut Context<'_>) {
         let message = "arbitration by gossip is not supported yet: set store";
         context.refuse("doyen.arbitration", message);
     }
-    let key = "akka.cluster.downing-provider-class";
-    let class = values.maybe_text(key);
-    if let Some(class) = class.filter(|class| class != "akka.downing.KeepOldestDowningProvider") {
-        let message = format!(
-            "`{class}` is not known: akka.downing.KeepOldestDowningProvider, or nothing, which \
-             means the same"
-        );
-        context.refuse(key, message);
-    }
-    let key = "akka.cluster.auto-down-unreachable-after";
-    if values.maybe_time(key).is_some() {
-        context.note(
-            key,
-            "ignored: the keep-oldest resolver always handles a split brain",
-        );
-    }
-    let key = "custom-downing.oldest-auto-downing.preferred-oldest-member-role";
-    if !["supervisor", ""].contains(&values.text(key).as_str()) {
-        context.note(key, "ignored: only servers count for keep-oldest");
-    }
     let contexts = values.json("spark.contexts");
     for (name, settings) in contexts.as_object().into_iter().flatten() {
         if !name.starts_with(char::is_alphabetic) {

@@ -3,7 +3,7 @@
 use super::checks::{self, Context};
 use super::context_defaults::{self, PYTHON, object};
 use super::fault::{Fault, Sources};
-use super::features::Features;
+use super::features::{Features, downing};
 use super::hocon::parse_file;
 use super::report::{ConfigErrors, Problem, Report};
 use super::stores;
@@ -260,6 +260,7 @@ fn inspect_given(
     }
     protection::check(&document, &mut report);
     spray::rename(&mut document, &mut report);
+    downing::rename(&mut document, &mut report);
     let values = Values::read(Some(&document), &mut report);
     let settings = build(&values, file, overrides, scope, &mut report).map(|mut settings| {
         settings.environment = document.environment;
@@ -300,6 +301,7 @@ fn build(
     checks::http(&mut context, &http, &cluster);
     let (store, binaries) = stores::stores(&mut context, &cluster);
     checks::features(&mut context);
+    let strategy = downing::read(&mut context, cluster.seeds.len());
     let features = Features::read(&mut context);
     if scope == Scope::Server {
         features.verify(&mut context);
@@ -334,7 +336,7 @@ fn build(
         engine: values.text("doyen.engine"),
         python: context_defaults::python(values),
         token_file,
-        core,
+        core: core.with_strategy(strategy),
         sources: values.sources(),
     })
 }

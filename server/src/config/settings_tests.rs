@@ -267,14 +267,14 @@ fn what_would_be_wrong_to_go_on_without_is_refused() {
     bad(
         "akka.http.server.ssl-encryption = on\naccess-control.provider = \
          org.example.Own\ndoyen.arbitration = gossip\n\
-         akka.cluster.downing-provider-class = akka.cluster.sbr.SplitBrainResolverProvider\n\
+         akka.cluster.downing-provider-class = org.example.AutoDowning\n\
          doyen.store = postgres",
         &[
             "doyen.postgres.url: expected postgres://USER@HOST/DATABASE",
             "site.conf:3:21: doyen.arbitration: arbitration by gossip is not supported yet: set store",
             "site.conf:4:39: akka.cluster.downing-provider-class: \
-             `akka.cluster.sbr.SplitBrainResolverProvider` is not known: \
-             akka.downing.KeepOldestDowningProvider, or nothing, which means the same",
+             `org.example.AutoDowning` is not known: expected akka.downing.KeepOldestDowningProvider, \
+             akka.cluster.sbr.SplitBrainResolverProvider, or nothing",
             "site.conf:2:27: access-control.provider: `org.example.Own` is not supported: expected \
              spark.jobserver.auth.ShiroAccessControl or spark.jobserver.auth.KeycloakAccessControl",
             "site.conf:1:35: akka.http.server.ssl-encryption: TLS needs both doyen.tls.certificate-file and \

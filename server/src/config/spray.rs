@@ -20,24 +20,29 @@ pub(super) fn rename(document: &mut Document, report: &mut Report) {
             format!("spray.can.server.{key}"),
             format!("akka.http.server.{key}"),
         );
-        let old_path: Vec<&str> = old.split('.').collect();
-        let new_path: Vec<&str> = new.split('.').collect();
-        let root = &mut document.root;
-        let (Some(value), None) = (root.get(&old_path).cloned(), root.get(&new_path)) else {
-            continue;
-        };
-        let place = document.sources.place(value.origin);
-        let Some((fields, name)) = parent(root, &new_path) else {
-            continue;
-        };
-        fields.insert(name.to_owned(), value);
-        if let Some((fields, name)) = parent(root, &old_path) {
-            fields.remove(name);
-        }
-        report
-            .notes
-            .push(format!("{place}: {old} is read as {new}"));
+        move_key(document, &old, &new, report);
     }
+}
+
+/// Reads the key `old` as `new`, unless that is set too.
+pub(super) fn move_key(document: &mut Document, old: &str, new: &str, report: &mut Report) {
+    let old_path: Vec<&str> = old.split('.').collect();
+    let new_path: Vec<&str> = new.split('.').collect();
+    let root = &mut document.root;
+    let (Some(value), None) = (root.get(&old_path).cloned(), root.get(&new_path)) else {
+        return;
+    };
+    let place = document.sources.place(value.origin);
+    let Some((fields, name)) = parent(root, &new_path) else {
+        return;
+    };
+    fields.insert(name.to_owned(), value);
+    if let Some((fields, name)) = parent(root, &old_path) {
+        fields.remove(name);
+    }
+    report
+        .notes
+        .push(format!("{place}: {old} is read as {new}"));
 }
 
 /// The object that holds the last part of `path`, made if it is missing, and that part.

@@ -10,11 +10,17 @@ use doyen_core::process::ClusterView;
 use doyen_runtime::store::Reach;
 use serde::Serialize;
 use serde_json::json;
+use std::num::NonZeroUsize;
 
 /// `GET /cluster`: what this server knows of the cluster, as `doyen members` reads it.
 pub(crate) fn show(app: &App) -> Response {
-    let (view, seeds) = (&*app.gateway.view(), &app.services.seeds);
-    reply::json(StatusCode::OK, &ClusterReport { view, seeds })
+    let report = ClusterReport {
+        view: &app.gateway.view(),
+        seeds: &app.services.seeds,
+        strategy: app.services.strategy.name(),
+        quorum_size: app.services.strategy.quorum_size(),
+    };
+    reply::json(StatusCode::OK, &report)
 }
 
 #[derive(Serialize)]
@@ -22,6 +28,8 @@ struct ClusterReport<'a> {
     #[serde(flatten)]
     view: &'a ClusterView,
     seeds: &'a [Address],
+    strategy: &'static str,
+    quorum_size: Option<NonZeroUsize>,
 }
 
 /// How a server stands towards its proxy.

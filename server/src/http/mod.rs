@@ -95,6 +95,7 @@ pub(crate) struct Services {
     pub(crate) observer: observe::Observer,
     /// `spark.jobserver.ha.masters`.
     pub(crate) seeds: Vec<doyen_core::identity::Address>,
+    pub(crate) strategy: doyen_core::config::Strategy,
 }
 
 /// The state that all handlers share.

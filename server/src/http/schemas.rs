@@ -221,6 +221,10 @@ struct Cluster {
     others_have_store: bool,
     /// Its `spark.jobserver.ha.masters`, in order.
     seeds: Vec<String>,
+    /// Its split-brain strategy: `keep-oldest`, `keep-majority` or `static-quorum`.
+    strategy: String,
+    /// The quorum, under `static-quorum`.
+    quorum_size: Option<u64>,
     /// Servers by age, then drivers.
     members: Vec<Member>,
 }

@@ -31,6 +31,7 @@ use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +65,7 @@ impl Site<'_> {
             is_https: self.features.tls.https.is_some(),
             meters,
             seeds: self.settings.cluster.seeds.clone(),
+            strategy: self.settings.core.strategy(),
         })
     }
 }
@@ -95,12 +97,7 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
     });
     let parts = parts(&settings, Arc::clone(&metadata), Arc::clone(&effects));
     let (handle, stopped) = start_host(parts, &features).await?;
-    tracing::info!(
-        %http,
-        cluster = %settings.cluster.address,
-        data_dir = %data_dir.display(),
-        "server started"
-    );
+    log_start(&settings, http, &data_dir);
     tokio::spawn(follow(handle.clone(), surroundings));
     let sweeper = Sweeper::new(Arc::clone(&metadata), Arc::clone(&binaries));
     tokio::spawn(sweep(sweeper, handle.clone()));
@@ -209,6 +206,16 @@ async fn leave_on_signal(handle: &HostHandle, mut signals: Signals) -> Failure {
         handle.leave();
     }
     Failure::failed("stopped by a second signal before it had left the cluster")
+}
+
+fn log_start(settings: &Settings, http: SocketAddr, data_dir: &Path) {
+    tracing::info!(
+        %http,
+        cluster = %settings.cluster.address,
+        data_dir = %data_dir.display(),
+        strategy = %settings.core.strategy(),
+        "server started"
+    );
 }
 
 fn exit_code(reason: &StopReason) -> u8 {

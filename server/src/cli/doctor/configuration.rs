@@ -1,4 +1,4 @@
-//! Checks the configuration itself, and this server's place in the seed list.
+//! Checks the configuration itself, this server's place in the seed list, and its strategy.
 
 use super::finding::Finding;
 use crate::cli::ConfigArgs;
@@ -24,7 +24,7 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Settings>, Vec<Finding>) {
     let warnings = warnings.map(|text| Finding::warning("config", text, "correct or remove it"));
     let mut findings: Vec<Finding> = errors.chain(warnings).collect();
     let settings = settings.filter(|_| report.errors.is_empty());
-    if let Some(Settings { cluster, .. }) = &settings {
+    if let Some(Settings { cluster, core, .. }) = &settings {
         let evidence = match &args.config {
             Some(file) => format!("{} is valid", file.display()),
             None => "no file is given, so the defaults apply".to_owned(),
@@ -34,6 +34,8 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Settings>, Vec<Finding>) {
         let place = cluster.seeds.iter().take_while(|seed| *seed != own).count() + 1;
         let evidence = format!("this server, {own}, is seed node {place} of {count}");
         findings.push(Finding::ok("seeds", evidence));
+        let evidence = format!("partitions are resolved by {}", core.strategy());
+        findings.push(Finding::ok("strategy", evidence));
     }
     (settings, findings)
 }

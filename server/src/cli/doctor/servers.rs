@@ -6,6 +6,7 @@ use crate::cli::client::{ConnectionArgs, Error, cause, is_exposed};
 use crate::cli::text;
 use crate::config::Settings;
 use crate::config::features::Features;
+use doyen_core::config::Strategy;
 use doyen_core::identity::{Address, Role};
 use doyen_core::process::ClusterView;
 use futures_util::future::join_all;
@@ -14,6 +15,7 @@ use reqwest::header::{AUTHORIZATION, DATE, HeaderValue};
 use serde::Deserialize;
 use std::io;
 use std::net::IpAddr;
+use std::num::NonZeroUsize;
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
@@ -32,12 +34,14 @@ struct Readiness {
     binaries: Option<String>,
 }
 
-/// The body of `GET /cluster`. Release 0.1.0 does not list its seed nodes.
+/// The body of `GET /cluster`. Release 0.1.0 shows neither its seed nodes nor its strategy.
 #[derive(Deserialize)]
 struct Cluster {
     #[serde(flatten)]
     view: ClusterView,
     seeds: Option<Vec<Address>>,
+    strategy: Option<String>,
+    quorum_size: Option<NonZeroUsize>,
 }
 
 /// What a server said.
@@ -214,9 +218,11 @@ impl Server {
         }
         findings.extend(self.clock);
         match self.cluster {
-            Ok(Cluster { view, seeds }) => {
-                findings.push(members(&name, &view, &settings.cluster.seeds));
-                findings.push(seed_list(&name, seeds.as_deref(), &settings.cluster.seeds));
+            Ok(cluster) => {
+                let seeds = &settings.cluster.seeds;
+                findings.push(members(&name, &cluster.view, seeds));
+                findings.push(seed_list(&name, cluster.seeds.as_deref(), seeds));
+                findings.push(strategy(&name, &cluster, settings.core.strategy()));
             }
             Err(why) => {
                 let remedy = "log in with the permission cluster:read, by --token-file or --user";
@@ -258,6 +264,25 @@ fn seed_list(name: &str, theirs: Option<&[Address]>, ours: &[Address]) -> Findin
     let remedy = "give all servers the same spark.jobserver.ha.masters, in the same order, and \
                   restart those that had another";
     Finding::failed("seeds", evidence, remedy)
+}
+
+/// Only a warning: servers may disagree, as they do during a rolling change.
+fn strategy(name: &str, cluster: &Cluster, ours: Strategy) -> Finding {
+    let theirs = cluster
+        .strategy
+        .as_deref()
+        .unwrap_or(Strategy::KeepOldest.name());
+    let theirs = match Strategy::from_name(theirs, cluster.quorum_size) {
+        Ok(theirs) if theirs == ours => {
+            return Finding::ok("strategy", format!("{name} has the same strategy"));
+        }
+        Ok(theirs) => theirs.to_string(),
+        Err(_) => theirs.escape_debug().to_string(),
+    };
+    let evidence = format!("{name} runs with {theirs}, and this configuration has {ours}");
+    let remedy = "give all servers the same akka.cluster.split-brain-resolver, and restart those \
+                  that had another; until then timing may decide which side of a partition survives";
+    Finding::warning("strategy", evidence, remedy)
 }
 
 fn list(addresses: &[Address]) -> String {

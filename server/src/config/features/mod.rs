@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod callbacks;
 pub(crate) mod cluster_mode;
 pub(crate) mod data;
+pub(crate) mod downing;
 pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
 pub(crate) mod object_stores;
@@ -38,6 +39,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         callbacks::KEYS,
         cluster_mode::KEYS,
         data::KEYS,
+        downing::KEYS,
         lifecycle::KEYS,
         object_stores::KEYS,
         observe::KEYS,

@@ -26,13 +26,15 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "akka.cluster.downing-provider-class",
         Class,
         "",
-        "Unset or akka.downing.KeepOldestDowningProvider; both mean keep-oldest.",
+        "Sets the default split-brain strategy: keep-oldest if unset or \
+         akka.downing.KeepOldestDowningProvider, keep-majority with Akka's \
+         akka.cluster.sbr.SplitBrainResolverProvider.",
     ),
     key(
         "akka.cluster.auto-down-unreachable-after",
         DurationOr("off"),
         "off",
-        "Leave it off. A duration is ignored with a warning: keep-oldest always applies.",
+        "Leave it off. A duration is ignored with a warning: the split-brain resolver always applies.",
     ),
     key(
         "akka.cluster.seed-node-timeout",
@@ -86,14 +88,14 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "custom-downing.oldest-auto-downing.preferred-oldest-member-role",
         Text,
         "supervisor",
-        "Only supervisor is supported: servers count for keep-oldest, drivers do not.",
+        "Only supervisor is supported: servers count, drivers do not.",
     ),
     key(
         "custom-downing.oldest-auto-downing.down-if-alone",
         Switch,
         "on",
-        "If a partition isolates the oldest server from two or more others: on downs the \
-         oldest, off downs the others. If unsure, keep it on.",
+        "Under keep-oldest, if a partition isolates the oldest server from two or more others: on \
+         downs the oldest, off downs the others. If unsure, keep it on.",
     ),
     other(
         "custom-downing.down-removal-margin",

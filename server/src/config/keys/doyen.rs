@@ -206,7 +206,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "doyen.times.downing-delay",
         Duration,
         "2 s",
-        "In a partition, how long the side that keep-oldest does not prefer waits before it \
+        "In a partition, how long the side that the strategy does not prefer waits before it \
          downs the other. Above 2 × store-timeout.",
     ),
     key(

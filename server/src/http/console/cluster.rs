@@ -45,6 +45,10 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
         ),
         ("Epoch", text(&view.epoch.to_string())),
         ("Gossip", text(gossip)),
+        (
+            "Split-brain strategy",
+            text(&app.services.strategy.to_string()),
+        ),
         ("Cluster id", code(cluster)),
     ]);
     let none = "None since this server started.";
