@@ -29,7 +29,12 @@ pub(super) fn run(verb: &Verb) -> Outcome {
         Verb::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(*shell, &mut program, "doyen-sim", &mut script);
-            say(String::from_utf8_lossy(&script).trim_end());
+            // For bash, clap_complete 4.6 spells a program with a hyphen in two ways, and so would
+            // complete nothing after a subcommand.
+            let script = String::from_utf8_lossy(&script);
+            say(script
+                .replace("doyen__subcmd__sim", "doyen__sim")
+                .trim_end());
         }
         Verb::ManPages { folder } => {
             program.build();

@@ -105,7 +105,7 @@ fn add_changelogs(tree: &Tree, version: &str, epoch: u64) -> Outcome<()> {
 fn maintainer() -> String {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let name = variable("DEBFULLNAME").unwrap_or_else(|| "Local build".to_owned());
-    let address = variable("DEBEMAIL").unwrap_or_else(|| "root@localhost".to_owned());
+    let address = variable("DEBEMAIL").unwrap_or_else(|| "builder@doyen.invalid".to_owned());
     // DEBEMAIL may hold both.
     if address.contains('<') {
         return address;

@@ -1,0 +1,48 @@
+# Doyen with Java, Python and Spark. In the root of the repository:
+#
+#   docker build -f docs/deploy/Dockerfile -t doyen:local .
+#
+# See "Containers and Helm" in the book.
+
+# The version in rust-toolchain.toml, on the same Debian as the image below.
+FROM rust:1.95.0-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry \
+    --mount=type=cache,target=/src/target \
+    cargo xtask package --format tar --fast --out /out \
+ && mkdir /package \
+ && tar -xzf /out/doyen-*.tar.gz -C /package --strip-components=1
+
+FROM debian:bookworm-slim
+LABEL org.opencontainers.image.title="Doyen" \
+      org.opencontainers.image.description="A highly available job server for Apache Spark" \
+      org.opencontainers.image.licenses="Apache-2.0"
+
+# Spark's scripts need ps. curl is for health checks.
+RUN apt-get update \
+ && apt-get install -y --no-install-recommends \
+      ca-certificates curl openjdk-17-jre-headless procps python3 python3-venv tini \
+ && rm -rf /var/lib/apt/lists/*
+
+ARG SPARK_VERSION=3.5.6
+RUN python3 -m venv /opt/pyspark \
+ && /opt/pyspark/bin/pip install --no-cache-dir "pyspark==${SPARK_VERSION}"
+ENV PATH=/opt/pyspark/bin:$PATH \
+    LANG=C.UTF-8
+
+# The job API is compiled now, so that the first context of a new container need not.
+RUN --mount=from=build,source=/package,target=/package \
+    groupadd --gid 10001 doyen \
+ && useradd --uid 10001 --gid 10001 --home-dir /var/lib/doyen --shell /usr/sbin/nologin doyen \
+ && /package/install.sh \
+ && doyen jvm install --dir /usr/local/share/doyen/jvm \
+ && install -d -o doyen -g doyen /var/lib/doyen-binaries
+
+# Numeric, so that Kubernetes can verify runAsNonRoot.
+USER 10001:10001
+WORKDIR /var/lib/doyen
+EXPOSE 8090 2552
+# Drivers are detached from the server, so something else must reap them.
+ENTRYPOINT ["tini", "--"]
+CMD ["doyen", "server", "--config", "/etc/doyen/1.conf"]

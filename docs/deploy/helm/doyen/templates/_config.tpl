@@ -1,0 +1,82 @@
+{{/* The servers' configuration. Values are written as JSON, which is valid HOCON. */}}
+{{- define "doyen.config" -}}
+{{- $values := .Values -}}
+{{- $name := include "doyen.name" . -}}
+{{- $domain := include "doyen.podDomain" . -}}
+{{- $service := printf "%s.%s" $name .Release.Namespace -}}
+{{- $hostNames := concat (list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $values.clusterDomain)) $values.hostNames -}}
+{{- $seeds := list -}}
+{{- range $index := until (int $values.replicaCount) -}}
+{{- $seeds = append $seeds (printf "%s-%d%s:2552" $name $index $domain) -}}
+{{- end -}}
+akka.remote.netty.tcp { hostname = ${POD_NAME}{{ toJson $domain }}, port = 2552 }
+spark.jobserver.ha.masters = {{ toJson $seeds }}
+spark.jobserver.bind-address = "0.0.0.0"
+spark.jobserver.port = 8090
+spark.master = {{ toJson $values.spark.master }}
+spark.submit.deployMode = {{ $values.spark.deployMode }}
+doyen.host-names = {{ toJson $hostNames }}
+# Below the volume's root, which belongs to root.
+doyen.data-dir = "/var/lib/doyen/data"
+
+doyen.store = {{ $values.store }}
+{{- if eq $values.store "zookeeper" }}
+spark.jobserver.zookeeperdao.connection-string = {{ required "set zookeeper.connectionString" $values.zookeeper.connectionString | toJson }}
+spark.jobserver.zookeeperdao.dir = {{ toJson $values.zookeeper.dir }}
+{{- if $values.zookeeper.loginSecret.name }}
+doyen.zookeeper.login-file = "/etc/doyen/secrets/zookeeper-login"
+{{- end }}
+{{- end }}
+{{- if has "postgres" (list $values.store $values.binaryStore) }}
+{{- if regexMatch "://[^/@]*:[^/@]*@|[?&]password=" $values.postgres.url }}
+{{- fail "postgres.url has a password, which would end up in a ConfigMap: use postgres.passwordSecret" }}
+{{- end }}
+doyen.postgres.url = {{ required "set postgres.url, or choose another store and binaryStore" $values.postgres.url | toJson }}
+{{- if $values.postgres.passwordSecret.name }}
+doyen.postgres.password-file = "/etc/doyen/secrets/postgres-password"
+{{- end }}
+{{- end }}
+
+doyen.binary-store = {{ $values.binaryStore | replace "volume" "files" }}
+{{- if eq $values.binaryStore "volume" }}
+doyen.binaries-dir = "/var/lib/doyen-binaries"
+{{- else if eq $values.binaryStore "hdfs" }}
+spark.jobserver.binarydao.dir = {{ required "set hdfs.url" $values.hdfs.url | toJson }}
+{{- else if eq $values.binaryStore "s3" }}
+doyen.s3.url = {{ required "set s3.url" $values.s3.url | toJson }}
+doyen.s3.region = {{ toJson $values.s3.region }}
+{{- with $values.s3.endpoint }}
+doyen.s3.endpoint = {{ toJson . }}
+{{- end }}
+{{- if $values.s3.useRole }}
+doyen.s3.credentials = role
+{{- else if $values.s3.credentialsSecret.name }}
+doyen.s3.credentials-file = "/etc/doyen/secrets/s3-credentials"
+{{- else }}
+{{- fail "set s3.credentialsSecret.name or s3.useRole" }}
+{{- end }}
+{{- end }}
+{{ if not (or $values.auth.tokenSecret.name $values.auth.oidc.issuer $values.auth.allowAnonymous) }}
+{{- fail "whoever reaches a server can run code in its pod: set auth.tokenSecret.name or auth.oidc, or else auth.allowAnonymous=true" }}
+{{- end }}
+{{- if $values.auth.tokenSecret.name }}
+doyen.token-file = "/etc/doyen/secrets/tokens"
+{{- end }}
+{{- with $values.auth.oidc.issuer }}
+doyen.access.oidc.issuer = {{ toJson . }}
+doyen.access.oidc.audience = {{ required "set auth.oidc.audience" $values.auth.oidc.audience | toJson }}
+{{- end }}
+{{- if $values.tls.secretName }}
+doyen.tls.certificate-file = "/etc/doyen/secrets/http.crt"
+doyen.tls.key-file = "/etc/doyen/secrets/http.key"
+{{- end }}
+{{- if $values.tls.clusterSecretName }}
+doyen.cluster-tls.ca-file = "/etc/doyen/secrets/cluster-ca.crt"
+doyen.cluster-tls.certificate-file = "/etc/doyen/secrets/cluster.crt"
+doyen.cluster-tls.key-file = "/etc/doyen/secrets/cluster.key"
+{{- end }}
+{{- with $values.extraConfig }}
+
+{{ . }}
+{{- end }}
+{{- end }}

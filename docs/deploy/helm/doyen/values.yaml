@@ -1,0 +1,117 @@
+# See "Containers and Helm" in the book. The chart runs no database and creates no Secret: it refers
+# to yours by name. You must set the store, and a login or auth.allowAnonymous.
+
+# Servers. Each is a seed node, so a change restarts all of them, one at a time.
+replicaCount: 3
+
+image:
+  # Built from docs/deploy/Dockerfile and pushed to your own registry. Required.
+  repository: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The metadata store: postgres or zookeeper.
+store: postgres
+# Where binaries, logs and large results are kept: postgres, s3, hdfs or volume.
+binaryStore: postgres
+
+postgres:
+  # postgres://USER@HOST:5432/DATABASE, without the password.
+  url: ""
+  passwordSecret: { name: "", key: password }
+zookeeper:
+  connectionString: ""
+  dir: doyen
+  # Holds user:password.
+  loginSecret: { name: "", key: login }
+s3:
+  # s3://BUCKET/PREFIX
+  url: ""
+  region: us-east-1
+  # For a service other than AWS.
+  endpoint: ""
+  # Holds a file like ~/.aws/credentials. For the pod's IAM role, set useRole instead.
+  credentialsSecret: { name: "", key: credentials }
+  useRole: false
+hdfs:
+  # hdfs://NAMENODE:8020/PATH
+  url: ""
+volume:
+  # An existing PersistentVolumeClaim with the access mode ReadWriteMany.
+  claimName: ""
+
+auth:
+  # Holds the file that `doyen token create` writes.
+  tokenSecret: { name: "", key: tokens }
+  # Bearer tokens of an OpenID Connect issuer. Grant permissions in extraConfig.
+  oidc: { issuer: "", audience: "" }
+  # Install without either. Unless extraConfig sets up a login, every pod can then run code here.
+  allowAnonymous: false
+# Names that clients use besides those of the Service, such as an Ingress's.
+hostNames: []
+tls:
+  # A Secret with tls.crt and tls.key for the HTTP port.
+  secretName: ""
+  # A Secret with tls.crt, tls.key and ca.crt for the cluster port. The certificate must name every
+  # seed node, and be valid for servers and clients.
+  clusterSecretName: ""
+
+spark:
+  master: "local[2]"
+  # client: drivers run in the servers' pods and end with them. cluster: in pods of their own.
+  deployMode: client
+# Further HOCON, which overrides what the chart generates.
+extraConfig: ""
+
+# In client mode the JVMs of contexts count towards these.
+resources:
+  requests: { cpu: 500m, memory: 2Gi }
+
+# The data directory holds caches, the audit log, and the locks that prove a driver's death.
+persistence:
+  enabled: true
+  size: 10Gi
+  storageClassName: ""
+
+service:
+  type: ClusterIP
+  port: 8090
+  annotations: {}
+clusterDomain: cluster.local
+
+serviceAccount:
+  # An existing account. Default: the chart creates one.
+  name: ""
+  annotations: {}
+rbac:
+  # Lets the servers manage Spark's driver pods in this namespace, for cluster mode.
+  create: false
+
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+# Default: servers prefer different nodes.
+affinity: {}
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,236 @@
+//! The chart in `docs/deploy/helm`: rendered, installed into a real API server, and its configuration run.
+
+use super::containers::{Containers, assert_all_known};
+use super::{output, refusal};
+use doyen_tests::api::Api;
+use doyen_tests::certificates::Authority;
+use doyen_tests::http::Client;
+use doyen_tests::program::{find_doyen, is_full, root};
+use doyen_tests::services::conda;
+use doyen_tests::services::kubernetes::{ADMIN, Kubernetes};
+use doyen_tests::services::postgres::Postgres;
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const HELM: &str = "kubernetes-helm=4";
+const CHART: &str = "docs/deploy/helm/doyen";
+/// The least that the chart installs with.
+const REQUIRED: &str = "image.repository=doyen,postgres.url=postgres://doyen@db/doyen,\
+                        auth.tokenSecret.name=tokens";
+
+/// Helm, without the user's own configuration and clusters.
+fn helm(home: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(conda::program(HELM, "helm", &mut |_| ()).unwrap());
+    command.env_clear().env("HOME", home).current_dir(root());
+    command.args(arguments);
+    command
+}
+
+fn template(home: &Path, values: &str) -> Command {
+    helm(
+        home,
+        &[
+            "template", "jobs", CHART, "--set", REQUIRED, "--set", values,
+        ],
+    )
+}
+
+/// Creates the token file of the volume `secrets`; the token.
+fn create_token(secrets: &Path) -> String {
+    fs::create_dir_all(secrets).unwrap();
+    let mut command = Command::new(find_doyen());
+    command.args(["token", "create", "admin", "--permissions", "*", "--file"]);
+    output(command.arg(secrets.join("tokens")))
+        .trim()
+        .to_owned()
+}
+
+#[test]
+fn the_chart_refuses_incomplete_or_unsafe_values() {
+    if !conda::has(HELM, "helm") {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    output(&mut helm(
+        home.path(),
+        &["lint", "--strict", CHART, "--set", REQUIRED],
+    ));
+    for (values, part) in [
+        ("auth.tokenSecret.name=", "auth.allowAnonymous"),
+        ("postgres.url=postgres://u:secret@db/d", "passwordSecret"),
+        ("store=zookeeper", "zookeeper.connectionString"),
+        ("store=embedded", "must be one of"),
+        ("binaryStore=volume", "volume.claimName"),
+        ("replicas=2", "'replicas' not allowed"),
+    ] {
+        let error = refusal(&mut template(home.path(), values));
+        assert!(error.contains(part), "{values}: {error}");
+    }
+}
+
+#[test]
+fn every_store_and_login_of_the_chart_passes_config_check() {
+    if !conda::has(HELM, "helm") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let secrets = folder.path().join("secrets");
+    create_token(&secrets);
+    let authority = Authority::new(folder.path(), "ca").unwrap();
+    let issued = authority.issue("jobs-doyen-0.jobs-doyen-peers.default.svc.cluster.local");
+    let issued = issued.unwrap();
+    let read = |file: &Path| fs::read_to_string(file).unwrap();
+    let keys = "[default]\naws_access_key_id = a\naws_secret_access_key = b\n";
+    let available = [
+        ("postgres-password", "secret".to_owned()),
+        ("zookeeper-login", "doyen:secret".to_owned()),
+        ("s3-credentials", keys.to_owned()),
+        ("http.crt", read(&issued.certificate_file)),
+        ("http.key", read(&issued.key_file)),
+        ("cluster.crt", read(&issued.certificate_file)),
+        ("cluster.key", read(&issued.key_file)),
+        ("cluster-ca.crt", read(authority.ca_file())),
+    ];
+    for (file, text) in &available {
+        fs::write(secrets.join(file), text).unwrap();
+    }
+    for values in [
+        "postgres.passwordSecret.name=db,tls.secretName=http,tls.clusterSecretName=peers",
+        "store=zookeeper,zookeeper.connectionString=zk:2181,zookeeper.loginSecret.name=zk,\
+         binaryStore=hdfs,hdfs.url=hdfs://namenode:8020/doyen",
+        "binaryStore=s3,s3.url=s3://jobs/prod,s3.endpoint=https://s3.example.org,\
+         s3.credentialsSecret.name=s3",
+        "binaryStore=volume,volume.claimName=shared,replicaCount=1,hostNames={jobs.example.org},\
+         auth.oidc.issuer=https://sso.example.org,auth.oidc.audience=doyen",
+        "spark.master=k8s://https://kubernetes.default.svc,spark.deployMode=cluster",
+    ] {
+        let objects = output(&mut template(folder.path(), values));
+        let (_, config) = objects.split_once("doyen.conf: |\n").unwrap();
+        let (config, _) = config.split_once("\n---").unwrap();
+        for (file, _) in &available {
+            let is_mounted = objects.contains(&format!("path: {file} }}"));
+            assert_eq!(config.contains(file), is_mounted, "{values}: {file}");
+        }
+        let file = folder.path().join("doyen.conf");
+        let config = config.replace("/etc/doyen/secrets", &secrets.display().to_string());
+        fs::write(&file, config).unwrap();
+        let mut check = Command::new(find_doyen());
+        check
+            .args(["config", "check", "--json", "--config"])
+            .arg(file);
+        assert_all_known(&output(check.env("POD_NAME", "jobs-doyen-0")));
+    }
+}
+
+/// The object `doyen` of a kind, in the namespace `default`.
+async fn object(kubernetes: &Kubernetes, group: &str, kind: &str) -> Value {
+    let path = format!("/{group}/namespaces/default/{kind}/doyen");
+    kubernetes.call(Method::GET, &path, None).await.unwrap()
+}
+
+/// Creates a pod as the StatefulSet's controller would, under the strictest pod security level.
+async fn assert_pod_is_admitted(kubernetes: &Kubernetes, set: &Value) {
+    let labels =
+        json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let namespace = "/api/v1/namespaces/default";
+    kubernetes
+        .call(Method::PATCH, namespace, Some(&labels))
+        .await
+        .unwrap();
+    let mut pod = set["spec"]["template"].clone();
+    pod["metadata"]["name"] = json!("doyen-0");
+    let name = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"];
+    let claim = json!({"name": name, "persistentVolumeClaim": {"claimName": "data-doyen-0"}});
+    pod["spec"]["volumes"].as_array_mut().unwrap().push(claim);
+    let pods = format!("{namespace}/pods");
+    kubernetes
+        .call(Method::POST, &pods, Some(&pod))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_chart_installs_into_an_api_server_and_its_configuration_runs_a_cluster() {
+    if !is_full() || !conda::has(HELM, "helm") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
+    let release = |arguments: &[&str]| {
+        let mut command = helm(folder.path(), arguments);
+        let token = fs::read_to_string(kubernetes.token_file(ADMIN)).unwrap();
+        let server = kubernetes.master().replace("k8s://", "");
+        command
+            .env("HELM_KUBEAPISERVER", server)
+            .env("HELM_KUBETOKEN", token);
+        output(command.env("HELM_KUBECAFILE", kubernetes.ca_file()))
+    };
+    let notes = release(&["install", "doyen", CHART, "--set", REQUIRED]);
+    assert!(notes.contains("http://doyen.default.svc:8090"), "{notes}");
+    let set = object(&kubernetes, "apis/apps/v1", "statefulsets").await;
+    let budget = object(&kubernetes, "apis/policy/v1", "poddisruptionbudgets").await;
+    assert_eq!(budget["spec"]["selector"], set["spec"]["selector"]);
+    assert_pod_is_admitted(&kubernetes, &set).await;
+    let config = object(&kubernetes, "api/v1", "configmaps").await;
+
+    let changes = "rbac.create=true,replicaCount=5,binaryStore=volume,volume.claimName=shared";
+    release(&[
+        "upgrade",
+        "doyen",
+        CHART,
+        "--reuse-values",
+        "--set",
+        changes,
+    ]);
+    let upgraded = object(&kubernetes, "apis/apps/v1", "statefulsets").await;
+    let annotations = "/spec/template/metadata/annotations";
+    assert_ne!(upgraded.pointer(annotations), set.pointer(annotations));
+    object(
+        &kubernetes,
+        "apis/rbac.authorization.k8s.io/v1",
+        "rolebindings",
+    )
+    .await;
+    release(&["uninstall", "doyen"]);
+    drop(kubernetes);
+    assert_servers_run(&set, config["data"]["doyen.conf"].as_str().unwrap()).await;
+}
+
+/// Runs the pods of the StatefulSet as servers on loopback, with a real PostgreSQL.
+async fn assert_servers_run(set: &Value, config: &str) {
+    let postgres = Postgres::start().await.unwrap();
+    let mut containers = Containers::prepare();
+    let token = create_token(&containers.path("secrets"));
+    let service = set["spec"]["serviceName"].as_str().unwrap();
+    let places = [
+        (
+            format!(".{service}.default.svc.cluster.local"),
+            String::new(),
+        ),
+        (
+            "postgres://doyen@db/doyen".to_owned(),
+            postgres.url(postgres.port),
+        ),
+    ];
+    containers.start(
+        config,
+        "POD_NAME",
+        ["doyen-0", "doyen-1", "doyen-2"],
+        &places,
+    );
+    let anonymous = Client::new(containers.http[1]);
+    let api = Api::new(anonymous.clone().authorized(&format!("Bearer {token}")));
+    containers.assert_highly_available(&api).await;
+    let anonymous = Api::new(anonymous);
+    assert_eq!(anonymous.get("/jobs").await.unwrap().status, 401);
+    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
+        let probe = &set["spec"]["template"]["spec"]["containers"][0][probe];
+        let reply = anonymous
+            .get(probe["httpGet"]["path"].as_str().unwrap())
+            .await;
+        assert_eq!(reply.unwrap().status, 200, "{probe}");
+    }
+}
