@@ -29,6 +29,7 @@ const DOYEN_VERBS: &[&str] = &[
     "backup",
     "restore",
     "completions",
+    "man-pages",
     "version",
     "help",
 ];
