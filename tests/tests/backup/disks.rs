@@ -1,0 +1,155 @@
+//! A disk that is full: a small tmpfs, in a mount namespace of the test's own.
+
+use super::support::{
+    assert_answers, command, doyen, empty_site, golden, populate, run, start, submission,
+    until_status,
+};
+use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
+use doyen_tests::http::Call;
+use doyen_tests::running;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const INSIDE: &str = "DOYEN_TEST_OWN_MOUNTS";
+
+/// Whether this process has its own mounts. If not, it has run the test in one that has.
+fn has_own_mounts(test: &str) -> bool {
+    if std::env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    if let Err(error) = running::run(Command::new("unshare").args(["--mount", "true"])) {
+        eprintln!("skipped: no mount namespace: {error}");
+        return false;
+    }
+    let mut again = Command::new("unshare");
+    again.arg("--mount").arg(std::env::current_exe().unwrap());
+    again
+        .args(["--exact", &format!("backup::disks::{test}")])
+        .env(INSIDE, "1");
+    let output = String::from_utf8(again.output().unwrap().stdout).unwrap();
+    assert!(output.contains("ok. 1 passed"), "{output}");
+    false
+}
+
+struct Disk(PathBuf);
+
+impl Disk {
+    fn mount(at: &Path) -> Self {
+        fs::create_dir(at).unwrap();
+        let options = ["-t", "tmpfs", "-o", "size=16m,mode=0700", "tmpfs"];
+        running::run(Command::new("mount").args(options).arg(at)).unwrap();
+        Self(at.to_owned())
+    }
+
+    /// Leaves so many bytes free.
+    fn fill(&self, room: u64) {
+        let mut ballast = File::create(self.0.join("ballast")).unwrap();
+        let error = io::copy(&mut io::repeat(0), &mut ballast).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        ballast
+            .set_len(ballast.metadata().unwrap().len() - room)
+            .unwrap();
+    }
+
+    fn make_room(&self) {
+        fs::remove_file(self.0.join("ballast")).unwrap();
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+#[tokio::test]
+async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeated() {
+    if !has_own_mounts("a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeated")
+    {
+        return;
+    }
+    let mut site = empty_site(1, "");
+    let disk = Disk::mount(&site.data_dir());
+    disk.fill(256 * 1024);
+    let failed = doyen(&site, "restore", &golden(), &[]).await;
+    failed.assert(1, &["No space left", "half restored"]);
+    disk.make_room();
+    let file = site.path().join("out/a.backup");
+    let out = Disk::mount(file.parent().unwrap());
+    run(command(&site, "server"))
+        .await
+        .assert(1, &["half-restored site"]);
+    doyen(&site, "backup", &file, &[])
+        .await
+        .assert(1, &["half-restored site"]);
+    doyen(&site, "restore", &golden(), &[]).await.assert(0, &[]);
+    start(&mut site).await;
+
+    let first = doyen(&site, "backup", &file, &["--json"]).await.json();
+    assert_eq!(first["ended_jobs"], 4);
+    out.fill(0);
+    let failed = doyen(&site, "backup", &file, &["--force"]).await;
+    failed.assert(1, &["No space left", "No backup was saved"]);
+    out.make_room();
+    assert_eq!(fs::read_dir(&out.0).unwrap().count(), 1);
+    assert_eq!(
+        doyen(&site, "backup", &file, &["--verify", "--json"])
+            .await
+            .json(),
+        first
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowledged() {
+    if !has_own_mounts("a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowledged")
+    {
+        return;
+    }
+    let mut site = empty_site(1, "");
+    let disk = Disk::mount(&site.data_dir());
+    start(&mut site).await;
+    let api = site.api(0);
+    let answers = populate(&api).await;
+    disk.fill(0);
+    let upload = Call::post("/binaries/job", "#!/bin/sh\n# later\n");
+    let upload = upload.header("content-type", "application/x-executable");
+    for call in [upload.clone(), Call::post("/data/late", "content")] {
+        let reply = api.call(call).await.unwrap();
+        assert!(
+            reply.status >= 500 && reply.text().contains("No space left"),
+            "{}",
+            reply.brief()
+        );
+    }
+    // The store takes writes until the space that its log already has is used up.
+    let (job, mut acknowledged) = (submission(CONTEXT, "echo", &[]), Vec::new());
+    let refusal = loop {
+        let reply = api.call(job.clone()).await.unwrap();
+        match reply.json()["jobId"].as_str() {
+            Some(id) if reply.status < 300 => acknowledged.push(id.to_owned()),
+            _ => break reply,
+        }
+    };
+    assert!(
+        refusal.status == 503 && refusal.text().contains("disk is full"),
+        "{}",
+        refusal.brief()
+    );
+    assert_answers(&api, &answers).await;
+
+    disk.make_room();
+    until_status(&api, &upload, 201).await;
+    let late = until_status(&api, &job, 202).await;
+    api.wait_job(late["jobId"].as_str().unwrap(), "FINISHED", SOON)
+        .await
+        .unwrap();
+    for id in acknowledged {
+        // It could not write its files, or it could.
+        let finished = api.wait_job(&id, "FINISHED", SOON).await.is_ok();
+        assert!(finished || api.job(&id).await.unwrap()["status"] == "ERROR");
+    }
+    stop_clean(site, &[CONTEXT]).await;
+}
