@@ -4,9 +4,9 @@
 use super::conf::SparkConf;
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
-use super::submit::{JAVA_OPTIONS, is_late};
+use super::submit::{JAVA_OPTIONS, engine_child, is_late};
 use crate::engine::base::EngineBase;
-use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
+use crate::engine::keeper::protocol::ChildSpec;
 use crate::engine::settings::Settings;
 use crate::spark_settings::masked;
 use doyen_core::records::job::JobError;
@@ -73,18 +73,8 @@ impl Placed {
     /// JVM's output is its output.
     pub(super) fn stand_in(&self, base: &EngineBase, address: &Path) -> ChildSpec {
         let text = |path: &Path| path.to_string_lossy().into_owned();
-        ChildSpec {
-            child: "engine".to_owned(),
-            program: base.setup.keeper.program.clone(),
-            arguments: vec!["stand-in".into(), text(&self.socket), text(address)],
-            environment: base.environment.clone(),
-            directory: base.folder.work(),
-            input: ChildInput::File("/dev/null".into()),
-            output: ChildOutput::Both,
-            log: base.folder.engine_log(),
-            answer: AnswerChannel::None,
-            shares_lock: true,
-        }
+        let arguments = vec!["stand-in".into(), text(&self.socket), text(address)];
+        engine_child(base, base.setup.keeper.program.clone(), arguments)
     }
 
     /// Adapts the first message to a JVM that has its master already.

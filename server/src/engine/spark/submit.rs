@@ -75,17 +75,10 @@ impl Submission<'_> {
             );
         }
         environment.insert("SPARK_SUBMIT_OPTS".into(), options);
+        let program = self.spark.home.join("bin/spark-submit");
         Ok(ChildSpec {
-            child: "engine".to_owned(),
-            program: self.spark.home.join("bin/spark-submit"),
-            arguments,
             environment,
-            directory: base.folder.work(),
-            input: ChildInput::File("/dev/null".into()),
-            output: ChildOutput::Both,
-            log: base.folder.engine_log(),
-            answer: AnswerChannel::None,
-            shares_lock: true,
+            ..engine_child(base, program, arguments)
         })
     }
 
@@ -216,4 +209,24 @@ fn java_property(name: &str, path: &Path) -> String {
 
 fn text_of(path: &Path) -> String {
     path.to_string_lossy().into_owned()
+}
+
+/// The keeper's child that is a context's JVM, or stands for it.
+pub(super) fn engine_child(
+    base: &EngineBase,
+    program: PathBuf,
+    arguments: Vec<String>,
+) -> ChildSpec {
+    ChildSpec {
+        child: "engine".to_owned(),
+        program,
+        arguments,
+        environment: base.environment.clone(),
+        directory: base.folder.work(),
+        input: ChildInput::File("/dev/null".into()),
+        output: ChildOutput::Both,
+        log: base.folder.engine_log(),
+        answer: AnswerChannel::None,
+        shares_lock: true,
+    }
 }
