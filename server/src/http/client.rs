@@ -1,7 +1,8 @@
 //! HTTP requests that servers and drivers make themselves: callbacks and downloads.
 
 use crate::config::features::data::CA_FILE;
-use reqwest::{Certificate, Client, ClientBuilder};
+use crate::tls::pem::authorities;
+use reqwest::{Client, ClientBuilder};
 use std::path::{Path, PathBuf};
 use tokio::sync::OnceCell;
 
@@ -56,17 +57,6 @@ fn build(
     client
         .or_else(|_| builder().tls_certs_only(own).build())
         .map_err(describe)
-}
-
-/// The certificates of [`CA_FILE`].
-pub(crate) fn authorities(file: &Path) -> Result<Vec<Certificate>, String> {
-    let refuse = |why: String| format!("cannot use {}: {why}", file.display());
-    let pem = std::fs::read(file).map_err(|error| refuse(error.to_string()))?;
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
-    match Certificate::from_pem_bundle(pem) {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(refuse("expected certificates in PEM format".to_owned())),
-    }
 }
 
 /// An error with its causes, and without its URL, which may hold a secret.

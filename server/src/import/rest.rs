@@ -6,10 +6,11 @@
 use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,
 };
+use crate::tls::pem::authorities;
 use async_trait::async_trait;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
-use reqwest::{Certificate, Client, StatusCode, redirect};
+use reqwest::{Client, StatusCode, redirect};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -65,10 +66,7 @@ impl RestSource {
             .timeout(TIMEOUT)
             .redirect(redirect::Policy::none());
         if let Some(file) = ca_file {
-            let certificates = Certificate::from_pem_bundle(read(file)?.as_bytes()).ok();
-            let certificates = certificates.filter(|found| !found.is_empty());
-            let none = || format!("{} holds no certificate in PEM format", file.display());
-            client = client.tls_certs_merge(certificates.ok_or_else(none)?);
+            client = client.tls_certs_merge(authorities(file)?);
         }
         let login = |file: &Path| {
             let text = read(file)?;

@@ -1,9 +1,8 @@
 //! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
 
 use super::Rejection;
+use crate::tls::pem;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use std::error::Error;
@@ -18,15 +17,7 @@ pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if let Some(file) = ca_file {
-        let certificates = CertificateDer::pem_file_iter(file)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-        if roots.add_parsable_certificates(certificates).0 == 0 {
-            return Err(format!(
-                "{} has no certificate in PEM format",
-                file.display()
-            ));
-        }
+        roots.extend(pem::roots(file, pem::certificates(file)?)?.roots);
     }
     let builder = ClientConfig::builder_with_provider(crate::tls::provider())
         .with_safe_default_protocol_versions();

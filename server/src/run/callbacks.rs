@@ -6,7 +6,7 @@ use crate::config::features::callbacks::SECRET_FILE;
 use crate::config::features::data::CA_FILE;
 use crate::http::callbacks::signature::Signer;
 use crate::http::callbacks::{Callbacks, sender};
-use crate::http::client::authorities;
+use crate::tls::pem::authorities;
 use std::sync::Arc;
 
 pub(super) fn start(site: &Site<'_>) -> Result<Callbacks, Failure> {

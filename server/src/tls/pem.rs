@@ -37,6 +37,17 @@ pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
+/// The same, as authorities for an HTTP client to trust.
+#[cfg(feature = "server")]
+pub(crate) fn authorities(file: &Path) -> Result<Vec<reqwest::Certificate>, String> {
+    let found = certificates(file)?;
+    roots(file, found.clone())?;
+    let converted = found.iter().map(|der| reqwest::Certificate::from_der(der));
+    converted
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))
+}
+
 pub(crate) fn key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let (text, shown) = (text(file)?, file.display());
     if String::from_utf8_lossy(&text).contains("ENCRYPTED") {

@@ -148,13 +148,11 @@ impl S3Options {
         let Some(file) = &self.ca_file else {
             return Ok(Vec::new());
         };
-        let shown = file.display();
-        let pem = std::fs::read(file).map_err(|error| format!("cannot read {shown}: {error}"))?;
-        let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
-        let certificates = Certificate::from_pem_bundle(pem).ok();
-        certificates
-            .filter(|certificates| !certificates.is_empty())
-            .ok_or_else(|| format!("{shown} holds no certificate in PEM format"))
+        let found = crate::tls::pem::certificates(file)?;
+        let converted = found.iter().map(|der| Certificate::from_der(der));
+        converted
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))
     }
 }
 

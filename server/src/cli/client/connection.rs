@@ -2,11 +2,12 @@
 
 use super::error::Error;
 use crate::config::Encoding;
+use crate::tls::pem::authorities;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use reqwest::Identity;
 use reqwest::header::HeaderValue;
-use reqwest::{Certificate, Identity};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -120,7 +121,7 @@ impl ConnectionArgs {
             builder = builder.tls_certs_only([]);
         } else {
             if let Some(path) = file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
-                builder = builder.tls_certs_only(authorities(&path)?);
+                builder = builder.tls_certs_only(authorities(&path).map_err(Error::Usage)?);
             }
             if let Some(identity) = self.identity()? {
                 builder = builder.identity(identity);
@@ -188,14 +189,6 @@ fn server_url(source: &str, text: &str) -> Result<Url, Error> {
         Error::Usage(format!(
             "{source} {text}: expected http://HOST:PORT or https://HOST:PORT"
         ))
-    })
-}
-
-fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
-    let found = Certificate::from_pem_bundle(read_text(path)?.as_bytes()).ok();
-    found.filter(|found| !found.is_empty()).ok_or_else(|| {
-        let path = path.display();
-        Error::Usage(format!("{path}: expected certificates in PEM format"))
     })
 }
 

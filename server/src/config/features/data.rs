@@ -7,7 +7,7 @@ use crate::config::keys::key;
 use crate::config::report::ConfigErrors;
 use crate::config::settings::{Settings, problem};
 use crate::config::{BodyError, Located, Tree, defaults};
-use crate::http::client::authorities;
+use crate::tls::pem::authorities;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
