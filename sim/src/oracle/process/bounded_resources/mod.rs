@@ -13,7 +13,7 @@ use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen};
 use doyen_core::gossip::{Gossip, MEMBERS_MAX, TOMBSTONES_MAX};
-use doyen_core::output::{ClusterEvent, Effect, Output};
+use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use repeated_effects::RecentEffects;
@@ -97,8 +97,11 @@ impl Oracle for BoundedResources {
             Seen::Output { node, output } => {
                 let counts = self.nodes.entry(*node).or_default();
                 match output {
-                    Output::Send { message, .. } => {
+                    Output::Send { to, message } => {
                         counts.sends += 1;
+                        if let Message::Placement(request) = message {
+                            self.repeats.requested(to, request);
+                        }
                         if let Message::Gossip { gossip, .. } = message {
                             return sized(at, gossip);
                         }
@@ -108,14 +111,6 @@ impl Oracle for BoundedResources {
                     Output::Effect(effect) => {
                         counts.effects += 1;
                         if let Some(life) = facts.last_at_node(*node) {
-                            // Two holders may request the same of another server, and the network
-                            // may bunch requests. A doubled launch or kill is harmless (E2, E5).
-                            let is_agent = facts.holder().is_some_and(|one| *one != life.identity);
-                            if is_agent
-                                && matches!(effect, Effect::Kill { .. } | Effect::Launch { .. })
-                            {
-                                return Ok(());
-                            }
                             return self.repeats.wants(at, life, effect);
                         }
                     }

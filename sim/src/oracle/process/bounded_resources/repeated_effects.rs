@@ -7,17 +7,20 @@
 //! | verifying an attempt; deleting objects | at any time | they follow reads |
 //!
 //! A new holder starts afresh, since it does not know what was done before. Times are by the
-//! process's own clock.
+//! process's own clock. Each request of another server allows one more launch or kill: two holders
+//! may request the same, the network may delay a request past a take-over, and doubling either is
+//! harmless (E2, E5).
 
 use super::NAME;
 use crate::oracle::Violation;
 use crate::oracle::support::facts::Process;
 use crate::oracle::support::report::ensure;
 use crate::trace::describe;
-use doyen_core::identity::{ContextId, Incarnation, JobId};
+use doyen_core::identity::{ContextId, Identity, Incarnation, JobId};
 use doyen_core::output::Effect;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::time::Time;
+use doyen_core::wire::Placement;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -41,12 +44,30 @@ enum EffectKey {
 #[derive(Debug, Default)]
 pub(super) struct RecentEffects {
     lately: BTreeMap<Incarnation, Vec<(EffectKey, Time)>>,
+    /// What other servers have requested of each incarnation, and it has not done yet.
+    requests: Vec<(Incarnation, EffectKey)>,
 }
 
 impl RecentEffects {
     /// Forgets the effects of a process that takes the singleton.
     pub(super) fn begins_anew(&mut self, life: &Process) {
         self.lately.remove(&life.identity.incarnation);
+    }
+
+    /// Notes a message from the singleton holder to another server.
+    pub(super) fn requested(&mut self, of: &Identity, request: &Placement) {
+        let wanted = match request {
+            Placement::Launch(context) => (context.intent.as_ref())
+                .map(|intent| EffectKey::Launch(context.id.clone(), intent.number)),
+            Placement::Verify {
+                context,
+                owner,
+                kill,
+            } => kill.map(|intent| EffectKey::Kill(context.clone(), intent, owner.driver)),
+            _ => None,
+        };
+        self.requests
+            .extend(wanted.map(|wanted| (of.incarnation, wanted)));
     }
 
     /// Checks an effect that a process requests.
@@ -76,6 +97,13 @@ impl RecentEffects {
                 return Ok(());
             }
         };
+        let mut requests = self.requests.iter();
+        let request =
+            requests.position(|(of, key)| *of == life.identity.incarnation && *key == wanted);
+        if let Some(index) = request {
+            self.requests.swap_remove(index);
+            return Ok(());
+        }
         let clock = life.clock;
         let lately = self.lately.entry(life.identity.incarnation).or_default();
         lately.retain(|(_, last)| clock.since(*last) < KILLS);
