@@ -1,4 +1,5 @@
-//! `bench list`: what a long history costs: a page of `GET /jobs`, and the start of a server.
+//! `bench list`: what a long history costs: a page of `GET /jobs` or of the console, and the start of
+//! a server.
 
 use super::machine::Machine;
 use super::shared::{Ground, StoreKind, name};
@@ -72,8 +73,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let none = pages(&api, "/jobs?user=absent", 0, PAGES).await?;
     let (deep, left) = deep_page(&api, errors).await?;
     let deep = pages(&api, &deep, left, PAGES).await?;
+    let console = console_pages(&api, "/console/jobs").await?;
+    let overview = console_pages(&api, "/").await?;
     let mut result = Map::new();
-    let values: [(&str, Value); 13] = [
+    let values: [(&str, Value); 17] = [
         ("store", name(&options.store).into()),
         ("jobs", options.jobs.into()),
         ("hours", options.hours.into()),
@@ -86,6 +89,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         ("filter_first_ms", first.json(50)),
         ("no_match_first_ms", scan.json(50)),
         ("no_match_p99_ms", none.json(99)),
+        ("console_p50_ms", console.json(50)),
+        ("console_p99_ms", console.json(99)),
+        ("overview_p50_ms", overview.json(50)),
+        ("overview_p99_ms", overview.json(99)),
         ("startup_seconds", rounded(startup).into()),
     ];
     result.extend(values.map(|(name, value)| (name.to_owned(), value)));
@@ -117,6 +124,20 @@ async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Outcome<Times>
         let listed = page.as_array().map_or(0, Vec::len);
         if listed != 50.min(all as usize) {
             return Err(trouble(format!("a page of {path} has {listed} jobs")));
+        }
+    }
+    Ok(times)
+}
+
+/// Requests a page of the console repeatedly. It must link to a job.
+async fn console_pages(api: &Api, path: &str) -> Outcome<Times> {
+    let mut times = Times::default();
+    for _ in 0..PAGES {
+        let asked = Instant::now();
+        let page = api.get(path).await?.expect(&[200])?;
+        times.add(millis(asked.elapsed()));
+        if !page.text().contains("href=\"/console/jobs/") {
+            return Err(trouble(format!("{path} shows no job")));
         }
     }
     Ok(times)
