@@ -76,6 +76,8 @@ pub struct Server {
     pub member: u16,
     /// Its configuration file.
     pub config: PathBuf,
+    /// The program that its next start runs.
+    pub program: PathBuf,
     running: Option<Running>,
 }
 
@@ -134,6 +136,7 @@ impl Cluster {
             http: pair[0],
             member: pair[1],
             config: path.join(format!("server-{index}.conf")),
+            program: options.program.clone(),
             running: None,
         });
         let mut cluster = Self {
@@ -209,7 +212,7 @@ impl Cluster {
     /// The program cannot be started.
     pub fn start_server(&mut self, index: usize) -> Outcome<()> {
         let server = &mut self.servers[index];
-        let mut command = server.host.command(&self.options.program);
+        let mut command = server.host.command(&server.program);
         command
             .args(["server", "--log-format", "json", "--config"])
             .arg(&server.config);

@@ -1,9 +1,14 @@
 //! Where the `doyen` program is, and how it is built.
 
+use crate::running::run;
 use crate::{Outcome, trouble};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
+
+/// The commit of release 0.1.0, from which upgrades are tested.
+const RELEASED: &str = "1da1c57b";
 
 /// How the program is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +69,56 @@ pub fn build_example(profile: Profile, name: &str) -> Outcome<PathBuf> {
     build(profile, ["--example", name], &format!("examples/{name}"))
 }
 
+/// The `doyen` of release 0.1.0. The first call builds it from the repository's history, which
+/// takes minutes.
+///
+/// # Errors
+/// The clone lacks that commit, or the build fails.
+pub fn released_doyen() -> Outcome<PathBuf> {
+    let folder = target().join("released").join(RELEASED);
+    fs::create_dir_all(&folder)?;
+    let lock = File::create(folder.join("lock"))?;
+    lock.lock()?;
+    let program = folder.join("doyen");
+    if program.is_file() {
+        return Ok(program);
+    }
+    eprintln!(
+        "building release 0.1.0 ({RELEASED}) in {}",
+        folder.display()
+    );
+    let source = tempfile::tempdir_in(&folder)?;
+    let archive = source.path().join("source.tar");
+    let mut git = Command::new("git");
+    git.current_dir(root());
+    run(git.args(["archive", RELEASED, "--output"]).arg(&archive)).map_err(|error| {
+        trouble(format!(
+            "{error}; a shallow clone needs `git fetch --unshallow`"
+        ))
+    })?;
+    run(Command::new("tar")
+        .arg("-xf")
+        .arg(&archive)
+        .current_dir(&source))?;
+    let mut build = cargo();
+    build
+        .current_dir(&source)
+        .args(["build", "--locked", "--bin", "doyen"]);
+    // Today's lints do not apply to it.
+    build
+        .args(["--target-dir", "target"])
+        .env_remove("RUSTC_WORKSPACE_WRAPPER");
+    run(build.env("CARGO_PROFILE_DEV_DEBUG", "0"))?;
+    fs::rename(source.path().join("target/debug/doyen"), &program)?;
+    Ok(program)
+}
+
+fn cargo() -> Command {
+    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
 fn build(profile: Profile, what: [&str; 2], file: &str) -> Outcome<PathBuf> {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = cargo();
     cargo
         .current_dir(root())
         .args(["build", "--quiet", "--package", "doyen"])
