@@ -1,7 +1,7 @@
-//! `doyen-sim explain`: a run as an HTML page.
+//! `doyen-sim explain`: a run, or flight recordings, as an HTML page.
 
 use super::subject::Subject;
-use super::{Outcome, ended, note};
+use super::{Outcome, ended, note, recordings};
 use crate::explain::page;
 use crate::explain::record::Recorder;
 use crate::judge::Verdict;
@@ -14,12 +14,17 @@ use std::path::PathBuf;
 pub(super) struct Options {
     #[command(flatten)]
     subject: Subject,
-    /// The page to write. Default: NAME.html in the current folder.
+    #[command(flatten)]
+    recordings: recordings::Options,
+    /// The page to write. Default: NAME.html or recordings.html in the current folder.
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
+    if let Some(recordings) = options.recordings.open(&options.subject)? {
+        return recordings.explain(options.output.as_deref());
+    }
     let (suite, schedule) = options.subject.read()?;
     let engine = options.subject.engine(&suite)?;
     let mut recorder = Recorder::new(&schedule, engine.name());

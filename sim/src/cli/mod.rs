@@ -7,6 +7,7 @@ mod explain;
 mod explore;
 mod manuals;
 mod merge;
+mod recordings;
 mod replay;
 mod run;
 mod selfcheck;
@@ -47,12 +48,13 @@ const EXAMPLES: &str = "Examples:
   doyen-sim replay 4711                             run one seed again
   doyen-sim shrink out/failures/seed-4711.toml      find a minimal schedule with the same failure
   doyen-sim explain out/failures/seed-4711.toml     draw the run as an offline HTML page
+  doyen-sim replay /srv/doyen/recordings            print what real servers decided, and check it
 
 Exit codes:
   0  all schedules passed
-  1  an oracle found a violation, or required coverage was not reached
+  1  an oracle found a violation, required coverage was not reached, or a replay diverged
   2  undecided: a run ended before the cluster had to converge
-  3  an error in the command, a schedule or the simulator";
+  3  an error in the command, a schedule, a recording or the simulator";
 
 #[derive(Subcommand, Debug)]
 enum Verb {
@@ -60,11 +62,14 @@ enum Verb {
     ///
     /// Ctrl-C stops early and reports the schedules that have run.
     Run(run::Options),
-    /// Run one schedule again.
+    /// Run one schedule again, or replay the flight recordings of real servers.
+    ///
+    /// Recordings come from `doyen server --record`. Give files or folders: the decisions of all are
+    /// printed in the order of time, and checked against what the servers decided.
     Replay(replay::Options),
     /// Find the smallest schedule with the same failure.
     Shrink(shrink::Options),
-    /// Draw the run of a schedule as an offline HTML page.
+    /// Draw the run of a schedule, or flight recordings, as an offline HTML page.
     Explain(explain::Options),
     /// Run strategies or settings over the same schedules, and compare the outcomes.
     Compare(compare::Options),

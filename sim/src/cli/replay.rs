@@ -1,5 +1,6 @@
-//! `doyen-sim replay`: runs one schedule again.
+//! `doyen-sim replay`: runs one schedule again, or flight recordings.
 
+use super::recordings::{self, Listing};
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say_json};
 use crate::judge::Verdict;
@@ -17,7 +18,9 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 pub(super) struct Options {
     #[command(flatten)]
     subject: Subject,
-    /// Print the schedule without running it.
+    #[command(flatten)]
+    recordings: recordings::Options,
+    /// Print the schedule, or the settings of a recorded server, without running it.
     #[arg(long)]
     print: bool,
     /// Print every observation of the run with its time, one on each line.
@@ -26,6 +29,17 @@ pub(super) struct Options {
     /// Print the result as one line of JSON on standard output.
     #[arg(long)]
     json: bool,
+}
+
+impl Options {
+    const fn listing(&self) -> Listing {
+        match (self.print, self.trace, self.json) {
+            (true, ..) => Listing::Settings,
+            (_, true, _) => Listing::Trace,
+            (.., true) => Listing::Json,
+            _ => Listing::Decisions,
+        }
+    }
 }
 
 /// Hashes the run, and prints each observation if asked to.
@@ -49,6 +63,9 @@ impl Sink for Tracer {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
+    if let Some(recordings) = options.recordings.open(&options.subject)? {
+        return recordings.replay(options.listing());
+    }
     let (suite, schedule) = options.subject.read()?;
     if options.print {
         super::say(&format::write(&schedule).map_err(|error| error.to_string())?);

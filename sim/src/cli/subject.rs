@@ -6,7 +6,7 @@ use crate::backend::Backend;
 use crate::run::suite::Suite;
 use crate::schedule::model::Schedule;
 use clap::Args;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// One schedule, and how it is run.
 #[derive(Args, Clone, Debug)]
@@ -35,6 +35,16 @@ impl Subject {
         let suite = suite_with(self.suite.as_deref(), self.config.as_deref())?;
         let schedule = schedule_of(&self.what, &suite)?;
         Ok((suite, schedule))
+    }
+
+    /// The subject as a path, which may be that of a flight recording.
+    pub(super) fn path(&self) -> &Path {
+        Path::new(&self.what)
+    }
+
+    /// Whether anything is said about how to run it.
+    pub(super) const fn has_options(&self) -> bool {
+        self.engine.is_some() || self.suite.is_some() || self.config.is_some() || self.bug.is_some()
     }
 
     /// The backend. Also plants the named bug, if any, for this thread.

@@ -1,1 +1,58 @@
-//! Replays the flight recording of a real server.
+//! Replays the flight recordings of real servers, merged by wall-clock time.
+//!
+//! [`doyen_core::recording`] replays one recording. This module finds and opens the files, runs several
+//! replays side by side, and puts what happens into words.
+
+pub(crate) mod files;
+pub(crate) mod track;
+pub(crate) mod wall_time;
+pub(crate) mod words;
+
+use doyen_core::recording::Step;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+use track::{End, Track};
+
+// A recording names the rules that it was made under, and so does a schedule.
+const _: () = assert!(doyen_core::recording::RULES == crate::schedule::model::RULES);
+
+/// The wall-clock times that are shown. A replay always begins at the start of its recording.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Window {
+    pub(crate) from: Duration,
+    pub(crate) to: Duration,
+}
+
+/// What happens next in a recording.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event<'a> {
+    Step(&'a Step),
+    End(&'a End),
+}
+
+/// Replays all tracks up to the end of the window, and shows what lies in it in the order of time.
+pub(crate) fn replay(
+    tracks: &mut [Track],
+    window: Window,
+    mut show: impl FnMut(&Track, Event<'_>),
+) {
+    let mut next = BinaryHeap::new();
+    for (index, track) in tracks.iter_mut().enumerate() {
+        track.advance(window.to);
+        next.push(Reverse((track.wall(), index)));
+    }
+    while let Some(Reverse((wall, index))) = next.pop() {
+        let track = &mut tracks[index];
+        let Some(event) = track.event() else {
+            continue;
+        };
+        if wall >= window.from {
+            show(track, event);
+        }
+        if matches!(event, Event::Step(_)) {
+            track.advance(window.to);
+            next.push(Reverse((track.wall(), index)));
+        }
+    }
+}

@@ -1,8 +1,9 @@
 //! Observations in plain words, for violations and the explain page.
 
 use crate::schedule::model::{FaultKind, Request};
+use crate::schedule::settings::PORT;
 use crate::trace::seen::{Deed, Ended, Written};
-use doyen_core::identity::{Identity, Role};
+use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::input::{Command, RequestId, Verdict};
 use doyen_core::output::{Answer, ClusterEvent, Effect, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
@@ -33,6 +34,14 @@ pub(crate) fn shorten(mut text: String, max: usize) -> String {
         text.push('…');
     }
     text
+}
+
+/// A process by its host, and by its port if that is not the usual one.
+pub(crate) fn name(address: &Address) -> String {
+    match address.port() {
+        0 | PORT => address.host().to_owned(),
+        _ => address.to_string(),
+    }
 }
 
 pub(crate) const fn role(role: Role) -> &'static str {
@@ -134,7 +143,7 @@ pub(crate) fn event(event: &ClusterEvent) -> String {
             )
         }
         ClusterEvent::SingletonMoved { epoch, holder } => {
-            let holder = holder.address.host();
+            let holder = name(&holder.address);
             format!(
                 "sees that {holder} holds the singleton in epoch {}",
                 epoch.0
@@ -156,21 +165,21 @@ pub(crate) fn event(event: &ClusterEvent) -> String {
         }
         ClusterEvent::SteppedDown { epoch } => {
             format!(
-                "loses the singleton of epoch {} and stays a member",
+                "loses the singleton in epoch {} and stays a member",
                 epoch.0
             )
         }
         ClusterEvent::Unreachable { member } => {
-            format!("marks {} unreachable", member.address.host())
+            format!("marks {} unreachable", name(&member.address))
         }
         ClusterEvent::Reachable { member } => {
-            format!("marks {} reachable again", member.address.host())
+            format!("marks {} reachable again", name(&member.address))
         }
         ClusterEvent::Challenged { member } => {
-            format!("challenges the holder {}", member.address.host())
+            format!("challenges the holder {}", name(&member.address))
         }
         ClusterEvent::ProofOfDeath { member, how } => {
-            format!("has proof that {} is dead: {how}", member.address.host())
+            format!("has proof that {} is dead: {how}", name(&member.address))
         }
         ClusterEvent::Warning { text } => shorten(format!("warns: {text}"), 140),
         ClusterEvent::StoreReachable { reachable: true } => "reaches the store again".to_owned(),
@@ -182,7 +191,10 @@ pub(crate) fn event(event: &ClusterEvent) -> String {
 }
 
 fn hosts(all: &[Identity]) -> String {
-    let names: Vec<&str> = all.iter().map(|one| one.address.host()).collect();
+    if all.is_empty() {
+        return "none".to_owned();
+    }
+    let names: Vec<String> = all.iter().map(|member| name(&member.address)).collect();
     names.join(", ")
 }
 
@@ -345,8 +357,8 @@ fn record(operation: &Operation) -> String {
     };
     let value: Value = serde_json::from_str(value).unwrap_or_default();
     let host = |value: &Value| {
-        let address = value["address"].as_str().unwrap_or("nobody");
-        address.split(':').next().unwrap_or(address).to_owned()
+        let address = value["address"].as_str().and_then(|text| text.parse().ok());
+        address.map_or_else(|| "nobody".to_owned(), |address| self::name(&address))
     };
     let state = &value["state"];
     let state = state.as_str().or_else(|| state["state"].as_str());

@@ -6,4 +6,5 @@ mod compare;
 mod explore;
 mod guided;
 mod merge;
+mod recorder;
 mod strategies;

@@ -1,14 +1,32 @@
 //! Renders a picture as a self-contained HTML page.
 
 use super::picture::Picture;
+use serde::Serialize;
+use std::time::Duration;
+
+/// What the page's script is given.
+#[derive(Serialize)]
+struct Data<'a> {
+    #[serde(flatten)]
+    picture: &'a Picture,
+    /// Of flight recordings: the wall-clock time of the picture's start, in microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<u128>,
+}
 
 /// The page of a picture: HTML that opens offline, with all it needs inside.
 ///
 /// # Errors
 /// The picture cannot be serialised.
 pub fn html(picture: &Picture) -> Result<String, serde_json::Error> {
+    html_at(picture, None)
+}
+
+/// The same. With an `origin`, the picture is of flight recordings and shows wall-clock times.
+pub(crate) fn html_at(picture: &Picture, origin: Option<Duration>) -> serde_json::Result<String> {
+    let origin = origin.map(|origin| origin.as_micros());
     // Inside a script element only `</` could end it early; JSON may write it as `<\/`.
-    let data = serde_json::to_string(picture)?
+    let data = serde_json::to_string(&Data { picture, origin })?
         .replace("</", "<\\/")
         .replace("<!--", "<\\u0021--");
     let title = escape(&format!("{} – doyen-sim", picture.name));

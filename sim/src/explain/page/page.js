@@ -36,7 +36,12 @@
   const laneColor = (lane) => d3.schemeTableau10[lane % 10];
   let palette = {};
 
-  const seconds = (micros) => `${(micros / 1e6).toFixed(micros % 1000 ? 6 : 3)} s`;
+  // Flight recordings have the wall-clock time of their start, and are shown in UTC.
+  const recorded = picture.origin !== undefined;
+  const date = (micros) => new Date((picture.origin + micros) / 1e3);
+  const utc = d3.utcFormat(picture.end > 864e8 ? "%m-%d %H:%M:%S.%L" : "%H:%M:%S.%L");
+  const seconds = (micros) => recorded ? utc(date(micros)) : `${(micros / 1e6).toFixed(micros % 1000 ? 6 : 3)} s`;
+  const unarrived = recorded ? "no arrival is recorded" : "it never arrives";
   const laneName = (lane) => picture.lanes[lane]?.name ?? "?";
   const mid = (lane) => TOP + lane * LANE + 62;
   const isShown = (item) => sliceOnly ? item.in_slice
@@ -45,7 +50,7 @@
   const sentence = (item) => {
     const who = laneName(item.lane);
     if (item.kind === "message") {
-      const how = item.until === undefined ? "; it never arrives" : "";
+      const how = item.until === undefined ? `; ${unarrived}` : "";
       return `${who} sends ${item.text} to ${item.to === undefined ? "an unknown process" : laneName(item.to)}${how}`;
     }
     if (item.kind === "call") return `a client asks ${who} ${item.text}`;
@@ -56,17 +61,19 @@
   const scale = () => transform.rescaleX(base());
 
   // ---- text around the diagram
-  $("name").textContent = `${picture.name || "a run"} (${picture.engine} backend)`;
+  $("name").textContent = recorded ? picture.name : `${picture.name || "a run"} (${picture.engine} backend)`;
   const wrong = picture.violation;
+  const wrongWords = wrong && (recorded ? "The replay and the server differ" : `${wrong.oracle} is violated`);
   $("verdict").className = wrong || picture.remark ? "bad" : "good";
   $("verdict").textContent = wrong
-    ? `${wrong.oracle} is violated at ${seconds(wrong.at)}: ${wrong.what}`
-    : picture.remark || "No invariant is violated.";
+    ? `${wrongWords} at ${seconds(wrong.at)}: ${wrong.what}`
+    : picture.remark || (recorded ? "The replay reaches the same decisions as the servers did. Times are UTC, by each server's clock." : "No invariant is violated.");
   $("story").textContent = picture.story;
   $("schedule").textContent = picture.schedule;
+  if (recorded) { $("about").querySelector("summary").textContent = "Files"; $("schedule").hidden = true; $("wrong").textContent = "divergence"; }
   const missing = [["routine", "routine messages (gossip, heartbeats)"], ["messages", "other messages"], ["others", "other items"]]
     .filter(([what]) => picture.left_out[what]).map(([what, words]) => `${picture.left_out[what].toLocaleString("en")} ${words}`);
-  if (missing.length) $("missing").textContent = `The run was too long for one page. Omitted, far from ${wrong ? "the violation" : "its end"}: ${missing.join(", ")}.`;
+  if (missing.length) $("missing").textContent = `The run was too long for one page. Omitted, far from ${wrong ? "the violation" : "its end"}: ${missing.join(", ")}.${recorded ? " Choose a shorter time with --from and --to." : ""}`;
   const counts = d3.rollup(picture.items, (items) => items.length, (item) => item.kind);
   for (const [kind, name] of KINDS) {
     if (!counts.get(kind)) continue;
@@ -86,6 +93,7 @@
   }
   const LEGEND = [["up", "up"], ["joining", "joining"], ["leaving", "leaving"], ["down", "downed"], ["pause", "paused"], ["cut", "partition"], ["fault", "other fault"], ["accepted", "● write"], ["refused", "✕ refused write"], ["event", "▲ event"], ["deed", "■ effect"], ["call", "◆ request, ◇ answer"], ["slice", "led to the violation"]];
   for (const [name, words] of LEGEND) {
+    if (recorded && (name === "cut" || name === "fault" || (name === "slice" && !wrong))) continue;
     const entry = document.createElement("span"), chip = document.createElement("i");
     chip.style.background = `var(--${name})`; entry.append(chip, words); $("legend").append(entry);
   }
@@ -111,7 +119,10 @@
     return button;
   };
   // The story of the violation: the injected faults, their consequences, the violation.
-  const rows = slice.map((id) => ({ at: picture.items[id].at, id }));
+  // Of recordings: the decisions that matter.
+  const matters = (id) => ["event", "deed", "broken"].includes(picture.items[id].kind);
+  if (recorded) $("cause-title").textContent = "What happened";
+  const rows = (recorded ? d3.range(picture.items.length).filter(matters) : slice).map((id) => ({ at: picture.items[id].at, id }));
   if (wrong) for (const fault of picture.faults) if (fault.from <= wrong.at) rows.push({ at: fault.from, fault });
   rows.sort((one, other) => one.at - other.at);
   for (const { id, fault, at } of rows) {
@@ -119,7 +130,7 @@
     if (fault) { row.className = "fault"; row.textContent = `${seconds(at)} ${fault.what}`; } else { row.dataset.item = id; row.append(link(id)); }
     $("cause").append(row);
   }
-  if (wrong) {
+  if (wrong && !recorded) {
     const row = document.createElement("li");
     row.className = "wrong"; row.textContent = `${seconds(wrong.at)} ${wrong.oracle} is violated: ${wrong.what}`;
     $("cause").append(row);
@@ -249,7 +260,10 @@
     for (const tick of ticks(x)) drawTime(x(tick), bottom, palette.rule, 0.5);
     for (const [at] of picture.phases) drawTime(x(at), bottom, palette.faint, 1, [2, 4]);
   }
-  const ticks = (x) => x.ticks(Math.max(3, width / 110));
+  const ticks = (x) => recorded
+    ? d3.scaleUtc(x.domain().map(date), [0, 1]).ticks(Math.max(3, width / 150)).map((tick) => tick * 1e3 - picture.origin)
+    : x.ticks(Math.max(3, width / 110));
+  const tickWords = (tick) => recorded ? seconds(tick).replace(".000", "") : `${+(tick / 1e6).toPrecision(9)} s`;
   // What stays in sight when lanes are scrolled: times, phases, faults, the violation.
   function drawHead(x) {
     pen.save();
@@ -261,7 +275,7 @@
     for (const tick of ticks(x)) {
       const px = x(tick);
       if (px < LABEL || px > width - RIGHT) continue;
-      text(`${+(tick / 1e6).toPrecision(9)} s`, px, 12, palette.faint, px < LABEL + 20 ? "left" : "center");
+      text(tickWords(tick), px, 12, palette.faint, px < LABEL + 20 ? "left" : "center");
     }
     picture.phases.forEach(([at, name], index) => {
       const px = x(at), next = picture.phases[index + 1], room = (next ? x(next[0]) : width) - px - 5;
@@ -294,7 +308,7 @@
     pen.fillStyle = palette.paper; pen.fillRect(0, 0, LABEL, height);
     picture.lanes.forEach((lane, index) => {
       const top = TOP + index * LANE;
-      if (lane.role === "server") { pen.fillStyle = laneColor(index); pen.fillRect(8, top + 24, 6, 30); }
+      if (lane.role.startsWith("server")) { pen.fillStyle = laneColor(index); pen.fillRect(8, top + 24, 6, 30); }
       text(fit(lane.name, LABEL - 30) || lane.name, 20, top + 37, palette.ink, "left", "bold 13px system-ui, sans-serif");
       text(lane.role, 20, top + 52, palette.faint, "left", small);
       text("events", LABEL - 6, top + 66, palette.faint, "right", "10px system-ui, sans-serif");
@@ -338,7 +352,7 @@
     const item = picture.items[id];
     title.textContent = sentence(item);
     const where = document.createElement("p");
-    const to = item.to === undefined ? "" : ` → ${laneName(item.to)}, ${item.until === undefined ? "never arrived" : `arrived at ${seconds(item.until)}`}`;
+    const to = item.to === undefined ? "" : ` → ${laneName(item.to)}, ${item.until === undefined ? unarrived : `arrived at ${seconds(item.until)}`}`;
     const sent = item.kind !== "message" && item.until < item.at ? ` · sent at ${seconds(item.until)}` : "";
     where.textContent = `${item.kind} · ${seconds(item.at)}${sent} · ${laneName(item.lane)}${to}`;
     box.append(where);
@@ -378,7 +392,7 @@
 
   // ---- moving
   // The wheel zooms, but for over the names: there it scrolls lanes, as dragging up and down does.
-  const zoom = d3.zoom().scaleExtent([1, 20000])
+  const zoom = d3.zoom().scaleExtent([1, Math.max(20000, picture.end / 1e4)])
     .filter((event) => event.type === "wheel" ? event.offsetX >= LABEL : !event.ctrlKey && !event.button)
     .on("zoom", (event) => {
       transform = event.transform;

@@ -1,5 +1,7 @@
 //! Builds a picture from the observations of a run.
 
+pub(crate) mod flight;
+
 use super::item_limit::Items;
 use super::picture::{
     FaultBand, Item, ItemId, ItemKind, Lane, Life, Picture, Tenure, Thought, Wrong,
@@ -32,7 +34,7 @@ const READ_CAUSES_MAX: usize = 3;
 type Path = (usize, usize, &'static str);
 
 /// Listens to a run and draws it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Recorder {
     picture: Picture,
     items: Items,
@@ -92,19 +94,8 @@ impl Recorder {
                 engine: engine.to_owned(),
                 ..Picture::default()
             },
-            items: Items::default(),
             faults: faults.map(|fault| (band(fault), fault.lasts())).collect(),
-            hits: Vec::new(),
-            lanes: BTreeMap::new(),
-            places: BTreeMap::new(),
-            states: Vec::new(),
-            in_flight: BTreeMap::new(),
-            transactions: BTreeMap::new(),
-            sent: VecDeque::new(),
-            writers: BTreeMap::new(),
-            asked: BTreeMap::new(),
-            open_faults: BTreeMap::new(),
-            now: 0,
+            ..Self::default()
         }
     }
 

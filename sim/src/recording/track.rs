@@ -1,0 +1,149 @@
+//! The replay of one file, one step ahead of what is shown.
+
+use super::{Event, words};
+use crate::panics::caught;
+use crate::trace::describe;
+use doyen_core::output::Output;
+use doyen_core::recording::{Ending, Replay, ReplayError, Step};
+use std::io::Read;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// An input that comes so long after a timer was due shows that the server did not run.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// One recording, and how far its replay has come.
+pub(crate) struct Track {
+    pub(crate) path: PathBuf,
+    pub(crate) replay: Replay<Box<dyn Read>>,
+    pub(crate) start: Duration,
+    pub(crate) steps: u64,
+    pub(crate) decisions: u64,
+    /// How long the server was paused before the current step.
+    pub(crate) pause: Option<Duration>,
+    pub(crate) end: Option<End>,
+    wall: Duration,
+    step: Option<Step>,
+}
+
+/// How the replay of a recording ended.
+#[derive(Clone, Debug)]
+pub(crate) enum End {
+    /// The writer ended the recording.
+    Ended(Ending),
+    CutShort,
+    /// The window ends before the recording does.
+    BeyondWindow,
+    /// The server panicked; with the message if the replay does too.
+    Panicked(Option<String>),
+    Diverged(String),
+    Damaged(String),
+}
+
+impl Track {
+    pub(crate) fn new(path: PathBuf, replay: Replay<Box<dyn Read>>) -> Self {
+        Self {
+            path,
+            start: replay.wall(),
+            wall: replay.wall(),
+            replay,
+            steps: 0,
+            decisions: 0,
+            pause: None,
+            end: None,
+            step: None,
+        }
+    }
+
+    /// The wall-clock time of the current event.
+    pub(crate) const fn wall(&self) -> Duration {
+        self.wall
+    }
+
+    /// The server's name in texts and on its lane.
+    pub(crate) fn name(&self) -> String {
+        describe::name(&self.replay.identity().address)
+    }
+
+    pub(super) fn event(&self) -> Option<Event<'_>> {
+        let step = self.step.as_ref().map(Event::Step);
+        step.or_else(|| self.end.as_ref().map(Event::End))
+    }
+
+    pub(super) fn advance(&mut self, until: Duration) {
+        let was_interrupted = self.step.take().is_some_and(|step| step.is_interrupted);
+        let due = self.replay.poll_timeout();
+        let result = caught(|| self.replay.next_step());
+        self.wall = self.replay.wall().min(until);
+        self.end = Some(match result {
+            _ if self.replay.wall() > until => End::BeyondWindow,
+            _ if was_interrupted => End::Panicked(None),
+            Ok(Ok(Some(step))) => {
+                self.steps += 1;
+                self.decisions += step.outputs.len() as u64;
+                let late = due.map(|due| step.clock.since(due));
+                self.pause = late.filter(|late| *late >= PAUSE_MIN);
+                self.step = Some(step);
+                return;
+            }
+            Ok(Ok(None)) => self.replay.ending().map_or(End::CutShort, End::Ended),
+            Ok(Err(ReplayError::Diverged {
+                step, difference, ..
+            })) => End::Diverged(self.divergence(&step, &difference)),
+            Ok(Err(error)) => End::Damaged(error.to_string()),
+            Err(panic) if self.replay.is_interrupted() => End::Panicked(Some(panic)),
+            Err(panic) => End::Diverged(format!(
+                "in step {} the replay panics, and the server did not: {panic}",
+                self.steps + 1
+            )),
+        });
+    }
+
+    fn divergence(&self, step: &Step, difference: &str) -> String {
+        let input = step.input.as_ref();
+        let input = input.map_or_else(|| "the start".to_owned(), words::input_kind);
+        let mut text = format!("in step {}, after {input}: {difference}", self.steps + 1);
+        let outputs = step.outputs.iter();
+        for output in outputs.filter(|output| !matches!(output, Output::Beat(_))) {
+            let detail = words::readable(&describe::detail(output));
+            text = format!("{text}\n  replayed: {detail}");
+        }
+        text
+    }
+}
+
+impl End {
+    /// For programs.
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Ended(Ending::SizeLimit) => "size-limit",
+            Self::Ended(Ending::SlowDisk) => "slow-disk",
+            Self::Ended(Ending::FullDisk) => "full-disk",
+            Self::Ended(_) => "closed",
+            Self::CutShort => "cut-short",
+            Self::BeyondWindow => "beyond-window",
+            Self::Panicked(_) => "panicked",
+            Self::Diverged(_) => "diverged",
+            Self::Damaged(_) => "damaged",
+        }
+    }
+
+    /// To follow the server's name.
+    pub(crate) fn text(&self) -> String {
+        let ends = |why: &str| format!("ends its recording{why}");
+        match self {
+            Self::Ended(Ending::SizeLimit) => ends(" at doyen.recorder.max-file-size"),
+            Self::Ended(Ending::SlowDisk) => ends(": the disk does not keep up"),
+            Self::Ended(Ending::FullDisk) => ends(": the disk is nearly full"),
+            Self::Ended(_) => ends(""),
+            Self::CutShort => "has a recording that is cut short here: it was killed, could not \
+                               write, or was still running"
+                .to_owned(),
+            Self::BeyondWindow => "has a recording that continues after --to".to_owned(),
+            Self::Panicked(Some(panic)) => format!("panics, and so does the replay: {panic}"),
+            Self::Panicked(None) => "panics, but the replay does not; see its log".to_owned(),
+            Self::Diverged(how) => format!("DIVERGES {how}"),
+            Self::Damaged(how) => format!("has a recording that cannot be read further: {how}"),
+        }
+    }
+}
