@@ -2,6 +2,7 @@
 
 use super::client::{ClientVerb, ConnectionArgs};
 use super::logging::LogFormat;
+use crate::config::features::recorder;
 use clap::{Args, Parser, Subcommand};
 use doyen_core::identity::{Address, Incarnation};
 use std::ffi::OsString;
@@ -135,7 +136,7 @@ pub(crate) struct Cli {
 pub(crate) enum Verb {
     /// Run a job server
     #[command(after_help = SERVER_EXAMPLES)]
-    Server(ConfigArgs),
+    Server(ServerArgs),
     #[command(flatten)]
     Client(Box<ClientVerb>),
     /// Run the driver of one context (started by servers)
@@ -211,6 +212,26 @@ pub struct ConfigArgs {
     /// Override one key; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     pub set: Vec<String>,
+}
+
+/// Arguments of `server`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ServerArgs {
+    /// Where the configuration is.
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Write a flight recording for doyen-sim; short for --set doyen.recorder.enabled=true
+    #[arg(long)]
+    record: bool,
+}
+
+impl ServerArgs {
+    /// The configuration, with the flags among its overrides.
+    pub(crate) fn into_config(mut self) -> ConfigArgs {
+        let record = self.record.then(|| format!("{}=true", recorder::ENABLED));
+        self.config.set.extend(record);
+        self.config
+    }
 }
 
 /// Arguments of `config check`.

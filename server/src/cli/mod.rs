@@ -46,7 +46,7 @@ pub fn main() -> ExitCode {
         }
     }
     match cli.verb {
-        Verb::Server(config) => with_settings(&config, BTreeMap::new(), run::server),
+        Verb::Server(args) => with_settings(&args.into_config(), BTreeMap::new(), run::server),
         Verb::Driver(args) => match variables::take() {
             Ok(given) => {
                 let config = args.config.clone();

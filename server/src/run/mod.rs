@@ -12,6 +12,7 @@ mod heeded;
 mod import;
 mod observe;
 mod ownership;
+mod recorder;
 mod server;
 mod stores;
 mod sweep;

@@ -2,6 +2,7 @@
 
 use super::Failure;
 use super::given_up::{Killer, keep_killing};
+use super::recorder::{CloseOnDrop, Recorded, Recorder};
 use super::stores::Stores;
 use super::sweep::{Sweeper, sweep};
 use crate::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
@@ -20,12 +21,12 @@ use async_trait::async_trait;
 use doyen_core::identity::{ClusterId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
 use doyen_core::output::{Answer, Effect, StopReason};
-use doyen_core::process::{ClusterView, Process};
+use doyen_core::process::ClusterView;
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::server::{Founding, ServerProcess};
+use doyen_core::server::Founding;
 use doyen_core::time::Time;
-use doyen_runtime::host::{self, HostHandle, HostParts};
+use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
 use serde_json::{Value, json};
@@ -95,7 +96,9 @@ pub(super) async fn run(settings: Settings) -> Result<u8, Failure> {
         launcher,
         binaries: Arc::clone(&binaries),
     });
-    let parts = parts(&settings, Arc::clone(&metadata), Arc::clone(&effects));
+    let recorder = Recorder::new(&features.recorder, &data_dir);
+    let _recording = CloseOnDrop(recorder.clone());
+    let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
     let (handle, stopped) = start_host(parts, &features).await?;
     log_start(&settings, http, &data_dir);
     tokio::spawn(follow(handle.clone(), surroundings));
@@ -191,7 +194,7 @@ async fn serve_until<T>(
 
 /// Starts the process of a server or driver, with TLS to the other members if that is configured.
 pub(super) async fn start_host(
-    parts: HostParts<Process>,
+    parts: HostParts<impl Decider>,
     features: &Features,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), Failure> {
     let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
@@ -283,9 +286,10 @@ fn check_cache(folder: &Path) -> Result<(), Failure> {
 
 fn parts(
     settings: &Settings,
+    recorder: Recorder,
     metadata: Arc<dyn MetaDataDao>,
     launcher: Arc<dyn Launcher>,
-) -> HostParts<Process> {
+) -> HostParts<Recorded> {
     let core = settings.core.clone();
     let make = move |identity: Identity, now: Time| {
         let founding = Founding {
@@ -296,12 +300,7 @@ fn parts(
                 uuid::Uuid::new_v4().simple()
             )),
         };
-        Process::Server(Box::new(ServerProcess::new(
-            core.clone(),
-            identity,
-            founding,
-            now,
-        )))
+        recorder.server(&core, identity, founding, now)
     };
     HostParts {
         make: Box::new(make),

@@ -11,6 +11,7 @@ pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
+pub(crate) mod recorder;
 pub(crate) mod tls;
 
 use super::checks::Context;
@@ -29,6 +30,7 @@ pub(crate) struct Features {
     pub(crate) cluster_mode: cluster_mode::ClusterModeSettings,
     pub(crate) data: data::DataSettings,
     pub(crate) observe: observe::ObserveSettings,
+    pub(crate) recorder: recorder::RecorderSettings,
     pub(crate) tls: tls::TlsSettings,
 }
 
@@ -43,6 +45,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         lifecycle::KEYS,
         object_stores::KEYS,
         observe::KEYS,
+        recorder::KEYS,
         engine_user::KEYS,
         tls::KEYS,
     ]
@@ -59,6 +62,7 @@ impl Features {
             cluster_mode: cluster_mode::read(context),
             data: data::read(context),
             observe: observe::read(context),
+            recorder: recorder::read(context),
             tls: tls::read(context),
         }
     }
