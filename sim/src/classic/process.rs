@@ -209,9 +209,9 @@ impl Process {
         match members.find(|member| member.node == joiner.node) {
             Some(earlier) if earlier != joiner => {
                 if self.gossip.status(earlier) != Some(Status::Down) {
+                    self.down(now, earlier);
                     let (me, terminated) = (self.id, Some(Observation::Terminated));
                     self.change(now, |gossip| gossip.observe(me, earlier, terminated));
-                    self.down(now, earlier);
                 }
                 return;
             }

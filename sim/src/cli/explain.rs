@@ -1,5 +1,6 @@
 //! `doyen-sim explain`: a run, or flight recordings, as an HTML page.
 
+use super::measured::only_replayed;
 use super::subject::Subject;
 use super::{Outcome, ended, note, recordings};
 use crate::explain::page;
@@ -26,6 +27,12 @@ pub(super) fn run(options: &Options) -> Outcome {
         return recordings.explain(options.output.as_deref());
     }
     let (suite, schedule) = options.subject.read()?;
+    if schedule.is_classic() {
+        return Err(only_replayed(
+            &schedule,
+            "it is for the baseline, which has no trace to draw",
+        ));
+    }
     let engine = options.subject.engine(&suite)?;
     let mut recorder = Recorder::new(&schedule, engine.name());
     let trial = recorded(&*engine, &schedule, &mut recorder).map_err(|fault| fault.0)?;

@@ -6,6 +6,7 @@ mod corpus;
 mod explain;
 mod explore;
 mod manuals;
+mod measured;
 mod merge;
 mod recordings;
 mod replay;
@@ -248,6 +249,7 @@ fn remark(file: &str, schedule: &Schedule) {
     if let Some(warning) = rules_mismatch(schedule) {
         note(&format!("{file}: {warning}"));
     }
+    measured::note_ignored(file, schedule);
     for key in unknown::unknown(schedule) {
         note(&format!(
             "{file}: `{key}` is not known to this version and has no effect; check its spelling"

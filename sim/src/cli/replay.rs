@@ -1,5 +1,6 @@
 //! `doyen-sim replay`: runs one schedule again, or flight recordings.
 
+use super::measured;
 use super::recordings::{self, Listing};
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say_json};
@@ -23,6 +24,9 @@ pub(super) struct Options {
     /// Print the schedule, or the settings of a recorded server, without running it.
     #[arg(long)]
     print: bool,
+    /// Run it on the baseline `classic`, a model of spark-jobserver's cluster, instead of Doyen.
+    #[arg(long, conflicts_with_all = ["trace", "engine", "bug"])]
+    classic: bool,
     /// Print every observation of the run with its time, one on each line.
     #[arg(long, conflicts_with = "json")]
     trace: bool,
@@ -64,14 +68,25 @@ impl Sink for Tracer {
 
 pub(super) fn run(options: &Options) -> Outcome {
     if let Some(recordings) = options.recordings.open(&options.subject)? {
+        if options.classic {
+            return Err("`--classic` takes a schedule or a seed, not a recording".to_owned());
+        }
         return recordings.replay(options.listing());
     }
-    let (suite, schedule) = options.subject.read()?;
+    let (suite, mut schedule) = options.subject.read()?;
+    if options.classic && !schedule.is_classic() {
+        schedule.set_classic();
+        measured::note_ignored(&schedule.name, &schedule);
+    }
     if options.print {
         super::say(&format::write(&schedule).map_err(|error| error.to_string())?);
         return Ok(Exit::Passed);
     }
     let engine = options.subject.engine(&suite)?;
+    // A trace is Doyen's, and judged by the oracles alone.
+    if schedule.is_classic() || (schedule.is_measured() && !options.trace) {
+        return measured::replay(&*engine, &schedule, options.json);
+    }
     let (result, trail) = alone(&*engine, || {
         let lines = || BufWriter::new(io::stdout().lock());
         let mut tracer = Tracer {

@@ -1,5 +1,6 @@
 //! `doyen-sim shrink`: the smallest schedule with the same failure, with its story and a test.
 
+use super::measured::only_replayed;
 use super::subject::Subject;
 use super::{Exit, Outcome, ended, note, say, say_json};
 use crate::backend::Backend;
@@ -9,6 +10,7 @@ use crate::run::report::{plain, standing};
 use crate::run::suite::write_schedule;
 use crate::run::trial::tried;
 use crate::schedule::fairness;
+use crate::schedule::measures::MEASURES;
 use crate::schedule::model::{Expect, Schedule};
 use crate::shrink::shrink;
 use crate::story;
@@ -119,13 +121,20 @@ fn with_time_to_converge(
     }
 }
 
-/// The violation that a schedule leads to.
+/// The violation of an oracle that a schedule leads to.
 pub(super) fn violation(
     engine: &(dyn Backend + Sync),
     schedule: &Schedule,
 ) -> Result<Option<Violation>, String> {
-    Ok(match tried(engine, schedule)?.verdict {
-        Verdict::Violation(violation) => Some(violation),
-        Verdict::Pass | Verdict::Undecided(_) => None,
-    })
+    let refuse = |why| Err(only_replayed(schedule, why));
+    if schedule.is_classic() {
+        return refuse("it is for the baseline, which no oracle judges");
+    }
+    match tried(engine, schedule)?.verdict {
+        Verdict::Violation(violation) if violation.oracle == MEASURES => {
+            refuse("only its measures are wrong, and a smaller schedule has others")
+        }
+        Verdict::Violation(violation) => Ok(Some(violation)),
+        Verdict::Pass | Verdict::Undecided(_) => Ok(None),
+    }
 }

@@ -2,6 +2,7 @@
 //! effect, so a misspelt one deserves a warning.
 
 use crate::env::random::PURPOSES;
+use crate::schedule::measures::{BASELINE, MEASURES};
 use crate::schedule::model::{Rest, Schedule};
 
 /// The keys that have no effect, as `faults[3].untill`.
@@ -10,7 +11,9 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
     let mut look = |place: String, rest: &Rest| {
         found.extend(rest.keys().map(|key| format!("{place}{key}")));
     };
-    look(String::new(), &schedule.rest);
+    let mut rest = schedule.rest.clone();
+    rest.retain(|key, _| key != BASELINE && key != MEASURES);
+    look(String::new(), &rest);
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {
         look(format!("servers[{index}]."), &server.rest);

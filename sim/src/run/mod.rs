@@ -2,6 +2,7 @@
 
 pub(crate) mod failure;
 pub(crate) mod manifest;
+pub(crate) mod measured;
 pub mod report;
 pub mod runner;
 pub mod suite;

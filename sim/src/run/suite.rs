@@ -160,6 +160,12 @@ pub fn schedule_files(path: &Path) -> Result<Vec<PathBuf>, String> {
 /// # Errors
 /// It cannot be carried out.
 pub fn swept(base: &Schedule) -> Result<Vec<Schedule>, String> {
+    if base.is_classic() {
+        let name = &base.name;
+        return Err(format!(
+            "{name}: the baseline has no crash points to sweep: remove `baseline` to sweep Doyen"
+        ));
+    }
     let mut counter = Counter::default();
     let ran = Direct.run(base, &mut counter);
     ran.map_err(|fault| format!("{}: {}", base.name, fault.0))?;

@@ -1,5 +1,6 @@
 //! One schedule, run by one backend and checked by the oracles.
 
+use super::measured::measured;
 use crate::backend::{Backend, HarnessFault};
 use crate::coverage::Counters;
 use crate::judge::{Judge, Verdict};
@@ -26,11 +27,15 @@ pub struct Trial {
     pub simulated: Duration,
 }
 
-/// Carries a schedule out and judges it by every oracle.
+/// Carries a schedule out and judges it by every oracle, and by the measures that it expects. A
+/// schedule for the baseline runs on the baseline, whatever the backend.
 ///
 /// # Errors
 /// The schedule cannot be carried out.
 pub fn trial(engine: &dyn Backend, schedule: &Schedule) -> Result<Trial, HarnessFault> {
+    if schedule.is_measured() {
+        return measured(engine, schedule).map(|run| run.trial);
+    }
     judged(engine, schedule, None)
 }
 
@@ -42,7 +47,7 @@ pub fn tried(engine: &(dyn Backend + Sync), schedule: &Schedule) -> Result<Trial
     alone(engine, || trial(engine, schedule)).map_err(|fault| fault.0)
 }
 
-/// The same as [`trial`], with somebody else who listens to the run.
+/// Runs Doyen and judges it by the oracles alone, with somebody else who listens to the run.
 ///
 /// # Errors
 /// The schedule cannot be carried out.

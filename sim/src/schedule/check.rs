@@ -59,6 +59,7 @@ fn wrong(path: Path, what: impl Into<String>) -> Checked {
 /// The first thing that is wrong, with its place.
 pub fn check(schedule: &Schedule) -> Checked {
     head(schedule)?;
+    super::measures::check(schedule)?;
     servers(schedule)?;
     let names = Names::of(schedule);
     phases(schedule)?;

@@ -1,7 +1,7 @@
 //! The schedule as data. Unknown fields of later versions are kept in `rest`.
 
 use super::coverage_point::CoveragePoint;
-use super::{names, tagged};
+use super::{measures, names, tagged};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
@@ -80,11 +80,13 @@ impl Schedule {
         matches!(self.expect, Expect::Waiting(_))
     }
 
-    /// Forgets what a run must bring about: that belongs to a story which a changed schedule no
-    /// longer tells.
+    /// Forgets what a run must bring about, and on which protocol: that belongs to a story which a
+    /// changed schedule no longer tells.
     pub(crate) fn forget_deeds(&mut self) {
         self.happens.clear();
         self.never.clear();
+        self.rest.remove(measures::MEASURES);
+        self.rest.remove(measures::BASELINE);
     }
 }
 

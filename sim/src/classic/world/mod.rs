@@ -173,7 +173,7 @@ impl<'a> World<'a> {
             Event::Start(id) => self.start(id),
             Event::Wake(id) => self.wake(id),
             Event::Arrive(packet) => self.arrive(packet),
-            Event::Retransmit(packet, attempts) => self.transmit(packet, attempts),
+            Event::Retransmit(packet, attempts) => self.retransmit(packet, attempts),
             Event::Request(index) => self.request(index),
             Event::Operation(operation, deadline) => self.operate(operation, deadline),
             Event::FaultBegins(index) => self.begin_fault(index),

@@ -124,8 +124,15 @@ impl World<'_> {
         }
     }
 
+    /// Sends a packet again, unless its connection has ended with one of its processes.
+    pub(super) fn retransmit(&mut self, packet: Packet, attempts: u32) {
+        if self.running_mut(packet.from).is_some() && self.running_mut(packet.to).is_some() {
+            self.transmit(packet, attempts);
+        }
+    }
+
     /// Sends a packet if both directions of its path are open, as TCP needs.
-    pub(super) fn transmit(&mut self, packet: Packet, attempts: u32) {
+    fn transmit(&mut self, packet: Packet, attempts: u32) {
         let (from, to) = (Side::of(packet.from.node), Side::of(packet.to.node));
         match (self.paths.path(from, to), self.paths.path(to, from)) {
             (Path::Open, Path::Open) => {

@@ -10,7 +10,9 @@ const ORDER: &[&str] = &[
     "rules",
     "name",
     "story",
+    "baseline",
     "expect",
+    "measures",
     "catches",
     "happens",
     "never",
@@ -65,12 +67,14 @@ const ORDER: &[&str] = &[
     "suspended",
     "millis",
     "permille",
+    "min",
+    "max",
 ];
 
 /// Elements of these stand one a line.
 const LISTS: &[&str] = &["servers", "workload", "faults"];
 /// Fields of these are written as `phases.heal = …`.
-const DOTTED: &[&str] = &["phases", "settings", "seeds"];
+const DOTTED: &[&str] = &["phases", "settings", "seeds", "measures"];
 
 /// The text of a schedule.
 pub(super) fn write(schedule: &Schedule) -> Result<String, toml::ser::Error> {
