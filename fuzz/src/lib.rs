@@ -15,7 +15,7 @@
 mod cluster;
 
 pub use cluster::core_inputs;
-pub use doyen::fuzzing::{hocon, query, store_frames};
+pub use doyen::fuzzing::{backup, hocon, query, store_frames};
 pub use doyen_runtime::transport::fuzzing::handshake;
 
 use doyen::binaries::hdfs::HdfsOptions;
@@ -152,7 +152,8 @@ mod tests {
     fn every_target_has_seeds_and_passes_them() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let targets = [
-            ("config_file", config_file as fn(&[u8])),
+            ("backup", backup as fn(&[u8])),
+            ("config_file", config_file),
             ("core_inputs", core_inputs),
             ("hadoop_xml", hadoop_xml),
             ("handshake", handshake),

@@ -1,5 +1,7 @@
 //! Entry points for the fuzz targets of private parsers. Not a stable API.
 
+pub use crate::backup::fuzzing::backup;
+
 use crate::config::{Encoding, body_to_json, parse_untrusted};
 use crate::http::request::{Params, check_escapes, segments};
 use crate::store::embedded::frame::{self, Answer, Request};

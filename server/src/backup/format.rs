@@ -28,7 +28,7 @@ use sha2::{Digest, Sha256};
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 
 /// The format that this release writes. It reads all up to this one.
-pub(crate) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 1;
 
 const MAGIC: &str = "doyen-backup ";
 const GZIP_MAGIC: u8 = 0x1f;

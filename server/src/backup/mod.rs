@@ -7,7 +7,9 @@
 //! connections to the stores.
 
 mod create;
-pub(crate) mod format;
+mod format;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub(crate) mod marker;
 mod progress;
 mod restore;
