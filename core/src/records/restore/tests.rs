@@ -1,1 +1,264 @@
 //! Backups made by hand, and the sites that they become.
+
+use super::*;
+use crate::identity::{ClusterId, hour_of};
+use crate::records::context::{ContextRecord, ContextState};
+use crate::records::restart::{RestartPolicy, RestartWhen};
+use crate::store::transaction::Version;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const TAKEN: Stamp = Stamp(1_800_000_000_000);
+const NOW: Stamp = Stamp(1_800_100_000_000);
+const HOUR: u64 = 500_000;
+
+/// An id of the hour of the backup.
+fn id(number: u8) -> String {
+    let (high, low) = (TAKEN.0 >> 16, TAKEN.0 & 0xffff);
+    format!("{high:08x}-{low:04x}-7000-8000-{number:012}")
+}
+
+fn history(kind: &str, number: u8) -> String {
+    format!("{kind}/{HOUR:08}/{}", id(number))
+}
+
+fn with(mut record: Value, fields: &Value) -> Value {
+    let fields = fields.as_object().unwrap().clone();
+    record.as_object_mut().unwrap().extend(fields);
+    record
+}
+
+fn job(number: u8, state: &str) -> Value {
+    json!({"id": id(number), "context": id(100), "context_name": "etl", "main_class": "M",
+        "class_path": [], "config": {"inline": "{}"}, "sync": false, "user": "u", "kill": false,
+        "state": {"state": state}, "started": TAKEN, "later": 7})
+}
+
+fn live_job(number: u8, state: &str) -> (String, Value) {
+    let path = format!("job/{}/{}", id(100), id(number));
+    (path, job(number, state))
+}
+
+fn context(number: u8, name: &str, state: &str) -> Value {
+    json!({"id": id(number), "name": name, "settings": "{}", "adhoc": false, "user": "u",
+        "state": state, "started": TAKEN, "later": 7})
+}
+
+fn live_context(number: u8, name: &str, fields: &Value) -> (String, Value) {
+    let record = with(context(number, name, "RUNNING"), fields);
+    (format!("context/{}", id(number)), record)
+}
+
+fn key(name: &str, object: &Value) -> (String, Value) {
+    let record = json!({"request": "r", "object": object});
+    (format!("key/ab/{name}"), record)
+}
+
+fn restore_with(
+    records: &[(String, Value)],
+    contexts: StartContexts,
+    callbacks: Callbacks,
+) -> BTreeMap<String, Value> {
+    let saved =
+        |(path, value): &(String, Value)| SavedRecord::new(path, TAKEN, value.to_string().into());
+    let records: Vec<SavedRecord> = records.iter().map(saved).collect();
+    let mut survey = Survey::default();
+    records.iter().for_each(|record| survey.see(record));
+    let (old, new) = (ClusterId::new("old"), ClusterId::new("new"));
+    let mut restoration =
+        Restoration::new(survey, &old, TAKEN, &new, NOW).with(contexts, callbacks);
+    let placed: Vec<_> = records
+        .iter()
+        .flat_map(|record| restoration.place(record))
+        .collect();
+    let mut site = BTreeMap::new();
+    for (key, value) in placed.into_iter().chain(restoration.finish()) {
+        let path = key.as_str().strip_prefix("c/new/").unwrap().to_owned();
+        let before = site.insert(path, value.read().unwrap());
+        assert_eq!(before, None, "{key} is created twice");
+    }
+    for own in ["singleton", "pulse", "challenge", "split"] {
+        assert_eq!(
+            site.remove(own)
+                .map(|record: Value| record.get("later").is_some()),
+            Some(false)
+        );
+    }
+    site
+}
+
+fn restore(records: &[(String, Value)]) -> BTreeMap<String, Value> {
+    restore_with(records, StartContexts::default(), Callbacks::default())
+}
+
+#[test]
+fn an_unfinished_job_fails_unless_it_ended_during_the_backup() {
+    let site = restore(&[
+        live_job(1, "RUNNING"),
+        live_job(2, "SUBMITTED"),
+        live_job(3, "RUNNING"),
+        (history("done", 3), job(3, "FINISHED")),
+        (history("job-context", 1), json!({"context": id(100)})),
+        // It ended after the folder of final jobs was read.
+        (history("long-lived", 1), json!({"record": "c/old/done/x"})),
+    ]);
+    let paths = [1, 2, 3].map(|number| history("done", number));
+    assert!(site.keys().eq(&paths), "{site:?}");
+    let [running, queued, ended] = paths.map(|path| &site[&path]);
+    assert_eq!(*ended, job(3, "FINISHED"));
+    for job in [running, queued] {
+        assert_eq!(job["state"]["state"], "ERROR");
+        assert_eq!(job["error"]["errorClass"], "doyen.Restored");
+        assert_eq!((&job["ended"], &job["later"]), (&json!(TAKEN), &json!(7)));
+    }
+}
+
+#[test]
+fn an_idempotency_key_stays_only_with_its_job_or_successful_call() {
+    let call = |number, adhoc, outcome: &str| {
+        let record = json!({"id": id(number), "user": "u", "route": "r", "deadline_ms": 1,
+            "operation": {"operation": "create-context", "name": "n", "settings": "", "adhoc": adhoc},
+            "progress": {"state": "settled", "outcome": {"outcome": outcome, "context": id(number)}}});
+        (history("settled", number), record)
+    };
+    let site = restore(&[
+        key("running", &json!({"job": id(1)})),
+        key("finished", &json!({"job": id(2)})),
+        key("removed", &json!({"job": id(3)})),
+        key("created", &json!({"call": id(4)})),
+        key("adhoc", &json!({"call": id(5)})),
+        key("refused", &json!({"call": id(6)})),
+        key("open", &json!({"call": id(7)})),
+        live_job(1, "RUNNING"),
+        (format!("call/{}", id(7)), json!({})),
+        (history("done", 2), job(2, "FINISHED")),
+        call(4, false, "context-created"),
+        call(5, true, "context-created"),
+        call(6, false, "context-exists"),
+    ]);
+    let kept = site.keys().filter_map(|path| path.strip_prefix("key/ab/"));
+    assert!(kept.eq(["created", "finished", "running"]), "{site:?}");
+    assert!(!site.keys().any(|path| path.starts_with("call/")));
+}
+
+#[test]
+fn contexts_end_and_the_chosen_ones_get_a_successor_without_any_process() {
+    let policy = json!({RestartPolicy::SETTING: RestartPolicy::new(RestartWhen::OnFailure)});
+    let lost = json!({"intent": 1, "owner": {"driver": "0a",
+        "process": {"host": "h", "boot": "b", "pid": 4242, "start_time": 1}}});
+    let supervised = json!({"settings": policy.to_string(), "given_up": lost});
+    let backup = [
+        live_context(1, "plain", &json!({})),
+        live_context(2, "supervised", &supervised),
+        live_context(
+            3,
+            "adhoc",
+            &with(supervised.clone(), &json!({"adhoc": true})),
+        ),
+        live_context(
+            4,
+            "stopping",
+            &with(supervised.clone(), &json!({"state": "STOPPING"})),
+        ),
+        live_context(5, "deleted", &supervised),
+        (
+            history("ended", 5),
+            with(context(5, "deleted", "FINISHED"), &supervised),
+        ),
+        (format!("owner/{}", id(2)), lost.clone()),
+    ];
+    for (which, expected) in [
+        (StartContexts::None, &[][..]),
+        (StartContexts::Supervised, &["supervised"]),
+        (StartContexts::All, &["plain", "supervised"]),
+    ] {
+        let site = restore_with(&backup, which, Callbacks::Cancel);
+        assert!(!json!(site).to_string().contains("4242"), "{site:?}");
+        let states = [1, 2, 3, 4, 5].map(|number| &site[&history("ended", number)]["state"]);
+        assert_eq!(
+            states,
+            ["KILLED", "KILLED", "KILLED", "FINISHED", "FINISHED"]
+        );
+        assert_eq!(site["context-last/plain"]["context"], id(1));
+        let live = site.iter().filter(|(path, _)| path.starts_with("context/"));
+        let live: Vec<ContextRecord> = live
+            .map(|(_, record)| serde_json::from_value(record.clone()).unwrap())
+            .collect();
+        assert!(live.iter().map(|context| &context.name).eq(expected));
+        for context in live {
+            assert_eq!(context.state, ContextState::Restarting);
+            assert_eq!(hour_of(context.id.as_str()), Some(NOW.hour()));
+            assert_eq!(site[&format!("owner/{}", context.id)]["owner"], Value::Null);
+            assert_eq!(context.rest["later"], 7);
+        }
+    }
+}
+
+#[test]
+fn a_pending_callback_is_cancelled_or_kept_but_a_delivered_one_is_not_sent_again() {
+    let report = |status| json!({"url": "http://r", "status": status, "attempts": 1});
+    let pending = |number| {
+        let record = json!({"url": "http://r?secret", "report": report("RETRYING")});
+        (format!("callback/{}", id(number)), record)
+    };
+    let delivered = with(
+        job(3, "FINISHED"),
+        &json!({"callback": report("DELIVERED")}),
+    );
+    let backup = [
+        pending(1),
+        pending(2),
+        pending(3),
+        live_job(1, "RUNNING"),
+        (history("done", 2), job(2, "FINISHED")),
+        (history("done", 3), delivered),
+    ];
+    for (callbacks, status, kept) in [
+        (Callbacks::Cancel, json!("FAILED"), &[][..]),
+        (Callbacks::Send, Value::Null, &[id(1), id(2)]),
+    ] {
+        let site = restore_with(&backup, StartContexts::None, callbacks);
+        let statuses =
+            [1, 2, 3].map(|number| &site[&history("done", number)]["callback"]["status"]);
+        assert_eq!(statuses, [&status, &status, &json!("DELIVERED")]);
+        assert!(
+            site.keys()
+                .filter_map(|path| path.strip_prefix("callback/"))
+                .eq(kept)
+        );
+    }
+}
+
+#[test]
+fn unknown_records_are_kept_and_pointers_follow_the_new_cluster() {
+    let site = restore(&[
+        ("data/1".into(), json!({"name": "c/old/a"})),
+        ("schedule/a/b".into(), json!({"every": "1h"})),
+        (
+            "imported/ab/x".into(),
+            json!({"record": "c/old/done/1/x", "later": 7}),
+        ),
+        ("data-index".into(), json!({"files": 2, "last_upload": 5})),
+        ("singleton".into(), json!({"later": 7})),
+    ]);
+    let expected = json!({
+        "data/1": {"name": "c/old/a"},
+        "schedule/a/b": {"every": "1h"},
+        "imported/ab/x": {"record": "c/new/done/1/x", "later": 7},
+        "data-index": {"files": 1, "last_upload": 5},
+    });
+    assert_eq!(json!(site), expected);
+}
+
+#[test]
+fn a_restored_record_is_as_old_as_it_was() {
+    let stored = |written_by| Stored {
+        value: "{}".into(),
+        version: Version(0),
+        created: NOW,
+        modified: NOW,
+        written_by,
+    };
+    assert_eq!(last_written(&stored(transaction_id(TAKEN, 9))), TAKEN);
+    assert_eq!(last_written(&stored(TransactionId("h:1#0a/7".into()))), NOW);
+}
