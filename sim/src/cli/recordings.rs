@@ -171,7 +171,10 @@ impl Recordings {
         picture.name = format!("Flight recordings from {from} to {to}");
         let summaries: Vec<_> = self.tracks.iter().map(summary).collect();
         picture.story = summaries.join("\n");
-        if let Some(track) = self.first(|end| matches!(end, End::Damaged(_) | End::Panicked(_))) {
+        // Also one that ends so before the window.
+        let is_bad =
+            |end: &End| matches!(end, End::Damaged(_) | End::Diverged(_) | End::Panicked(_));
+        if let Some(track) = self.first(is_bad) {
             picture.remark = summary(track);
         }
         let file = output.unwrap_or(Path::new("recordings.html"));

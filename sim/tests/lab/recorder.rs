@@ -292,3 +292,23 @@ fn a_recording_with_another_setting_diverges() {
     assert!(out.contains("DIVERGES in step") && out.contains("heartbeat"));
     assert!(err.contains("the first divergence is at 20"), "{err}");
 }
+
+#[test]
+fn a_panic_of_the_server_is_reported() {
+    let bytes = golden_unpacked();
+    let mut golden = Replay::open_any_version(bytes.as_slice()).unwrap();
+    let mut start = golden.next_step().unwrap().unwrap();
+    start.outputs.clear();
+    start.is_interrupted = true;
+    let (cluster, secret) = (ClusterId::new("unused"), Secret(SECRET.to_owned()));
+    let (config, identity, founding) = (
+        golden.config(),
+        golden.identity(),
+        Founding { cluster, secret },
+    );
+    let mut encoder = Encoder::new(config, identity, &founding, start.clock, start.wall);
+    encoder.step(&start);
+    let (code, out, _) = replay(&encoder.take(), &[]);
+    assert_eq!(code, 1);
+    assert!(out.contains("panics, but the replay does not"), "{out}");
+}

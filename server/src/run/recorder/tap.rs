@@ -189,6 +189,29 @@ fn weight(step: &Step) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use doyen_core::cluster::Founding;
+    use doyen_core::config::Config;
+    use doyen_core::identity::{Address, ClusterId, Identity, Incarnation};
+    use doyen_core::jobs::server::ServerProcess;
+    use doyen_core::records::cluster::Secret;
+
+    #[test]
+    fn the_input_of_a_step_that_is_never_finished_is_recorded() {
+        let config = Config::new(Vec::new()).validate().unwrap();
+        let me = Identity::new(Address::new("h", 1), Incarnation(1));
+        let (cluster, secret) = (ClusterId::new("k"), Secret("s".into()));
+        let server = ServerProcess::new(config, me, Founding { cluster, secret }, Time::ZERO);
+        let queue = Arc::new(Queue::new(PathBuf::new()));
+        let tap = (queue.clone(), Step::new(Time::ZERO, Duration::ZERO, None));
+        let mut recorded = Recorded::new(Process::Server(Box::new(server)), Some(tap));
+        while recorded.poll_output().is_some() {}
+        recorded.handle(Time::ZERO, Input::Timeout);
+        drop(recorded);
+        let (steps, ending) = queue.take();
+        let steps: Vec<_> = (steps.into_iter().map(|s| (s.input, s.is_interrupted))).collect();
+        assert_eq!(steps, [(None, false), (Some(Input::Timeout), true)]);
+        assert_eq!(ending, Some(Ending::Closed));
+    }
 
     #[test]
     fn a_writer_that_hangs_ends_the_recording_without_a_gap() {

@@ -3,6 +3,8 @@
 (() => {
   const picture = JSON.parse(document.getElementById("picture").textContent);
   const $ = (id) => document.getElementById(id);
+  // Flight recordings have the wall-clock time of their start, and are shown in UTC.
+  const recorded = picture.origin !== undefined;
   const LABEL = 156, LANE = 84, RIGHT = 16, ROW = 17, ROWS_MAX = 5;
   // Faults lie in rows of their own above the lanes, so that their words never overlap.
   const faultRows = [];
@@ -17,7 +19,7 @@
   const KINDS = [
     ["message", "messages"], ["accepted", "accepted writes"], ["refused", "refused writes"],
     ["event", "events"], ["deed", "effects"], ["call", "requests"], ["answer", "answers"],
-    ["lost", "never carried out"], ["broken", "panics"],
+    ["lost", "never carried out"], ["broken", recorded ? "panics, divergences" : "panics"],
   ];
   const COLOR = {
     message: "message", accepted: "accepted", refused: "refused", event: "event", deed: "deed",
@@ -36,8 +38,6 @@
   const laneColor = (lane) => d3.schemeTableau10[lane % 10];
   let palette = {};
 
-  // Flight recordings have the wall-clock time of their start, and are shown in UTC.
-  const recorded = picture.origin !== undefined;
   const date = (micros) => new Date((picture.origin + micros) / 1e3);
   const utc = d3.utcFormat(picture.end > 864e8 ? "%m-%d %H:%M:%S.%L" : "%H:%M:%S.%L");
   const seconds = (micros) => recorded ? utc(date(micros)) : `${(micros / 1e6).toFixed(micros % 1000 ? 6 : 3)} s`;
@@ -91,7 +91,7 @@
     label.append(box, ` ${kind} (${count})`);
     $("messages").append(label);
   }
-  const LEGEND = [["up", "up"], ["joining", "joining"], ["leaving", "leaving"], ["down", "downed"], ["pause", "paused"], ["cut", "partition"], ["fault", "other fault"], ["accepted", "● write"], ["refused", "✕ refused write"], ["event", "▲ event"], ["deed", "■ effect"], ["call", "◆ request, ◇ answer"], ["slice", "led to the violation"]];
+  const LEGEND = [["up", "up"], ["joining", "joining"], ["leaving", "leaving"], ["down", "downed"], ["pause", "paused"], ["cut", "partition"], ["fault", "other fault"], ["accepted", "● write"], ["refused", "✕ refused write"], ["event", "▲ event"], ["deed", "■ effect"], ["call", "◆ request, ◇ answer"], ["slice", `led to the ${recorded ? "divergence" : "violation"}`]];
   for (const [name, words] of LEGEND) {
     if (recorded && (name === "cut" || name === "fault" || (name === "slice" && !wrong))) continue;
     const entry = document.createElement("span"), chip = document.createElement("i");
