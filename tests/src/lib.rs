@@ -3,6 +3,7 @@
 
 pub mod api;
 pub mod browser;
+pub mod built;
 pub mod certificates;
 pub mod cluster;
 pub mod events;

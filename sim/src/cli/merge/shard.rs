@@ -85,10 +85,12 @@ fn read_summary(folder: &Path) -> Result<Summary, String> {
     // First, since another version may have other fields and counters.
     let (theirs, ours) = (summary.pointer("/run/version"), version());
     if theirs.and_then(Value::as_str) != Some(&ours) {
-        let theirs = theirs.and_then(Value::as_str).unwrap_or("without `merge`");
+        let cause = match theirs.and_then(Value::as_str) {
+            Some(theirs) => format!("written by another version, {theirs}, and this is {ours}"),
+            None => "written by another version, or by another command than `run`".to_owned(),
+        };
         return Err(format!(
-            "written by another version, {theirs}, and this is {ours}: run and merge all shards \
-             with one version of doyen-sim"
+            "{cause}: run and merge all shards with one version of doyen-sim"
         ));
     }
     serde_json::from_value(summary).map_err(damaged)

@@ -1,0 +1,25 @@
+//! The workspace's programs other than `doyen`.
+
+use crate::program::{find_doyen, root, target};
+use crate::running::run;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// The program of the package `name`, such as `doyen-sim`. With `DOYEN_BIN`, the one beside that is
+/// used as it is; else it is built.
+///
+/// # Panics
+/// It cannot be built.
+#[must_use]
+pub fn built(name: &str) -> PathBuf {
+    let beside = find_doyen().with_file_name(name);
+    if std::env::var_os("DOYEN_BIN").is_some() && beside.is_file() {
+        return beside;
+    }
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["build", "--quiet", "--package", name, "--target-dir"]);
+    if let Err(error) = run(cargo.arg(target()).current_dir(root())) {
+        panic!("no {name} program: {error}");
+    }
+    target().join("debug").join(name)
+}
