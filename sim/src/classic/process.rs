@@ -171,6 +171,10 @@ impl Process {
         &self.gossip
     }
 
+    pub(super) fn is_up(&self) -> bool {
+        self.status() == Some(Status::Up)
+    }
+
     pub(super) fn runs_singleton(&self) -> bool {
         self.singleton.is_running()
     }

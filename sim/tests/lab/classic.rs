@@ -133,6 +133,25 @@ fn drivers_vote() {
 }
 
 #[test]
+fn a_restarted_first_seed_finds_only_the_drivers_of_running_contexts() {
+    let restart = r#"{ at = "20s", until = "22s", kind = "crash", target = "s1" }"#;
+    // It joins the driver's cluster at its second attempt, and does not form one at once.
+    holds(&text(
+        1,
+        1,
+        restart,
+        r#"no-singleton = { min = "10s", max = "15s" }"#,
+    ));
+    // Here the second driver is still Joining when the server finds itself alone and restarts.
+    let stuck = named("lifecycle-11-only-driver-of-the-only-server-dies");
+    let (code, printed, said) = call("replay a.toml --classic --json", &stuck);
+    assert_eq!(code, 0, "{said}");
+    let result: Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(result["measures"]["clusters_lost"], 1);
+    assert_eq!(result["measures"]["no_singleton_s"], 0.0);
+}
+
+#[test]
 fn nothing_fences_a_singleton() {
     let pause = r#"{ at = "20s", until = "60s", kind = "pause", target = "s1" }"#;
     let measures = r#"two-write = { min = "20s", max = "27s" }, downed = 1"#;

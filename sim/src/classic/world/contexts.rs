@@ -4,6 +4,7 @@
 use super::{Event, World};
 use crate::classic::gossip::Status;
 use crate::classic::log::StopReason;
+use crate::classic::process::Process;
 use crate::env::paths::Side;
 use crate::schedule::model::{Request, Target};
 use crate::trace::seen::NodeId;
@@ -62,13 +63,15 @@ impl World<'_> {
         }
     }
 
-    /// The seed list of a starting process. A server adds the drivers that the store lists and that
-    /// it reaches, so that a restarted first seed finds their cluster.
+    /// The seed list of a starting process. A server adds the drivers of running contexts that it
+    /// reaches, so that a restarted first seed finds their cluster.
     pub(super) fn seeds_of(&self, id: NodeId) -> Vec<NodeId> {
         let mut seeds = self.node(id).seeds.clone();
         if self.node(id).role == Role::Server && self.has_store(id) {
             let drivers = self.contexts.values().copied();
-            seeds.extend(drivers.filter(|driver| self.reaches(id, *driver)));
+            let running =
+                drivers.filter(|driver| self.process(*driver).is_some_and(Process::is_up));
+            seeds.extend(running.filter(|driver| self.reaches(id, *driver)));
         }
         seeds
     }
