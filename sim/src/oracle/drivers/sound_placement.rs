@@ -2,7 +2,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a server that was asked to leave launches no driver for another holder | nothing |
+//! | a server that was asked to leave launches no driver for another holder | it does not act as the holder itself |
 //! | a holder records no launch for such a server, itself included | no fault for a minute; another member runs and stays |
 //!
 //! Only contexts with `doyen.placement` are placed. Rule E10.
@@ -15,10 +15,10 @@ use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
 use doyen_core::identity::{ContextId, Identity, Incarnation};
 use doyen_core::input::{Command, Input};
-use doyen_core::output::{Effect, Output};
+use doyen_core::output::{ClusterEvent, Effect, Output};
 use doyen_core::records::context::{ContextRecord, IntentKind, IntentNumber};
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const NAME: &str = "sound_placement";
@@ -36,6 +36,8 @@ pub(crate) struct SoundPlacement {
     leaving: BTreeMap<Incarnation, Time>,
     /// Who recorded each launch.
     recorded_by: BTreeMap<(ContextId, IntentNumber), Incarnation>,
+    /// The servers that got the singleton and have not stepped down. They launch what is recorded for them.
+    acting_holders: BTreeSet<Incarnation>,
 }
 
 impl Oracle for SoundPlacement {
@@ -44,7 +46,7 @@ impl Oracle for SoundPlacement {
     }
 
     fn listens(&self) -> u32 {
-        kinds::COMMAND | kinds::STORE | kinds::EFFECT
+        kinds::COMMAND | kinds::STORE | kinds::EFFECT | kinds::EVENT
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -66,18 +68,33 @@ impl Oracle for SoundPlacement {
                     return Ok(());
                 };
                 let by = self.recorded_by.get(&(context.id.clone(), *intent));
+                let me = &life.identity.incarnation;
                 ensure!(
                     NAME,
                     at,
-                    !life.leaves || by.is_none_or(|by| *by == life.identity.incarnation),
+                    !life.leaves
+                        || by.is_none_or(|by| by == me)
+                        || self.acting_holders.contains(me),
                     "launches",
                     "{} launched a driver of context {} for the holder while it was leaving",
                     life.name,
                     context.id
                 );
             }
+            Seen::Output {
+                node,
+                output: Output::Event(ClusterEvent::SteppedDown { .. }),
+            } => {
+                if let Some(life) = facts.at_node(*node) {
+                    self.acting_holders.remove(&life.identity.incarnation);
+                }
+            }
             Seen::Store(written) => {
                 for change in &facts.changes {
+                    if let Change::Singleton(step) = change {
+                        let holder = step.now().map(|record| record.holder.incarnation);
+                        self.acting_holders.extend(holder);
+                    }
                     if let Change::Context(_, step) = change
                         && let Some(context) = step.now()
                         && step.was().is_none_or(|old| old.intent != context.intent)
