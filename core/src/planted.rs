@@ -314,6 +314,10 @@ mod catalogue {
         PlacesOnLeaving "places-on-leaving" ["sound_placement"],
         /// A context reaches its time limit while it has jobs (E11).
         ExpiresWhileBusy "expires-while-busy" ["harmless_expiry"],
+        /// A server refuses a request while it has room for one more (C6).
+        FullTooSoon "full-too-soon" ["truthful_answers"],
+        /// A job whose write had an unknown outcome is refused without looking for it (W4).
+        RefusesInDoubt "refuses-in-doubt" ["truthful_answers"],
         /// Keep-majority gives a tie to the oldest member, not to the lowest address (R4).
         TieGoesToOldest "tie-goes-to-oldest" ["justified_downing"],
         /// Static-quorum counts the deciding server twice (R4).

@@ -167,6 +167,7 @@ oracles! {
     requests::job_admission::JobAdmission = "slots",
     requests::no_lost_request::NoLostRequest = "no_lost_call",
     requests::no_lost_job::NoLostJob,
+    requests::truthful_answers::TruthfulAnswers,
     store::read_your_writes::ReadYourWrites,
     drivers::driver_self_fencing::DriverSelfFencing = "alone",
     drivers::fenced_drivers_exit::FencedDriversExit = "fenced_drivers",

@@ -510,6 +510,7 @@ impl JobRequest {
     /// Answers that the job is not taken, since its context takes none; but a write whose outcome is not
     /// known may have come before that, and the job with it.
     fn deny(&mut self, layout: &Layout, answer: Answer) -> Next {
+        planted!(RefusesInDoubt => return Next::Answer(answer));
         if !self.in_doubt {
             return Next::Answer(answer);
         }

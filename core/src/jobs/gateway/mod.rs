@@ -164,6 +164,7 @@ impl Gateway {
         };
         let is_full = count >= max;
         planted!(OneHeldTooMany => let is_full = count > max);
+        planted!(FullTooSoon => let is_full = count.saturating_add(1) >= max);
         if is_full {
             return Some(format!("{max} requests held by this server"));
         }

@@ -5,3 +5,4 @@ pub(super) mod job_admission;
 pub(super) mod no_lost_job;
 pub(super) mod no_lost_request;
 pub(super) mod timely_work;
+pub(super) mod truthful_answers;

@@ -1,0 +1,318 @@
+//! `truthful_answers`: a client can act on a refusal. Its reason is true, and the refused job never
+//! runs, so submitting it again cannot run it twice.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | the code of a job whose submission was refused never runs, before or after (J2, W4) | the refusal is not "context gone" |
+//! | "validation failed" is answered only for an invalid job (J2) | nothing |
+//! | "key used for another request" follows a different request with that key (C5) | nothing |
+//! | "too many requests" comes from a server that holds its limit of them (C6) | equal settings |
+//! | an answer without an idempotency key is about the request's own job | nothing |
+//!
+//! A job's code starts before its driver stores that it runs. If the driver dies in between, the job
+//! is refused as "context gone", and nobody can know whether it ran.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::report::{ensure, violation};
+use crate::oracle::{Oracle, Violation};
+use crate::schedule::model::Request;
+use crate::trace::describe;
+use crate::trace::seen::{Deed, NodeId, Seen};
+use doyen_core::identity::JobId;
+use doyen_core::input::{Command, Input, RequestId};
+use doyen_core::output::{Answer, Output};
+use doyen_core::records::job::JobRefusal;
+use doyen_core::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "truthful_answers";
+
+/// The oracle `truthful_answers`.
+#[derive(Debug, Default)]
+pub(crate) struct TruthfulAnswers {
+    requests: BTreeMap<RequestId, ClientRequest>,
+    /// The unanswered requests of each server. A server may keep one whose client has gone.
+    held: BTreeMap<NodeId, BTreeSet<RequestId>>,
+    /// The jobs whose code has run.
+    started: BTreeSet<JobId>,
+    /// The jobs whose submission was refused, with the answer.
+    refused: BTreeMap<JobId, Answer>,
+}
+
+#[derive(Debug)]
+struct ClientRequest {
+    what: Request,
+    key: Option<String>,
+    job: Option<JobId>,
+}
+
+impl Oracle for TruthfulAnswers {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::CLIENT | kinds::COMMAND | kinds::ANSWER | kinds::DEED | kinds::LIFE
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Asked {
+                request,
+                what,
+                key,
+                job,
+                ..
+            } if !matches!(what, Request::ReadJob { .. } | Request::ReadContext { .. }) => {
+                let (what, key, job) = ((*what).clone(), key.map(str::to_owned), job.cloned());
+                self.requests
+                    .insert(*request, ClientRequest { what, key, job });
+            }
+            Seen::Began { node, .. } => _ = self.held.remove(node),
+            Seen::Input {
+                node,
+                input:
+                    Input::Command(
+                        Command::Call { request, .. }
+                        | Command::Submit { request, .. }
+                        | Command::KillJob { request, .. },
+                    ),
+                ..
+            } => _ = self.held.entry(*node).or_default().insert(*request),
+            Seen::Output {
+                node,
+                output: Output::Answer { request, answer },
+            } => {
+                self.held.entry(*node).or_default().remove(request);
+                self.check_reason(at, *node, *request, answer, facts)?;
+                if let Some(job) = self.refused_job(*request, answer) {
+                    self.refused.insert(job.clone(), answer.clone());
+                    self.check_never_runs(at, &job)?;
+                }
+            }
+            Seen::Deed {
+                deed: Deed::JobStarted { job, .. },
+                ..
+            } => {
+                self.started.insert(job.clone());
+                self.check_never_runs(at, job)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl TruthfulAnswers {
+    /// The job that this answer tells its client was not taken.
+    fn refused_job(&self, request: RequestId, answer: &Answer) -> Option<JobId> {
+        let request = self.requests.get(&request)?;
+        let refuses = matches!(
+            answer,
+            Answer::JobRefused(_)
+                | Answer::ContextNotFound
+                | Answer::JobNotFound
+                | Answer::KeyMismatch
+                | Answer::TooMany { .. }
+                | Answer::NotReady { .. }
+                | Answer::Call(_)
+        );
+        // The one exemption; see the top of this file.
+        let refuses = refuses && *answer != Answer::JobRefused(JobRefusal::ContextGone);
+        let submits = matches!(request.what, Request::Submit { .. });
+        request.job.clone().filter(|_| submits && refuses)
+    }
+
+    fn check_never_runs(&self, at: Time, job: &JobId) -> Result<(), Violation> {
+        let Some(answer) = self.refused.get(job) else {
+            return Ok(());
+        };
+        ensure!(
+            NAME,
+            at,
+            !self.started.contains(job),
+            "refused and run",
+            "the submission of job {job} was answered with \"{}\", but its code ran",
+            describe::answer(answer)
+        );
+        Ok(())
+    }
+
+    fn check_reason(
+        &self,
+        at: Time,
+        node: NodeId,
+        request: RequestId,
+        answer: &Answer,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let Some(request) = self.requests.get(&request) else {
+            return Ok(());
+        };
+        let (name, what) = (facts.name_at(node), &request.what);
+        let is_own = |job: &JobId| request.key.is_some() || request.job.as_ref() == Some(job);
+        let conflicts = |other: &ClientRequest| {
+            other.key.is_some() && other.key == request.key && other.what != *what
+        };
+        let held = self.held.get(&node).map_or(0, BTreeSet::len);
+        let (rule, truth) = match answer {
+            Answer::JobRefused(JobRefusal::ValidationFailed { .. })
+                if !matches!(what, Request::Submit { invalid: true, .. }) =>
+            {
+                ("valid", "the job is valid".to_owned())
+            }
+            Answer::KeyMismatch if !self.requests.values().any(conflicts) => {
+                ("no conflict", "no different request had its key".to_owned())
+            }
+            Answer::TooMany { .. } if held < facts.limits.held_max && !facts.mixed => {
+                ("not full", format!("it holds only {held} requests"))
+            }
+            Answer::JobAccepted(job) | Answer::JobDone(job) if !is_own(&job.id) => {
+                ("other job", format!("job {} is another request's", job.id))
+            }
+            Answer::JobWaiting { job } if !is_own(job) => {
+                ("other job", format!("job {job} is another request's"))
+            }
+            _ => return Ok(()),
+        };
+        let (what, answer) = (describe::request(what), describe::answer(answer));
+        let text = format!("{name} answered a request {what} with \"{answer}\", but {truth}");
+        Err(violation(NAME, at, rule, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, driver};
+    use crate::schedule::model::At;
+    use doyen_core::records::job::JobError;
+
+    fn history() -> History {
+        History::cluster(TruthfulAnswers::default(), vec![])
+    }
+
+    /// Request `number` submits the job `j<number>`, which its client calls `name`.
+    fn submit(history: &mut History, number: u64, name: &str, key: Option<&str>, invalid: bool) {
+        let what = Request::Submit {
+            context: "a".into(),
+            job: name.into(),
+            lasts: At(1),
+            sync: false,
+            fails: false,
+            invalid,
+            adhoc: false,
+        };
+        history.sees(&Seen::Asked {
+            node: NodeId(1),
+            request: RequestId(number),
+            what: &what,
+            key,
+            job: Some(&JobId::new(format!("j{number}"))),
+            deadline: Time::from_millis(99_000),
+        });
+    }
+
+    /// Answers request 1.
+    fn answer(history: &mut History, answer: Answer) {
+        let request = RequestId(1);
+        history.output(1, &Output::Answer { request, answer });
+    }
+
+    /// The rule that the history violates.
+    fn broken(history: &mut History) -> Option<String> {
+        let fingerprint = history.verdict().err()?.fingerprint;
+        Some(fingerprint.replace("truthful_answers/", ""))
+    }
+
+    #[test]
+    fn a_refused_job_runs_neither_before_nor_after_the_answer() {
+        let started = Deed::JobStarted {
+            job: JobId::new("j1"),
+            driver: driver(9).incarnation,
+        };
+        for runs_first in [false, true] {
+            for (given, rule) in [
+                (Answer::Unknown, None),
+                (Answer::ContextNotFound, Some("refused and run")),
+                (Answer::JobRefused(JobRefusal::ContextGone), None),
+                (
+                    Answer::JobRefused(JobRefusal::ContextStopping),
+                    Some("refused and run"),
+                ),
+            ] {
+                let mut history = history();
+                submit(&mut history, 1, "x", None, false);
+                if runs_first {
+                    answer(history.deed(109, &started), given);
+                } else {
+                    answer(&mut history, given);
+                    assert_eq!(broken(&mut history), None);
+                    history.deed(109, &started);
+                }
+                assert_eq!(broken(&mut history).as_deref(), rule);
+            }
+        }
+    }
+
+    #[test]
+    fn only_an_invalid_job_fails_its_validation() {
+        for (invalid, rule) in [(true, None), (false, Some("valid"))] {
+            let mut history = history();
+            submit(&mut history, 1, "x", None, invalid);
+            let error = JobError::new("", "no");
+            answer(
+                &mut history,
+                Answer::JobRefused(JobRefusal::ValidationFailed { error }),
+            );
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn a_key_mismatch_needs_a_different_request_with_that_key() {
+        for (name, key, rule) in [
+            ("y", "k", None),
+            ("x", "k", Some("no conflict")),
+            ("y", "l", Some("no conflict")),
+        ] {
+            let mut history = history();
+            submit(&mut history, 2, name, Some(key), false);
+            submit(&mut history, 1, "x", Some("k"), false);
+            answer(&mut history, Answer::KeyMismatch);
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn only_a_full_server_has_too_many_requests() {
+        for (others, rule) in [(2, None), (1, Some("not full"))] {
+            let mut history = history();
+            history.facts.limits.held_max = 2;
+            submit(&mut history, 1, "x", None, false);
+            for number in 1..=others + 1 {
+                let (request, job) = (RequestId(number), JobId::new("j"));
+                history.input(1, &Input::Command(Command::KillJob { request, job }));
+            }
+            let limit = "2 requests".into();
+            answer(&mut history, Answer::TooMany { limit });
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn only_a_key_leads_to_the_job_of_another_request() {
+        for (job, key, rule) in [
+            ("j1", None, None),
+            ("j2", Some("k"), None),
+            ("j2", None, Some("other job")),
+        ] {
+            let mut history = history();
+            submit(&mut history, 1, "x", key, false);
+            let job = JobId::new(job);
+            answer(&mut history, Answer::JobWaiting { job });
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+}
