@@ -144,6 +144,11 @@ impl State {
         Some(&cluster.value.roster)
     }
 
+    /// The version of `cluster`, to guard a write by the roster that it was decided on.
+    pub(super) fn cluster_version(&self) -> Option<Version> {
+        self.records.cluster.as_ref().map(|cluster| cluster.version)
+    }
+
     /// The members of the last roster read, oldest first.
     pub(super) fn members(&self) -> &[Identity] {
         self.roster().map_or(&[], |roster| &roster.listed)

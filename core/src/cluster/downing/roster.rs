@@ -278,11 +278,7 @@ impl RosterKeeper {
         let (Some(layout), Some(split), Some(cluster)) = (
             state.layout(),
             state.records.split.clone(),
-            state
-                .records
-                .cluster
-                .as_ref()
-                .map(|cluster| cluster.version),
+            state.cluster_version(),
         ) else {
             // A record that cannot be read was reported; it may be repaired.
             self.retry_at = Some(state.now.after(RETRY));

@@ -386,11 +386,7 @@ impl Singleton {
         let (Some(layout), Some(singleton), Some(cluster)) = (
             state.layout(),
             state.records.singleton.clone(),
-            state
-                .records
-                .cluster
-                .as_ref()
-                .map(|cluster| cluster.version),
+            state.cluster_version(),
         ) else {
             // A record that cannot be read was reported; it may be repaired.
             self.retry_at = Some(state.now.after(RETRY));
