@@ -1,7 +1,7 @@
 //! `doyen-sim explore`: runs every reachability graph of a small cluster under each variant.
 
-use super::Outcome;
-use super::compare::experiment::{self, Experiment};
+use super::experiment::{self, Experiment};
+use super::{Outcome, note};
 use crate::lab::exploration::{self, Exploration};
 use crate::lab::graph::Graph;
 use crate::lab::measures::Snapshot;
@@ -64,12 +64,11 @@ pub(super) fn run(options: &Options) -> Outcome {
     let variants = experiment.names();
     let exploration = Exploration { variants, rows };
     experiment.write("runs.csv", exploration.csv()?)?;
-    let mut lines = Vec::new();
     for (variant, name) in exploration.variants.iter().enumerate() {
         for (outcome, graph) in exploration.smallest(variant) {
             if outcome != exploration::Outcome::Error {
                 let command = experiment.save(&graph.schedule(hold), variant, outcome.name())?;
-                lines.push(format!(
+                note(&format!(
                     "smallest {} for {name}: {graph}\n  {command}",
                     outcome.name()
                 ));
@@ -78,10 +77,8 @@ pub(super) fn run(options: &Options) -> Outcome {
     }
     let graphs = exploration.rows.len();
     let runs = graphs * exploration.variants.len();
-    lines.push(format!(
-        "{graphs} graphs, each held for {hold}; {runs} runs"
-    ));
-    experiment.finish(&exploration.table(), exploration.summary(), &lines)
+    let total = format!("{graphs} graphs, each held for {hold}; {runs} runs");
+    experiment.finish(&exploration.table(), exploration.summary(), &[total])
 }
 
 fn default_hold(variants: &[Variant]) -> At {
@@ -105,7 +102,7 @@ fn check_formation(variants: &[Variant], servers: usize) -> Result<(), String> {
             if !Snapshot::before(&timeline, timeline.from).whole {
                 return Err(failed(format!(
                     "{servers} servers have not formed a cluster at {}, when the links break: \
-                     lower `seed-node-timeout`",
+                     remove the setting that delays or limits joining",
                     timeline.from
                 )));
             }

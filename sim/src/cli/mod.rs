@@ -3,6 +3,7 @@
 mod arguments;
 mod compare;
 mod corpus;
+mod experiment;
 mod explain;
 mod explore;
 mod manuals;

@@ -63,6 +63,8 @@ fn curves(comparison: &Comparison, area: &Area<'_>) -> Drawn {
         .map(|variant| comparison.values(variant, &NO_SINGLETON))
         .collect();
     let longest = samples.iter().flatten().copied().fold(1.0, f64::max) * 1.2;
+    let shares = samples.iter().map(|values| percent_above(values, SHORTEST));
+    let highest = (shares.fold(10.0, f64::max) * 1.3).min(100.0);
     let title = format!(
         "Time without a singleton in {} schedules",
         comparison.compared()
@@ -72,7 +74,7 @@ fn curves(comparison: &Comparison, area: &Area<'_>) -> Drawn {
         .margin(16)
         .x_label_area_size(44)
         .y_label_area_size(60)
-        .build_cartesian_2d((SHORTEST..longest).log_scale(), 0.0..100.0)?;
+        .build_cartesian_2d((SHORTEST..longest).log_scale(), 0.0..highest)?;
     chart
         .configure_mesh()
         .light_line_style(TRANSPARENT)
@@ -86,12 +88,15 @@ fn curves(comparison: &Comparison, area: &Area<'_>) -> Drawn {
     for (variant, values) in samples.iter().enumerate() {
         let points = (0..=POINTS).map(|step| {
             let time = SHORTEST * (longest / SHORTEST).powf(f64::from(step) / f64::from(POINTS));
-            let longer = values.iter().filter(|value| **value > time).count();
-            (time, 100.0 * longer as f64 / values.len().max(1) as f64)
+            (time, percent_above(values, time))
         });
         let style = colour(variant).stroke_width(2);
-        chart
-            .draw_series(LineSeries::new(points, style))?
+        // Curves often coincide, so later ones have gaps through which earlier ones show.
+        let series = match [None, Some(14), Some(5), Some(24)][variant % 4] {
+            None => chart.draw_series(LineSeries::new(points, style))?,
+            Some(dash) => chart.draw_series(DashedLineSeries::new(points, dash, 7_i32, style))?,
+        };
+        series
             .label(&comparison.variants[variant])
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], style));
     }
@@ -100,6 +105,11 @@ fn curves(comparison: &Comparison, area: &Area<'_>) -> Drawn {
         .position(SeriesLabelPosition::UpperRight)
         .label_font((FONT, 15));
     Ok(legend.background_style(WHITE.mix(0.8)).draw()?)
+}
+
+fn percent_above(values: &[f64], limit: f64) -> f64 {
+    let above = values.iter().filter(|value| **value > limit).count();
+    100.0 * above as f64 / values.len().max(1) as f64
 }
 
 /// One bar for each variant, with the sum of a measure over all schedules.

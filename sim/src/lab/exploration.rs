@@ -21,8 +21,8 @@ pub(crate) enum Outcome {
     Unresolved,
     NoSingleton,
     ClusterLost,
-    SplitBrain,
     NotRecovered,
+    SplitBrain,
     Violation,
     Error,
 }
@@ -44,8 +44,8 @@ impl Outcome {
         let held = Snapshot::before(timeline, heal);
         let downed: BTreeSet<_> = measures.downed.iter().collect();
         let worst_first = [
-            (Self::NotRecovered, !measures.recovered),
             (Self::SplitBrain, !measures.two_write.is_zero()),
+            (Self::NotRecovered, !measures.recovered),
             (Self::ClusterLost, measures.clusters_lost > 0),
             (Self::NoSingleton, !held.serves),
             (Self::Unresolved, !held.connected),
@@ -67,8 +67,8 @@ impl Outcome {
             Self::Unresolved => "unresolved",
             Self::NoSingleton => "no-singleton",
             Self::ClusterLost => "cluster-lost",
-            Self::SplitBrain => "split-brain",
             Self::NotRecovered => "not-recovered",
+            Self::SplitBrain => "split-brain",
             Self::Violation => "violation",
             Self::Error => "error",
         }

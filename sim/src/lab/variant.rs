@@ -113,9 +113,18 @@ impl Variant {
         schedule.forget_deeds();
         schedule.catches.clear();
         schedule.expect = Expect::Pass;
+        if self.is_classic {
+            schedule.set_classic();
+        }
         if let Some(site) = &self.site {
             schedule.settings.clone_from(&site.settings);
             schedule.store = site.store;
+        }
+        if let Some(Setting::Time(stable_after)) = self.settings.get("stable-after")
+            && detection_follows(&schedule.settings)
+        {
+            let detection = Setting::Time(default_detection(*stable_after));
+            schedule.settings.insert("detection".to_owned(), detection);
         }
         schedule.settings.extend(self.settings.clone());
         for server in &mut schedule.servers {
@@ -145,6 +154,22 @@ impl Variant {
             timeline: observer.into_timeline(),
             verdict: Some(trial.verdict),
         })
+    }
+}
+
+/// The `unreachable-after` that a server derives from `stable-after` unless its file sets one.
+fn default_detection(stable_after: At) -> At {
+    At(stable_after.0 / 5 * 2).clamp(At::from_secs(2), At::from_secs(5))
+}
+
+/// Whether these settings leave `unreachable-after` at what a server would derive.
+fn detection_follows(settings: &BTreeMap<String, Setting>) -> bool {
+    match (settings.get("detection"), settings.get("stable-after")) {
+        (None, _) => true,
+        (Some(Setting::Time(detection)), Some(Setting::Time(stable_after))) => {
+            *detection == default_detection(*stable_after)
+        }
+        _ => false,
     }
 }
 

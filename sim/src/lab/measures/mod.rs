@@ -23,7 +23,8 @@ pub(crate) struct Measures {
     pub(crate) needless: u32,
     /// How often the last member stopped because it was downed.
     pub(crate) clusters_lost: u32,
-    /// At the end every server is a member, and exactly one holds the singleton and serves.
+    /// At the end every live server is a member, and exactly one holds the singleton and serves. A
+    /// run may end in the second between a downed server's exit and its restart.
     pub(crate) recovered: bool,
 }
 
@@ -42,7 +43,7 @@ impl Measures {
             cluster.apply(change);
         }
         measures.pass(&cluster, since, timeline.until);
-        measures.recovered = cluster.is_whole();
+        measures.recovered = cluster.is_united();
         measures
     }
 
@@ -102,7 +103,8 @@ impl Snapshot {
         Self {
             serves: cluster.count(|server| cluster.serves(server)) > 0,
             connected: !broken.any(|(from, to)| is_member(from) && is_member(to)),
-            whole: cluster.is_whole(),
+            whole: cluster.is_united()
+                && cluster.count(|server| is_member(&server)) == timeline.servers,
         }
     }
 }
@@ -220,8 +222,9 @@ impl Cluster {
         self.writes(server) && self.processes[server].singleton == Singleton::Serving
     }
 
-    fn is_whole(&self) -> bool {
-        self.processes.iter().all(|process| process.is_member())
+    fn is_united(&self) -> bool {
+        let mut processes = self.processes.iter();
+        processes.all(|process| process.running == Running::No || process.is_member())
             && self.count(|server| self.believes(server)) == 1
             && self.count(|server| self.serves(server)) == 1
     }

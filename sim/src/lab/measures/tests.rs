@@ -58,7 +58,7 @@ fn a_singleton_is_missing_until_its_successor_serves_or_the_schedule_ends() {
             (15, Believes(1, Serving)),
         ],
     );
-    assert_eq!((found.no_singleton.as_secs(), found.recovered), (5, false));
+    assert_eq!((found.no_singleton.as_secs(), found.recovered), (5, true));
     assert_eq!(measures(2, &[crash]).no_singleton.as_secs(), 90);
 }
 

@@ -1,10 +1,10 @@
 //! What `compare` and `explore` share: variants, running each schedule under all of them, and the
 //! folder of the report.
 
+use super::run::{cores, stop_flag};
+use super::site_config::SiteConfig;
+use super::{Exit, note, say, say_json};
 use crate::classic;
-use crate::cli::run::{cores, stop_flag};
-use crate::cli::site_config::SiteConfig;
-use crate::cli::{Exit, note, say, say_json};
 use crate::judge::Verdict;
 use crate::lab::variant::{CLASSIC, Run, Site, Variant, applied};
 use crate::run::report::plain;
@@ -27,7 +27,7 @@ const PROBLEMS_SHOWN_MAX: usize = 10;
 
 #[derive(Args, Clone, Debug)]
 #[group(skip)]
-pub(in crate::cli) struct Options {
+pub(super) struct Options {
     /// A variant to run; repeat it for more. Default: the three strategies and `classic`.
     ///
     /// A variant is `doyen` (the settings as they are), `keep-oldest`, `keep-majority`,
@@ -51,8 +51,8 @@ pub(in crate::cli) struct Options {
 
 /// The variants of a command, and what went wrong in their runs.
 #[derive(Debug)]
-pub(in crate::cli) struct Experiment {
-    pub(in crate::cli) variants: Vec<Variant>,
+pub(super) struct Experiment {
+    pub(super) variants: Vec<Variant>,
     /// The number of servers in each configuration file.
     site_sizes: BTreeSet<usize>,
     jobs: usize,
@@ -64,7 +64,7 @@ pub(in crate::cli) struct Experiment {
 }
 
 impl Experiment {
-    pub(in crate::cli) fn new(options: &Options, folder: &Path) -> Result<Self, String> {
+    pub(super) fn new(options: &Options, folder: &Path) -> Result<Self, String> {
         let (mut variants, mut site_sizes) = (Vec::new(), BTreeSet::new());
         for file in &options.configs {
             let SiteConfig {
@@ -106,7 +106,7 @@ impl Experiment {
         })
     }
 
-    pub(in crate::cli) fn names(&self) -> Vec<String> {
+    pub(super) fn names(&self) -> Vec<String> {
         self.variants
             .iter()
             .map(|variant| variant.name.clone())
@@ -114,7 +114,7 @@ impl Experiment {
     }
 
     /// The number of servers that the configuration files agree on, if there are files.
-    pub(in crate::cli) fn site_servers(&self) -> Result<Option<usize>, String> {
+    pub(super) fn site_servers(&self) -> Result<Option<usize>, String> {
         if self.site_sizes.len() > 1 {
             let error = "the configuration files have different numbers of seed nodes, but all \
                 variants run the same schedules: choose a size with `--servers`";
@@ -125,7 +125,7 @@ impl Experiment {
 
     /// Runs schedules `0..count` under every variant, and keeps what `reduce` makes of each. Stops
     /// early on a signal.
-    pub(in crate::cli) fn run<T: Send>(
+    pub(super) fn run<T: Send>(
         &mut self,
         count: u64,
         schedule_of: impl Fn(u64) -> Schedule + Sync,
@@ -207,7 +207,7 @@ impl Experiment {
     }
 
     /// Saves a schedule with a variant's settings, and returns the command that runs it again.
-    pub(in crate::cli) fn save(
+    pub(super) fn save(
         &self,
         base: &Schedule,
         variant: usize,
@@ -220,30 +220,21 @@ impl Experiment {
         let name = format!("{number}-{name}-{}.toml", plain(label));
         let file = self.folder.join("schedules").join(name);
         write_schedule(&file, &schedule)?;
-        let file = quoted(&file);
-        Ok(if variant.is_classic() {
-            format!("doyen-sim compare {file} --variant classic --timeline")
-        } else {
-            format!("doyen-sim replay {file}")
-        })
+        Ok(format!("doyen-sim replay {}", quoted(&file)))
     }
 
     /// Writes a file of the report.
-    pub(in crate::cli) fn write(
-        &self,
-        name: &str,
-        content: impl AsRef<[u8]>,
-    ) -> Result<(), String> {
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), String> {
         let file = self.folder.join(name);
         fs::write(&file, content).map_err(|error| format!("{}: {error}", file.display()))
     }
 
-    /// Writes the summary, prints it or the table, and then the lines about saved schedules.
-    pub(in crate::cli) fn finish(
+    /// Writes the summary, prints it or the table, and then the notes.
+    pub(super) fn finish(
         &self,
         table: &str,
         mut summary: Value,
-        saved: &[String],
+        notes: &[String],
     ) -> Result<Exit, String> {
         let count = |exit| {
             self.problems
@@ -263,7 +254,7 @@ impl Experiment {
         } else {
             say(table);
         }
-        saved.iter().for_each(|line| note(line));
+        notes.iter().for_each(|line| note(line));
         note(&format!(
             "{violations} violations, {undecided} undecided, {errors} errors; the report is in {}",
             self.folder.display()
@@ -277,7 +268,7 @@ impl Experiment {
 }
 
 /// The exit status and the reason of a run that did not pass.
-pub(in crate::cli) fn problem(result: &Result<Run, String>) -> Option<(Exit, String)> {
+pub(super) fn problem(result: &Result<Run, String>) -> Option<(Exit, String)> {
     match result.as_ref().map(|run| run.verdict.as_ref()) {
         Ok(None | Some(Verdict::Pass)) => None,
         Ok(Some(Verdict::Violation(found))) => {

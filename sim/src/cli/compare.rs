@@ -1,8 +1,7 @@
 //! `doyen-sim compare`: runs several variants over the same schedules.
 
-pub(super) mod experiment;
-
 use super::arguments::parse_seeds;
+use super::experiment::{self, Experiment, note_ignored, problem};
 use super::{Exit, Outcome, note, remark, say};
 use crate::classic;
 use crate::lab::comparison::{Cell, Comparison, MEASURES, Row, WORST_OF};
@@ -15,7 +14,6 @@ use crate::schedule::generate::profile::Between;
 use crate::schedule::model::Schedule;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
-use experiment::{Experiment, note_ignored, problem};
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -177,19 +175,19 @@ pub(super) fn run(options: &Options) -> Outcome {
 fn report(experiment: &Experiment, schedules: &Schedules, comparison: &Comparison) -> Outcome {
     experiment.write("runs.csv", comparison.csv()?)?;
     experiment.write("chart.svg", chart::svg(comparison)?)?;
-    let mut lines = Vec::new();
     for (variant, name) in comparison.variants.iter().enumerate() {
         for measure in &WORST_OF {
             if let Some((number, value)) = comparison.worst(variant, measure) {
                 let schedule = schedules.get(number);
                 let command = experiment.save(&schedule, variant, &schedule.name)?;
-                lines.push(format!(
+                note(&format!(
                     "worst for {name}, {} = {value}:\n  {command}",
                     measure.title
                 ));
             }
         }
     }
+    let mut lines = Vec::new();
     for (name, runs) in comparison.not_recovered() {
         lines.push(format!(
             "{name} had not recovered at the end of {runs} schedules; their times count up to that end"
