@@ -6,23 +6,8 @@ mod containers;
 mod helm;
 mod manuals;
 
-use doyen_tests::program::{find_doyen, root, target};
-use doyen_tests::running::run;
-use std::path::PathBuf;
+use doyen_tests::built::built;
 use std::process::Command;
-
-/// A program of the workspace whose package has the same name. With `DOYEN_BIN`, the one beside that
-/// is used as it is.
-fn built(name: &str) -> PathBuf {
-    let beside = find_doyen().with_file_name(name);
-    if std::env::var_os("DOYEN_BIN").is_some() && beside.is_file() {
-        return beside;
-    }
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--quiet", "--package", name, "--target-dir"]);
-    run(cargo.arg(target()).current_dir(root())).unwrap();
-    target().join("debug").join(name)
-}
 
 /// Runs a command that must succeed; its standard output.
 #[track_caller]

@@ -197,3 +197,25 @@ fn shards_of_another_configuration_are_not_merged() {
         .shell("doyen-sim merge s1 s2 s3")
         .expect(3, &differences);
 }
+
+#[test]
+fn a_variant_changes_the_first_file_as_editing_it_would() {
+    let two = "spark.jobserver.ha.masters = [\"127.0.0.1:2552\", \"127.0.0.1:2553\"]\n";
+    let machine = Machine::with_config(&format!("{two}custom-downing.stable-after = 300s"));
+    machine.write(
+        "fast.conf",
+        format!("{two}custom-downing.stable-after = 9s"),
+    );
+    let line = "doyen-sim compare --config site.conf --config fast.conf \
+        --variant stable-after=9s --seeds 81..82 --report out";
+    machine.shell(line).expect(0, &[]);
+    let variants = &machine.summary("out")["variants"];
+    let downed = |index: usize| variants[index]["measures"]["downed"]["total"].as_f64();
+    assert_eq!([0, 1, 2].map(downed), [0.0, 1.0, 1.0].map(Some));
+    assert_eq!(variants[1]["measures"], variants[2]["measures"]);
+    machine.write("one.conf", "");
+    let line = "doyen-sim compare --config site.conf --config one.conf";
+    machine
+        .shell(line)
+        .expect(3, &["choose a size with `--servers`"]);
+}
