@@ -6,6 +6,7 @@
 mod beside;
 mod call;
 mod needs;
+mod tables;
 
 use crate::say;
 use crate::sim::Flavour;
@@ -224,6 +225,7 @@ pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
         let build = build.envs(Flavour::Madsim.environment());
         steps.step("build the simulator", || build.run())?;
         simulate(&mut steps, &Flavour::Madsim.program(), &LONG_SIMULATIONS)?;
+        tables::check(&mut steps, &Flavour::Madsim.program())?;
     }
     steps.done.push(("all".to_owned(), start.elapsed()));
     steps.summary();

@@ -1,0 +1,34 @@
+//! The book's tables that `doyen-sim` prints. They take minutes, so only `ci --full` checks them.
+
+use super::Steps;
+use doyen_tests::{Outcome, program, trouble};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// Verbs whose default output is a table in the page of the same name.
+const VERBS: [&str; 2] = ["compare", "explore"];
+
+pub(super) fn check(steps: &mut Steps, simulator: &Path) -> Outcome<()> {
+    VERBS
+        .iter()
+        .try_for_each(|verb| steps.step(&format!("long: {verb}"), || check_table(simulator, verb)))
+}
+
+/// Runs a verb, which also checks its runs with the oracles, and compares its table with the book's.
+fn check_table(simulator: &Path, verb: &str) -> Outcome<()> {
+    let report = program::target().join(format!("doyen-sim-{verb}"));
+    let mut command = Command::new(simulator);
+    command.arg(verb).arg("--report").arg(report);
+    let output = command.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        return Err(trouble(format!("`doyen-sim {verb}`: {}", output.status)));
+    }
+    let table = String::from_utf8_lossy(&output.stdout);
+    let page = format!("docs/src/simulation/{verb}.md");
+    if std::fs::read_to_string(program::root().join(&page))?.contains(&*table) {
+        return Ok(());
+    }
+    Err(trouble(format!(
+        "{page} is out of date: put in this table, and update the text and chart beside it\n{table}"
+    )))
+}
