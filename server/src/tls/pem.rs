@@ -30,7 +30,7 @@ pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text(file)?).collect();
     match found {
         Ok(found) if found.is_empty() => Err(format!(
-            "{shown} has no `BEGIN CERTIFICATE` block; convert a DER file with `openssl x509 -inform der -in {shown}`"
+            "{shown} has no `BEGIN CERTIFICATE` block; convert a DER file to PEM with `openssl x509 -inform der -in {shown}`"
         )),
         Ok(found) => Ok(found),
         Err(error) => Err(format!("{shown} is not valid PEM: {error}")),
