@@ -49,6 +49,13 @@ fn create_token(secrets: &Path) -> String {
 }
 
 #[test]
+fn the_chart_has_the_version_of_the_program() {
+    let chart = include_str!("../../../docs/deploy/helm/doyen/Chart.yaml");
+    let line = format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION"));
+    assert!(chart.lines().any(|found| found == line), "{chart}");
+}
+
+#[test]
 fn the_chart_refuses_incomplete_or_unsafe_values() {
     if !conda::has(HELM, "helm") {
         return;
