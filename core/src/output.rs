@@ -226,7 +226,7 @@ pub enum ClusterEvent {
     },
     /// This server lost the singleton to another one and serves on (W1).
     SteppedDown {
-        /// The epoch that it had.
+        /// The epoch of the new holder.
         epoch: Epoch,
     },
     /// A member is not heard any more.

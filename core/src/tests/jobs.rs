@@ -381,6 +381,17 @@ fn j5_an_attempt_ends_by_clearing_its_owner_before_its_jobs_end() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
+/// J3: a refusal would invite a retry, which would run the job a second time.
+#[test]
+fn j3_a_job_that_a_dead_driver_may_have_started_fails_and_is_not_refused() {
+    let mut world = World::with_context();
+    world.puts_job(1, JobState::Submitted);
+    world.driver_is_gone();
+    world.verified(1, crate::input::Verdict::Dead);
+    assert_eq!(world.live_job(1), None);
+    assert_eq!(world.done_job(1).unwrap().state, JobState::Error);
+}
+
 /// J5: what the old attempt still commits under its fence is refused.
 #[test]
 fn j5_a_result_that_comes_after_the_end_of_its_attempt_is_refused() {

@@ -14,9 +14,6 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 use track::{End, Track};
 
-// A recording names the rules that it was made under, and so does a schedule.
-const _: () = assert!(doyen_core::recording::RULES == crate::schedule::model::RULES);
-
 /// The wall-clock times that are shown. A replay always begins at the start of its recording.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {

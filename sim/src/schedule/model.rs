@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 1;
 
 /// The version of the rules that this release simulates: it rises whenever a change of core, world
 /// or oracles may change what a schedule leads to.
-pub const RULES: u32 = 12;
+pub const RULES: u32 = doyen_core::recording::RULES;
 
 /// What a release does not know, kept as it was.
 pub type Rest = toml::Table;

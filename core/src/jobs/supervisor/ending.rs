@@ -10,7 +10,7 @@ use crate::jobs::purpose::{NodeHandle, Purpose};
 use crate::output::ClusterEvent;
 use crate::planted::planted;
 use crate::records::call::{CallOperation, KeyObject, KeyRecord};
-use crate::records::context::{ContextState, NameRecord};
+use crate::records::context::{ContextState, DriverPhase, NameRecord};
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
@@ -340,11 +340,16 @@ fn without_class_path(job: &mut JobRecord) {
     job.class_path.clear();
 }
 
-/// A running or queued job ends with its attempt; one that was not acknowledged is refused.
+/// A job ends with its attempt. One that was not acknowledged is refused, but only if it cannot have
+/// run: a refusal frees its idempotency key (J3).
 fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> JobRecord {
     let mut record = job.clone();
     record.ended = Some(node.store_time());
-    if !record.is_listed() {
+    // A job starts before its driver stores that it runs. A driver that reported its own end has
+    // stored that of every job it started, except those that it left to a restart (J6).
+    let driver_concluded = matches!(records.life.value.phase, DriverPhase::Ended { .. });
+    let may_have_run = !driver_concluded || record.attempt().is_some();
+    if !record.is_listed() && !may_have_run {
         let refusal = JobRefusal::ContextGone;
         record.state = JobState::Refused { refusal };
         return record;

@@ -3,14 +3,11 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | the code of a job whose submission was refused never runs, before or after (J2, W4) | the refusal is not "context gone" |
+//! | the code of a job whose submission was refused never runs, before or after (J2, W4) | nothing |
 //! | "validation failed" is answered only for an invalid job (J2) | nothing |
 //! | "key used for another request" follows a different request with that key (C5) | nothing |
 //! | "too many requests" comes from a server that holds its limit of them (C6) | equal settings |
 //! | an answer without an idempotency key is about the request's own job | nothing |
-//!
-//! A job's code starts before its driver stores that it runs. If the driver dies in between, the job
-//! is refused as "context gone", and nobody can know whether it ran.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -118,8 +115,6 @@ impl TruthfulAnswers {
                 | Answer::NotReady { .. }
                 | Answer::Call(_)
         );
-        // The one exemption; see the top of this file.
-        let refuses = refuses && *answer != Answer::JobRefused(JobRefusal::ContextGone);
         let submits = matches!(request.what, Request::Submit { .. });
         request.job.clone().filter(|_| submits && refuses)
     }
@@ -236,7 +231,10 @@ mod tests {
             for (given, rule) in [
                 (Answer::Unknown, None),
                 (Answer::ContextNotFound, Some("refused and run")),
-                (Answer::JobRefused(JobRefusal::ContextGone), None),
+                (
+                    Answer::JobRefused(JobRefusal::ContextGone),
+                    Some("refused and run"),
+                ),
                 (
                     Answer::JobRefused(JobRefusal::ContextStopping),
                     Some("refused and run"),

@@ -6,7 +6,7 @@ use super::profile::{Profile, ValidProfile};
 use crate::fnv::fnv;
 use crate::schedule::check::check;
 use crate::schedule::format;
-use crate::schedule::model::{At, FaultKind, Setting, StoreProfile, Target, Topology};
+use crate::schedule::model::{At, FaultKind, Schedule, Setting, StoreProfile, Target, Topology};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,10 @@ fn what_is_drawn_can_be_run_and_is_drawn_again() {
 fn the_texts_of_some_seeds_are_the_known_ones() {
     let profile = ValidProfile::default();
     let hashes: Vec<_> = [0, 1, 7, 1_000_000, (1 << 62) + 1]
-        .map(|seed| fnv(&format::write(&generate(seed, &profile)).unwrap()))
+        .map(|seed| generate(seed, &profile))
+        // A new version of the rules does not change what a seed generates.
+        .map(|schedule| Schedule { rules: 12, ..schedule })
+        .map(|schedule| fnv(&format::write(&schedule).unwrap()))
         .map(|hash| format!("{hash:016x}"))
         .to_vec();
     assert_eq!(
