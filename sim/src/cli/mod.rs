@@ -12,6 +12,7 @@ mod merge;
 mod recordings;
 mod replay;
 mod run;
+mod search;
 mod selfcheck;
 mod shrink;
 mod site_config;
@@ -47,6 +48,12 @@ const EXAMPLES: &str = "Examples:
   doyen-sim run --for 10m --report out              run for ten minutes and write a report
   doyen-sim run --suite nightly.toml --shard 1/4    run the first quarter of a suite
   doyen-sim run --sweep story.toml                  run a schedule once for each crash point
+  doyen-sim run --config site.conf                  simulate the cluster of a server's file
+  doyen-sim search --for 10m --corpus kept          mutate schedules that reach rare behaviour
+  doyen-sim merge shard-* --report out              join the reports of shards
+  doyen-sim compare --variant keep-oldest --variant classic
+                                                    measure two variants on the same faults
+  doyen-sim explore --servers 3                     run every partition of up to three servers
   doyen-sim replay 4711                             run one seed again
   doyen-sim shrink out/failures/seed-4711.toml      find a minimal schedule with the same failure
   doyen-sim explain out/failures/seed-4711.toml     draw the run as an offline HTML page
@@ -64,6 +71,10 @@ enum Verb {
     ///
     /// Ctrl-C stops early and reports the schedules that have run.
     Run(run::Options),
+    /// Search for violations by mutating the schedules that reach rare behaviour.
+    ///
+    /// Ctrl-C stops early and reports the schedules that have run.
+    Search(search::Options),
     /// Run one schedule again, or replay the flight recordings of real servers.
     ///
     /// Recordings come from `doyen server --record`. Give files or folders: the decisions of all are
@@ -138,6 +149,7 @@ pub fn main() -> ExitCode {
     };
     let outcome = match arguments.verb {
         Verb::Run(options) => run::run(&options),
+        Verb::Search(options) => search::run(&options),
         Verb::Replay(options) => replay::run(&options),
         Verb::Shrink(options) => shrink::run(&options),
         Verb::Explain(options) => explain::run(&options),

@@ -4,12 +4,14 @@
 mod conformance;
 mod determinism;
 #[cfg(feature = "planted")]
+mod measure;
+#[cfg(feature = "planted")]
 mod planted;
 
 use super::arguments::parse_seeds;
 use super::{BackendName, Exit, Outcome};
-use clap::Args;
-use std::num::NonZeroUsize;
+use clap::{Args, ValueEnum};
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -45,8 +47,8 @@ pub(super) struct Options {
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
-    /// With --planted: CPU seconds to search for a bug in each of five suites, the default one and
-    /// four for rare situations.
+    /// With --planted: CPU seconds to search for a bug in each of six suites, the default one and
+    /// five for rare situations.
     #[arg(
         long = "search-time",
         alias = "patience",
@@ -54,16 +56,34 @@ pub(super) struct Options {
         default_value_t = 60
     )]
     patience: u64,
-    /// With --planted: check only this bug.
+    /// With --planted: check only this bug, or these bugs separated by commas.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
     /// With --planted: check that each schedule in this folder fails with the bugs in its `catches`
     /// and passes without them.
     #[arg(long, value_name = "FOLDER", requires = "planted")]
     corpus: Option<PathBuf>,
+    /// With --planted: count the schedules that these searches need to find each bug, in several
+    /// trials. `blind,guided` compares the two.
+    #[arg(long, value_name = "SEARCH", value_enum, value_delimiter = ',')]
+    #[arg(requires = "planted", conflicts_with_all = ["corpus", "patience"])]
+    measure: Vec<SearchName>,
+    /// With --measure: the number of independent trials. They share --seeds equally (default:
+    /// 2,500 each), and a trial gives up when its seeds are used.
+    #[arg(long, value_name = "N", default_value = "5", requires = "measure")]
+    trials: NonZeroU64,
     /// Print the result of each check as one line of JSON on standard output.
     #[arg(long)]
     json: bool,
+}
+
+/// A way to choose schedules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+enum SearchName {
+    /// Generate each schedule from its seed, as `run` does.
+    Blind,
+    /// Mutate schedules that reached rare behaviour, as `search` does.
+    Guided,
 }
 
 impl Options {
@@ -91,7 +111,8 @@ pub(super) fn run(options: &Options) -> Outcome {
 fn check_planted(options: &Options) -> Outcome {
     match &options.corpus {
         Some(folder) => planted::check_catches(folder, options.json),
-        None => planted::check(options),
+        None if options.measure.is_empty() => planted::check(options),
+        None => measure::run(options),
     }
 }
 

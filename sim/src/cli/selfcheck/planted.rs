@@ -25,13 +25,14 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
-/// situations and gossip floods.
-const SUITES: [&str; 5] = [
+/// situations, gossip floods and the other downing strategies.
+const SUITES: [&str; 6] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
     include_str!("../../../suites/seldom.toml"),
     include_str!("../../../suites/floods.toml"),
+    include_str!("../../../suites/strategies.toml"),
 ];
 
 /// How a bug was found.
@@ -113,15 +114,19 @@ pub(super) fn check(options: &Options) -> Outcome {
 }
 
 /// The bugs that were asked for.
-fn chosen(options: &Options) -> Result<Vec<Bug>, String> {
-    let wanted = |bug: &Bug| options.bug.as_deref().is_none_or(|name| name == bug.name());
-    let bugs: Vec<Bug> = Bug::ALL.iter().copied().filter(wanted).collect();
-    if bugs.is_empty() {
-        let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
-        let names = names.join(", ");
-        return Err(format!("--bug: unknown bug; expected one of {names}"));
-    }
-    Ok(bugs)
+pub(super) fn chosen(options: &Options) -> Result<Vec<Bug>, String> {
+    let Some(names) = &options.bug else {
+        return Ok(Bug::ALL.to_vec());
+    };
+    let named = |name: &str| {
+        let bug = Bug::ALL.iter().find(|bug| bug.name() == name);
+        bug.copied().ok_or_else(|| {
+            let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
+            let names = names.join(", ");
+            format!("--bug: unknown bug `{name}`; expected one of {names}")
+        })
+    };
+    names.split(',').map(named).collect()
 }
 
 /// The result for each bug. An unexpected oracle is marked "other".
@@ -204,20 +209,20 @@ pub(super) fn check_catches(folder: &Path, json: bool) -> Outcome {
 }
 
 /// Time that this thread spent on a core, as Linux counts it; elsewhere the time that passed.
-struct CoreTime {
+pub(super) struct CoreTime {
     began: Instant,
     spent: Option<Duration>,
 }
 
 impl CoreTime {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         Self {
             began: Instant::now(),
             spent: spent(),
         }
     }
 
-    fn elapsed(&self) -> Duration {
+    pub(super) fn elapsed(&self) -> Duration {
         match (self.spent, spent()) {
             (Some(before), Some(now)) => now.saturating_sub(before),
             _ => self.began.elapsed(),
@@ -255,7 +260,7 @@ fn find(
 }
 
 /// Whether a schedule passes without the planted bug.
-fn passes_without_it(schedule: &Schedule, bug: Bug) -> bool {
+pub(super) fn passes_without_it(schedule: &Schedule, bug: Bug) -> bool {
     plant(None);
     let passes = fingerprint(schedule).is_none();
     plant(Some(bug));

@@ -2,11 +2,12 @@
 
 mod combinations;
 mod faults;
+pub(crate) mod mutate;
 mod options;
 pub mod profile;
 mod random_settings;
 mod strategies;
-mod stream;
+pub(crate) mod stream;
 pub mod swarm;
 #[cfg(test)]
 mod tests;
