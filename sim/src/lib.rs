@@ -45,7 +45,6 @@ pub mod coverage;
 pub mod env;
 pub mod explain;
 mod fnv;
-mod guided;
 pub mod judge;
 mod lab;
 pub mod oracle;

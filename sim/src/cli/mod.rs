@@ -12,7 +12,6 @@ mod merge;
 mod recordings;
 mod replay;
 mod run;
-mod search;
 mod selfcheck;
 mod shrink;
 mod site_config;
@@ -49,7 +48,6 @@ const EXAMPLES: &str = "Examples:
   doyen-sim run --suite nightly.toml --shard 1/4    run the first quarter of a suite
   doyen-sim run --sweep story.toml                  run a schedule once for each crash point
   doyen-sim run --config site.conf                  simulate the cluster of a server's file
-  doyen-sim search --for 10m --corpus kept          mutate schedules that reach rare behaviour
   doyen-sim merge shard-* --report out              join the reports of shards
   doyen-sim compare --variant keep-oldest --variant classic
                                                     measure two variants on the same faults
@@ -71,10 +69,6 @@ enum Verb {
     ///
     /// Ctrl-C stops early and reports the schedules that have run.
     Run(run::Options),
-    /// Search for violations by mutating the schedules that reach rare behaviour.
-    ///
-    /// Ctrl-C stops early and reports the schedules that have run.
-    Search(search::Options),
     /// Run one schedule again, or replay the flight recordings of real servers.
     ///
     /// Recordings come from `doyen server --record`. Give files or folders: the decisions of all are
@@ -149,7 +143,6 @@ pub fn main() -> ExitCode {
     };
     let outcome = match arguments.verb {
         Verb::Run(options) => run::run(&options),
-        Verb::Search(options) => search::run(&options),
         Verb::Replay(options) => replay::run(&options),
         Verb::Shrink(options) => shrink::run(&options),
         Verb::Explain(options) => explain::run(&options),

@@ -4,13 +4,13 @@
 mod conformance;
 mod determinism;
 #[cfg(feature = "planted")]
-mod measure;
-#[cfg(feature = "planted")]
 mod planted;
+#[cfg(feature = "planted")]
+mod trials;
 
 use super::arguments::parse_seeds;
 use super::{BackendName, Exit, Outcome};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -63,27 +63,15 @@ pub(super) struct Options {
     /// and passes without them.
     #[arg(long, value_name = "FOLDER", requires = "planted")]
     corpus: Option<PathBuf>,
-    /// With --planted: count the schedules that these searches need to find each bug, in several
-    /// trials. `blind,guided` compares the two.
-    #[arg(long, value_name = "SEARCH", value_enum, value_delimiter = ',')]
-    #[arg(requires = "planted", conflicts_with_all = ["corpus", "patience"])]
-    measure: Vec<SearchName>,
-    /// With --measure: the number of independent trials. They share --seeds equally (default:
-    /// 2,500 each), and a trial gives up when its seeds are used.
-    #[arg(long, value_name = "N", default_value = "5", requires = "measure")]
-    trials: NonZeroU64,
+    /// With --planted: count the schedules of the default suite until each bug is found, in N
+    /// independent trials. They share --seeds equally (default: 2,500 each), and a trial gives up
+    /// when its seeds are used.
+    #[arg(long, value_name = "N", requires = "planted")]
+    #[arg(conflicts_with_all = ["corpus", "patience"])]
+    trials: Option<NonZeroU64>,
     /// Print the result of each check as one line of JSON on standard output.
     #[arg(long)]
     json: bool,
-}
-
-/// A way to choose schedules.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-enum SearchName {
-    /// Generate each schedule from its seed, as `run` does.
-    Blind,
-    /// Mutate schedules that reached rare behaviour, as `search` does.
-    Guided,
 }
 
 impl Options {
@@ -109,10 +97,10 @@ pub(super) fn run(options: &Options) -> Outcome {
 
 #[cfg(feature = "planted")]
 fn check_planted(options: &Options) -> Outcome {
-    match &options.corpus {
-        Some(folder) => planted::check_catches(folder, options.json),
-        None if options.measure.is_empty() => planted::check(options),
-        None => measure::run(options),
+    match (&options.corpus, options.trials) {
+        (Some(folder), _) => planted::check_catches(folder, options.json),
+        (None, Some(count)) => trials::run(options, count.get()),
+        (None, None) => planted::check(options),
     }
 }
 

@@ -2,12 +2,11 @@
 
 mod combinations;
 mod faults;
-pub(crate) mod mutate;
 mod options;
 pub mod profile;
 mod random_settings;
 mod strategies;
-pub(crate) mod stream;
+mod stream;
 pub mod swarm;
 #[cfg(test)]
 mod tests;

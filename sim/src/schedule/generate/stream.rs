@@ -7,11 +7,11 @@ use doyen_core::splitmix::{SplitMix64, mix};
 
 /// A stream.
 #[derive(Clone, Debug)]
-pub(crate) struct Stream(SplitMix64);
+pub(super) struct Stream(SplitMix64);
 
 impl Stream {
     /// The stream of a purpose, for a seed.
-    pub(crate) fn of(seed: u64, purpose: &str) -> Self {
+    pub(super) fn of(seed: u64, purpose: &str) -> Self {
         // Close seeds lie far apart after one step.
         Self(SplitMix64(mix(seed ^ fnv(purpose))))
     }
@@ -21,7 +21,7 @@ impl Stream {
     }
 
     /// A number below `bound`; 0 when the bound is 0.
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+    pub(super) fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.next()).wrapping_mul(u128::from(bound)) >> 64;
         u64::try_from(wide).unwrap_or_default()
     }
@@ -45,12 +45,12 @@ impl Stream {
     }
 
     /// True in so many of a hundred cases.
-    pub(crate) fn percent(&mut self, percent: u64) -> bool {
+    pub(super) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
     /// One of these; `None` when there are none.
-    pub(crate) fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
+    pub(super) fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         let index = self.index(all.len());
         all.get(index)
     }
