@@ -37,6 +37,7 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod availability;
 pub mod backend;
 mod classic;
 pub mod cli;

@@ -81,12 +81,16 @@ const SIMULATIONS: [(&str, &str); 7] = [
 ];
 
 /// What `ci --full` also simulates, in an optimised build.
-const LONG_SIMULATIONS: [(&str, &str); 10] = [
+const LONG_SIMULATIONS: [(&str, &str); 11] = [
     ("named schedules", "corpus check tests/corpus"),
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: restarts", "run --suite sim/suites/restarts.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),
+    (
+        "long: unknown outcomes",
+        "run --suite sim/suites/unknown-outcomes.toml",
+    ),
     ("long: madsim", "run --suite sim/suites/madsim.toml"),
     (
         "long: determinism",

@@ -27,8 +27,8 @@ mod settings;
 mod singleton;
 mod world;
 
+use crate::availability::timeline::Timeline;
 use crate::env::HarnessFault;
-use crate::lab::timeline::Timeline;
 use crate::schedule::model::Schedule;
 use std::time::Duration;
 

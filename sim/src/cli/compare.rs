@@ -3,9 +3,9 @@
 use super::arguments::parse_seeds;
 use super::experiment::{self, Experiment, note_ignored, problem};
 use super::{Exit, Outcome, note, remark, say};
+use crate::availability::measures::Measures;
 use crate::classic;
 use crate::lab::comparison::{Cell, Comparison, MEASURES, Row, WORST_OF};
-use crate::lab::measures::Measures;
 use crate::lab::variant::applied;
 use crate::lab::{chart, scenarios};
 use crate::run::suite::{Suite, Work};

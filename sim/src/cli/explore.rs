@@ -2,9 +2,9 @@
 
 use super::experiment::{self, Experiment};
 use super::{Outcome, note};
+use crate::availability::measures::Snapshot;
 use crate::lab::exploration::{self, Exploration};
 use crate::lab::graph::Graph;
-use crate::lab::measures::Snapshot;
 use crate::lab::variant::Variant;
 use crate::schedule::model::At;
 use crate::schedule::settings::config_of;

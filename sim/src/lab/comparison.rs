@@ -1,9 +1,9 @@
 //! The measures of several variants on the same schedules, as tables, CSV and JSON.
 
-use super::measures::{Measures, Snapshot};
 use super::statistics::{Difference, Distribution};
 use super::table;
 use super::variant::Run;
+use crate::availability::measures::{Measures, Snapshot};
 use crate::judge::Verdict;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! The outcome of every reachability graph under every variant, as tables, CSV and JSON.
 
 use super::graph::Graph;
-use super::measures::{Measures, Snapshot};
 use super::table;
-use super::timeline::Timeline;
 use super::variant::Run;
+use crate::availability::measures::{Measures, Snapshot};
+use crate::availability::timeline::Timeline;
 use crate::judge::Verdict;
 use crate::schedule::model::Schedule;
 use doyen_core::time::Time;

@@ -1,18 +1,14 @@
-//! Measures of availability, and experiments that compare them.
+//! Experiments on the [availability](crate::availability) of a cluster.
 //!
-//! A [`variant`] runs a schedule and yields a [`timeline`], from which the [`measures`] are
-//! computed. A [`comparison`] sums them up over many [`scenarios`]; an [`exploration`] classifies
-//! them for every reachability [`graph`].
+//! A [`variant`] runs a schedule. A [`comparison`] sums up the measures over many [`scenarios`]; an
+//! [`exploration`] classifies them for every reachability [`graph`].
 
 pub(crate) mod chart;
 pub(crate) mod comparison;
 pub(crate) mod exploration;
 pub(crate) mod graph;
-pub(crate) mod measures;
-pub(crate) mod observer;
 pub(crate) mod scenarios;
 mod statistics;
-pub(crate) mod timeline;
 pub(crate) mod variant;
 
 use comfy_table::{Table, presets};

@@ -1,7 +1,7 @@
 //! A variant: the protocol and the settings under which a schedule is run.
 
-use super::observer::Observer;
-use super::timeline::Timeline;
+use crate::availability::observer::Observer;
+use crate::availability::timeline::Timeline;
 use crate::backend::direct::Direct;
 use crate::classic;
 use crate::judge::Verdict;

@@ -1,13 +1,13 @@
 //! A trial of a schedule that is for the baseline, or that expects measures.
 
 use super::trial::{Trial, recorded};
+use crate::availability::measures::Measures;
+use crate::availability::observer::Observer;
+use crate::availability::timeline::Timeline;
 use crate::backend::{Backend, HarnessFault};
 use crate::classic;
 use crate::coverage::Counters;
 use crate::judge::Verdict;
-use crate::lab::measures::Measures;
-use crate::lab::observer::Observer;
-use crate::lab::timeline::Timeline;
 use crate::oracle::support::report::violation;
 use crate::panics::caught;
 use crate::schedule::measures::{Amount, MEASURES, Measure};

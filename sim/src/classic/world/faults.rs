@@ -1,13 +1,13 @@
 //! What each fault kind does to the baseline.
 
 use super::{Event, World};
+use crate::availability::timeline::Change;
 use crate::classic::gossip::MemberId;
 use crate::classic::log::{Entry, StopReason};
 use crate::classic::settings::has_effect;
 use crate::env::clock::Clock;
 use crate::env::paths::{Path, Quality, Side};
 use crate::env::topology::Network;
-use crate::lab::timeline::Change;
 use crate::schedule::model::{FaultKind, Target, Topology};
 use crate::schedule::names::FAULTS;
 use crate::trace::seen::NodeId;

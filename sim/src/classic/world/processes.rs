@@ -1,6 +1,7 @@
 //! How the baseline's processes start, run, pause and end, and how their messages travel.
 
 use super::{Event, World};
+use crate::availability::timeline::{Change, Exit, Singleton};
 use crate::classic::gossip::MemberId;
 use crate::classic::log::{Entry, Happening, StopReason};
 use crate::classic::process::{Message, Output, Process};
@@ -8,7 +9,6 @@ use crate::env::clock::Clock;
 use crate::env::lifecycle::RESTART_DELAY;
 use crate::env::paths::{Path, Side};
 use crate::env::random::Purpose;
-use crate::lab::timeline::{Change, Exit, Singleton};
 use crate::trace::seen::NodeId;
 use doyen_core::identity::Role;
 use doyen_core::time::Time;
