@@ -242,6 +242,9 @@ pub(crate) fn answer(answer: &Answer) -> String {
         Answer::JobAccepted(job) => format!("job {} accepted", job.id),
         Answer::JobDone(job) => format!("job {} ended as {}", job.id, job.state.name()),
         Answer::JobRefused(JobRefusal::NoSlots { .. }) => "job refused: no free slot".to_owned(),
+        Answer::JobRefused(JobRefusal::ContextStopping | JobRefusal::ContextGone) => {
+            "job refused: its context is ending".to_owned()
+        }
         Answer::JobRefused(_) => "job refused: it is invalid".to_owned(),
         Answer::JobWaiting { job } => format!("job {job} in progress"),
     }
