@@ -39,7 +39,7 @@ impl Outcome {
         }
     }
 
-    pub(super) fn of_timeline(timeline: &Timeline, heal: Time) -> Self {
+    pub(crate) fn of_timeline(timeline: &Timeline, heal: Time) -> Self {
         let measures = Measures::of(timeline);
         let held = Snapshot::before(timeline, heal);
         let downed: BTreeSet<_> = measures.downed.iter().collect();
