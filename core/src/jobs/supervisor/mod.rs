@@ -223,10 +223,10 @@ impl Supervisor {
         for context in self.view.contexts.keys().cloned().collect::<Vec<_>>() {
             self.evaluate(node, &context, drivers);
         }
-        let (live, busy) = (&self.view.contexts, &self.busy_calls);
+        let (live, busy, now) = (&self.view.contexts, &self.busy_calls, node.now());
         self.locals.retain(|context, local| {
             let awaited = busy.contains_key(&CallId::new(context.as_str()));
-            local.busy || awaited || live.contains_key(context)
+            local.busy || awaited || local.is_placed_but_unread(now) || live.contains_key(context)
         });
     }
 

@@ -58,7 +58,11 @@ impl Supervisor {
             self.placer
                 .pending
                 .insert(context.id.clone(), server.clone());
-            self.local(&context.id).placed = Some(number);
+            let local = self.local(&context.id);
+            local.placed = Some(number);
+            if local.since_of.is_none() {
+                local.since = node.now();
+            }
             context.set_server(server);
         }
         context.intent = Some(Intent {

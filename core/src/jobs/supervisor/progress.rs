@@ -43,6 +43,14 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// Whether this holder has just created the context, and has not read it back yet. Forgetting
+    /// it now would make the launch look like an earlier holder's, which is not requested again.
+    pub(super) fn is_placed_but_unread(&self, now: Time) -> bool {
+        self.placed.is_some()
+            && self.since_of.is_none()
+            && now < self.since.after(super::VERIFY_EVERY)
+    }
+
     /// The step under way is over; returns what is to be told of it. After one that was not committed the next
     /// one waits until `retry`.
     pub(super) fn answered(
