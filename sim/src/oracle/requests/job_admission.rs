@@ -252,15 +252,19 @@ impl JobAdmission {
         if !waits(written) {
             return Ok(());
         }
-        let of_context = |job: &&std::rc::Rc<
-            crate::oracle::support::records::StoredRecord<JobRecord>,
-        >| { job.value.context == written.context && waits(&job.value) };
-        let count = facts.records.jobs.values().filter(of_context).count();
+        let jobs = facts.records.jobs.values().map(|job| &job.value);
+        let jobs = jobs.filter(|job| job.context == written.context);
+        let count = jobs.clone().filter(|job| waits(job)).count();
+        // A job may get a slot while the write that queues it is still in flight.
+        let has_slot =
+            |job: &&JobRecord| self.numbered.contains(&job.id) || self.started.contains(&job.id);
+        let slots = usize::try_from(facts.limits.jobs_per_context).unwrap_or(usize::MAX);
+        let free_slots = slots.saturating_sub(jobs.filter(has_slot).count());
         let most = usize::try_from(facts.limits.queued_per_context).unwrap_or(usize::MAX);
         ensure!(
             NAME,
             at,
-            count <= most || facts.mixed,
+            count <= most.saturating_add(free_slots) || facts.mixed,
             "queue",
             "context {} has {count} queued jobs; the limit is {most}",
             written.context
@@ -349,8 +353,11 @@ mod tests {
     #[test]
     fn as_many_jobs_are_queued_as_may_be() {
         let mut history = history();
-        history.creates_job(&server(2, 1), "a", "k");
-        for (job, good) in [("j", true), ("k", false)] {
+        for job in ["k", "l", "m"] {
+            history.creates_job(&server(2, 1), "a", job);
+        }
+        // One may wait, and two may be about to get the free slots.
+        for (job, good) in [("j", true), ("k", true), ("l", true), ("m", false)] {
             let mut record = job_record("a", job, JobState::Submitted);
             record.queued = true;
             let key = layout().job(&ContextId::new("a"), &JobId::new(job));

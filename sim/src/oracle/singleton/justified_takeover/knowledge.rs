@@ -82,6 +82,12 @@ impl Knowledge {
         }
     }
 
+    /// Whether no later heartbeat of its sender has arrived.
+    pub(super) fn is_new(&self, beat: &Beat) -> bool {
+        let last = self.beats.get(&beat.from.incarnation);
+        last.is_none_or(|last| last.sequence < beat.sequence)
+    }
+
     fn beat(&mut self, clock: Time, beat: &Beat) {
         let new = Heartbeat {
             sequence: beat.sequence,

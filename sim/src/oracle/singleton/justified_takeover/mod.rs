@@ -87,13 +87,15 @@ impl Oracle for JustifiedTakeover {
 
 impl JustifiedTakeover {
     fn input(&mut self, me: Incarnation, clock: Time, input: &Input, facts: &Facts) {
-        self.told.entry(me).or_default().input(clock, input, facts);
+        let knowledge = self.told.entry(me).or_default();
+        // A heartbeat that a later one has overtaken was sent before the proof, and shows nothing.
         if let Input::Beat(beat) = input
-            && !self.proofs.is_empty()
             && self.proofs.contains(&(me, beat.from.incarnation))
+            && knowledge.is_new(beat)
         {
             self.turned_out.insert((me, beat.from.incarnation));
         }
+        knowledge.input(clock, input, facts);
     }
 
     fn sends(
