@@ -83,7 +83,7 @@ fn program(backend: &str) -> &'static str {
 fn command(program: &str, backend: &str, file: &str) -> String {
     let folder = if file.starts_with('-') { "./" } else { "" };
     let file = quoted(&format!("{folder}{file}"));
-    format!("{} replay --engine {backend} {file}", quoted(program))
+    format!("{} replay --backend {backend} {file}", quoted(program))
 }
 
 /// A text as one word of a POSIX shell.

@@ -270,7 +270,7 @@ fn a_failure_replays_from_the_report_folder_alone() {
     drop(first);
     let (summary, junit) = (second.summary("."), second.read("junit.xml"));
     assert!(!summary.to_string().contains(&old_place) && !junit.contains(&old_place));
-    assert!(junit.contains("doyen-sim replay --engine direct failures/Twin.toml"));
+    assert!(junit.contains("doyen-sim replay --backend direct failures/Twin.toml"));
     let failures = summary["failures"].as_array().unwrap();
     assert_eq!(failures.len(), names.len());
     for (failure, name) in failures.iter().zip(names) {
