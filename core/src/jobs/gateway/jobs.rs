@@ -297,6 +297,11 @@ impl JobRequest {
                 self.spent = Some(context);
                 return self.start_over();
             }
+            // W4: the refused job was another request's, and its key is free now. Our own write
+            // may still arrive and run, so that refusal is not ours to pass on.
+            if self.in_doubt && self.watched != self.job.id {
+                return self.start_over();
+            }
             // Whether or not the refused record could be removed, the answer is the same.
             let refusal = self.refusal.clone();
             return refusal.map_or(Next::Again, |r| Next::Answer(Answer::JobRefused(r)));
