@@ -270,6 +270,8 @@ fn prepare(
     }
     if full {
         environment.push(("DOYEN_TEST_FULL", "1".into()));
+        // Built here, so that it does not count against the time limit of the upgrade tests.
+        steps.step("release 0.1.0", program::released_doyen)?;
     }
     if full && !without_spark {
         let python = steps.step("PySpark 4", python::spark_4_python)?;
