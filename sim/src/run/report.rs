@@ -410,7 +410,7 @@ mod tests {
         for (name, file) in [("seed-7", "seed-7.toml"), ("net/one", "net-one.toml")] {
             let told = broken(&mut report, name);
             let file = folder.path().join("failures").join(file);
-            let again = format!("replay --engine direct {}", file.display());
+            let again = format!("replay --backend direct {}", file.display());
             assert!(told.ends_with(&again), "{told}");
             assert!(crate::run::suite::read_schedule(&file).is_ok());
         }
