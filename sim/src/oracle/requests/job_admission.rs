@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | a context runs no more jobs at once than it has slots (J2) | equal settings |
-//! | a driver queues no more jobs than the limit; servers may exceed it (J2) | equal settings |
+//! | a driver queues no more jobs than the limit plus its free slots; servers may exceed it (J2) | equal settings |
 //! | a job whose kill the driver has read is not started (J2) | nothing |
 //! | no job starts while another's result could not be stored; a refusal is no result (J4) | nothing |
 //! | a job or kill that is reported to a client as in progress is in the store (J2, W4) | nothing |
