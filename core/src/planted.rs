@@ -336,6 +336,58 @@ mod catalogue {
         CallbackNotRetried "callback-not-retried" ["callback_delivery"],
         /// A callback is deleted before its job could be written (K1).
         CallbackDroppedEarly "callback-dropped-early" ["callback_delivery"],
+
+        // Cluster mode, executors and containers
+        /// An application that its manager has only lost counts as exited (M3).
+        LostIsDead "lost-is-dead" ["no_stale_effect"],
+        /// The exit of the JVM is proof at once, while driver and jobs may live on (M3).
+        ProofWithoutDelay "proof-without-delay" ["no_stale_effect"],
+        /// The exit of a copy of an application decides about the original (M1, M3).
+        CopyProvesDeath "copy-proves-death" ["no_stale_effect", "managed_launch"],
+        /// A submission that the manager never got is not made again (M1).
+        NeverResubmits "never-resubmits" ["managed_launch"],
+        /// The reaper kills an application whose driver may still take its context (M4).
+        ReapsAwaited "reaps-awaited" ["abandoned_applications"],
+        /// The reaper takes a failed read for the absence of all owners (M4).
+        ReapsWithoutRecords "reaps-without-records" ["abandoned_applications"],
+        /// The reaper leaves the executors of abandoned applications (M4).
+        ReaperSkipsExecutors "reaper-skips-executors" ["abandoned_applications"],
+        /// An attempt starts while the kill of earlier executors is not confirmed (E14).
+        StartsBesideExecutors "starts-beside-executors" ["no_double_run"],
+        /// Another container of the same kernel counts as the server's own, though its processes are hidden (E3).
+        ContainerIsHere "container-is-here" ["no_stale_effect"],
+
+        // Deletion
+        /// The sweep does not search the records a second time.
+        SweepsAfterOneLook "sweeps-after-one-look" ["no_lost_object"],
+        /// The sweep deletes an object that was stored again after its search.
+        SweepsUploadedAgain "sweeps-uploaded-again" ["no_lost_object"],
+        /// The sweep reads only the first page of each folder.
+        SweepReadsOnePage "sweep-reads-one-page" ["no_lost_object"],
+        /// The sweep overlooks the class paths of jobs.
+        SweepIgnoresJobs "sweep-ignores-jobs" ["no_lost_object"],
+        /// The sweep overlooks the class paths of contexts.
+        SweepIgnoresContexts "sweep-ignores-contexts" ["no_lost_object"],
+        /// The sweep never deletes segments that no log names.
+        SweepKeepsSegments "sweep-keeps-segments" ["eventual_deletion"],
+        /// The log of a job that has ended is deleted while the history still has the job.
+        DeletesKeptLog "deletes-kept-log" ["no_lost_object"],
+        /// Results are deleted before the records of their jobs.
+        ResultsDeletedFirst "results-deleted-first" ["no_lost_object"],
+        /// Contexts that have ended never leave the history.
+        KeepsEndedContexts "keeps-ended-contexts" ["eventual_deletion"],
+
+        // Binaries and data files
+        /// An upload replaces the binary's record whatever its version (W3).
+        UploadOverwrites "upload-overwrites" ["atomic_uploads"],
+        /// An upload with an unknown outcome is repeated on top of a later one (W4).
+        UploadsAgain "uploads-again" ["atomic_uploads"],
+        /// A data file with an unknown outcome is recorded a second time (W4).
+        AddsDataFileAgain "adds-data-file-again" ["atomic_uploads"],
+        /// A change of a binary or data file with an unknown outcome counts as made (W4).
+        UnknownIsChanged "unknown-is-changed" ["atomic_uploads", "no_lost_object"],
+        /// A binary is deleted while a job uses it.
+        DeletesBinaryInUse "deletes-binary-in-use" ["atomic_uploads"],
     }
 
     thread_local! {

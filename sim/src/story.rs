@@ -2,7 +2,8 @@
 
 use crate::oracle::Violation;
 use crate::schedule::model::{
-    Accident, Act, Ask, Family, Fault, FaultKind, LaunchFault, Schedule, Target, Topology,
+    Accident, Act, Ask, Family, Fault, FaultKind, LaunchFault, ManagerFault, Schedule, Target,
+    Topology,
 };
 use crate::trace::describe;
 
@@ -207,8 +208,22 @@ fn service_text(kind: &FaultKind) -> String {
         FaultKind::DataLost { target } => {
             format!("the data folder on the host of {target} is emptied")
         }
+        FaultKind::Manager { how } => format!("the cluster manager {}", manager_text(*how)),
         // The other two functions describe the remaining kinds.
         other => format!("{other:?}"),
+    }
+}
+
+const fn manager_text(fault: ManagerFault) -> &'static str {
+    match fault {
+        ManagerFault::LostResponses => "loses responses",
+        ManagerFault::Duplicates => "duplicates submissions",
+        ManagerFault::StaleLists => "gives stale lists",
+        ManagerFault::FilteredLists => "hides applications",
+        ManagerFault::Restart => "is down for a restart",
+        ManagerFault::Full => "has no free worker",
+        ManagerFault::WorkerUnreachable => "cannot reach a worker",
+        ManagerFault::WorkerCrash => "loses a worker that crashes",
     }
 }
 

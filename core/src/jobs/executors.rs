@@ -12,7 +12,10 @@
 //! | executors that are ending; or the manager does not answer | wait | start unconfirmed |
 //! | only executors on lost hosts | start unconfirmed | start unconfirmed |
 
+use crate::identity::{ClusterId, Incarnation};
 use crate::jobs::application::Tag;
+use crate::planted::planted;
+use crate::records::context::{ContextRecord, IntentNumber};
 use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,6 +109,22 @@ impl Earlier {
         }
     }
 
+    /// The attempts before the one with this tag; `None` for a context's first attempt.
+    #[must_use]
+    pub fn before(next: Tag, context: &ContextRecord) -> Option<Self> {
+        let restarts = context.restarts();
+        (restarts.total > 0).then(|| Self::new(next, restarts.application_id))
+    }
+
+    /// All attempts of a context whose driver is killed; `None` if another attempt may follow, which
+    /// ends their executors itself.
+    #[must_use]
+    pub fn of_ending(cluster: &ClusterId, context: &ContextRecord) -> Option<Self> {
+        let last = Tag::new(cluster, &context.id, IntentNumber(u64::MAX), Incarnation(0));
+        let stored = (context.application_id.clone()).or(context.restarts().application_id);
+        (context.ending.is_some() || context.state.is_final()).then(|| Self::new(last, stored))
+    }
+
     /// The stored application, if it is not among these ids. That a manager has forgotten it, or
     /// lists it without a tag, does not prove that its executors are gone.
     #[must_use]
@@ -157,6 +176,7 @@ impl Clearance {
             Err(_) => return Step::Kill(Vec::new()),
         };
         let is_left = |executors: &&Executors| {
+            planted!(StartsBesideExecutors if executors.state == ExecutorState::Ending => return false);
             executors.state != ExecutorState::Gone
                 && self.earlier.includes(&executors.id, executors.tag)
         };
@@ -209,8 +229,7 @@ fn describe(left: &[&Executors]) -> String {
 mod tests {
     use super::ExecutorState::{Ending, Gone, Lost, Running};
     use super::*;
-    use crate::identity::{ClusterId, ContextId, Incarnation};
-    use crate::records::context::IntentNumber;
+    use crate::identity::ContextId;
 
     const WAIT: Step = Step::Kill(Vec::new());
 

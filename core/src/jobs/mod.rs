@@ -7,6 +7,8 @@
 mod agent;
 pub mod application;
 pub mod callback;
+#[doc(hidden)]
+pub mod catalog;
 mod contacts;
 pub mod driver;
 pub mod executors;
@@ -14,9 +16,13 @@ mod gateway;
 #[doc(hidden)]
 pub mod proof;
 mod purpose;
+#[doc(hidden)]
+pub mod retention;
 pub mod server;
 mod settings;
 mod supervisor;
+#[doc(hidden)]
+pub mod task;
 
 #[cfg(test)]
 pub(crate) use contacts::DRIVERS_MAX;

@@ -15,6 +15,8 @@ pub mod layout;
 pub mod long_lived;
 pub mod orphans;
 mod placement;
+#[doc(hidden)]
+pub mod reports;
 pub mod restart;
 pub mod restore;
 pub mod singleton;

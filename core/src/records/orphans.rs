@@ -8,7 +8,7 @@
 //!
 //! | object | named by |
 //! |---|---|
-//! | the hash of a binary | versions of binaries, class paths of jobs that are not final |
+//! | the hash of a binary | versions of binaries, class paths of jobs and contexts that are not final |
 //! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job: while it is not final in any case, then by its record |
 //! | `settings-<context>` | the context's record, final or not |
 //! | anything else | is none of ours and never a suspect |
@@ -132,6 +132,11 @@ impl Suspects {
         let has = |key: Key| found.records.contains_key(&key);
         self.settings
             .retain(|id| !has(layout.context(id)) && !has(layout.ended(id)));
+    }
+
+    /// Takes off a binary that is named elsewhere.
+    pub(crate) fn keep_binary(&mut self, hash: &str) {
+        self.binaries.remove(hash);
     }
 
     /// Takes off what the binaries in this folder name.

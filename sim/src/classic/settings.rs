@@ -106,6 +106,7 @@ pub(super) const fn has_effect(kind: &FaultKind) -> bool {
             | FaultKind::Launches { .. }
             | FaultKind::IgnoresTerm { .. }
             | FaultKind::DataLost { .. }
+            | FaultKind::Manager { .. }
     )
 }
 

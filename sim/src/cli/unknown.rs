@@ -4,6 +4,7 @@
 use crate::env::random::PURPOSES;
 use crate::schedule::measures::{BASELINE, MEASURES};
 use crate::schedule::model::{Rest, Schedule};
+use crate::schedule::options::SERVER_OPTIONS;
 
 /// The keys that have no effect, as `faults[3].untill`.
 pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
@@ -16,7 +17,9 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
     look(String::new(), &rest);
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {
-        look(format!("servers[{index}]."), &server.rest);
+        let mut rest = server.rest.clone();
+        rest.retain(|key, _| !SERVER_OPTIONS.contains(&key));
+        look(format!("servers[{index}]."), &rest);
     }
     for (index, ask) in schedule.workload.iter().enumerate() {
         let mut rest = ask.rest.clone();

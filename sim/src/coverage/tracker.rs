@@ -6,13 +6,16 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen, Written};
+use doyen_core::identity::ContextId;
 use doyen_core::identity::{CallId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, LinkEvent};
+use doyen_core::jobs::catalog::ChangeError;
 use doyen_core::output::{Answer, ClusterEvent, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::cluster::{ClusterRecord, Roster};
 use doyen_core::records::content::Content;
 use doyen_core::records::context::ContextState;
+use doyen_core::records::context::IntentNumber;
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::singleton::SingletonRecord;
 use doyen_core::records::transaction::{CommitOutcome, Operation};
@@ -22,6 +25,8 @@ use std::time::Duration;
 /// Counts the coverage points of one run.
 #[derive(Debug, Default)]
 pub struct Tracker {
+    /// The launches for which the cluster manager has accepted a submission.
+    submitted: BTreeSet<(ContextId, IntentNumber)>,
     /// The counts so far.
     pub counters: Counters,
     announced: BTreeMap<Incarnation, u64>,
@@ -90,12 +95,28 @@ impl Tracker {
     }
 
     pub(crate) fn task_seen(&mut self, seen: &TaskSeen<'_>) {
-        if let TaskSeen::CallbackPosted { is_accepted, .. } = seen {
-            self.counters.note(match is_accepted {
-                true => CoveragePoint::CallbackAccepted,
-                false => CoveragePoint::CallbackRejected,
-            });
-        }
+        let point = match *seen {
+            TaskSeen::CallbackPosted {
+                is_accepted: true, ..
+            } => CoveragePoint::CallbackAccepted,
+            TaskSeen::CallbackPosted { .. } => CoveragePoint::CallbackRejected,
+            TaskSeen::ApplicationAccepted {
+                context, intent, ..
+            } if !self.submitted.insert((context.clone(), intent)) => {
+                CoveragePoint::ApplicationResubmitted
+            }
+            TaskSeen::Reaped { .. } => CoveragePoint::ApplicationReaped,
+            TaskSeen::ExecutorsStarted {
+                is_warned: true, ..
+            } => CoveragePoint::ExecutorsUnconfirmed,
+            TaskSeen::ObjectDeleted { .. } => CoveragePoint::ObjectDeleted,
+            TaskSeen::ChangeAnswered {
+                outcome: Err(ChangeError::InUse(_)),
+                ..
+            } => CoveragePoint::BinaryInUse,
+            _ => return,
+        };
+        self.counters.note(point);
     }
 
     fn event(&mut self, event: &ClusterEvent) {

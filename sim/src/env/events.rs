@@ -3,7 +3,9 @@
 use super::callbacks::CallbackEvent;
 use super::hosts::AttemptId;
 use super::launcher::KillInProgress;
+use super::manager::ManagerEvent;
 use super::store::StoreCall;
+use super::tasks::TaskEvent;
 use crate::trace::seen::NodeId;
 use doyen_core::identity::JobId;
 use doyen_core::input::{Command, Input, RequestId};
@@ -72,6 +74,10 @@ pub(crate) enum Event<E> {
     Kill(Life, Box<KillInProgress>),
     /// A server's task for callbacks goes on.
     Callback(Life, Box<CallbackEvent>),
+    /// Another background task of a process goes on.
+    Task(Life, Box<TaskEvent>),
+    /// Something happens in the cluster manager or on a worker.
+    Manager(ManagerEvent),
     /// The fault with this index begins.
     FaultBegins(usize),
     /// It ends.
@@ -113,6 +119,7 @@ impl<E: BackendEvent> Event<E> {
             | Self::ClientRead(life, ..)
             | Self::Request(life, _)
             | Self::Callback(life, _)
+            | Self::Task(life, _)
             | Self::Kill(life, _) => Some(*life),
             Self::Backend(_)
             | Self::CarryOut(_)
@@ -122,6 +129,7 @@ impl<E: BackendEvent> Event<E> {
             | Self::Start(_)
             | Self::DriverStarts(_)
             | Self::Engine(..)
+            | Self::Manager(_)
             | Self::FaultBegins(_)
             | Self::FaultEnds(_)
             | Self::FaultStep(..)
@@ -146,9 +154,9 @@ impl<E: BackendEvent> Event<E> {
             Self::Request(life, _) | Self::ReadBegins(life, _) | Self::ClientRead(life, ..) => {
                 (life.node.0, 15)
             }
-            Self::DriverStarts(_) | Self::Engine(..) => (0, 16),
+            Self::DriverStarts(_) | Self::Engine(..) | Self::Manager(_) => (0, 16),
             Self::Kill(life, _) => (life.node.0, 17),
-            Self::Callback(life, _) => (life.node.0, 18),
+            Self::Callback(life, _) | Self::Task(life, _) => (life.node.0, 18),
             Self::Snapshot => (u16::MAX, 255),
         }
     }

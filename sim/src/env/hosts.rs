@@ -1,11 +1,14 @@
-//! Machines and their processes: reused pids, boots, locks, and the launch attempts of drivers. This is
+//! Machines, containers and their processes: reused pids, boots, locks, and the launch attempts of drivers. This is
 //! the ground truth that proofs of death and kills are checked against.
 
 use super::events::Life;
+use crate::schedule::options::Container;
 use crate::trace::seen::NodeId;
 use doyen_core::driver::DriverLaunch;
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::Verdict;
+use doyen_core::jobs::application::Tag;
+use doyen_core::jobs::proof::{Evidence, Lock, Place};
 #[cfg(feature = "planted")]
 use doyen_core::planted::{Bug, is_planted};
 use doyen_core::records::context::{IntentNumber, Owner, ProcessId};
@@ -20,7 +23,7 @@ pub struct HostId(pub usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AttemptId(pub usize);
 
-/// A machine.
+/// A machine, or a container on one.
 #[derive(Clone, Debug)]
 pub struct Host {
     /// Its id.
@@ -30,8 +33,13 @@ pub struct Host {
     pids: u32,
     /// Who has a pid now, and since when: an attempt, or somebody else.
     processes: BTreeMap<u32, (u64, Option<AttemptId>)>,
-    /// Contexts whose lock file was ever made here.
-    locks: Vec<ContextId>,
+    /// The drivers that have signed their context's lock file in its data folder.
+    signatures: Vec<Incarnation>,
+    container: Option<Container>,
+    /// How often its container has ended.
+    namespace: u32,
+    /// The host whose data folder it has: itself, or the first container that shares one with it.
+    volume: HostId,
 }
 
 /// A job in an engine.
@@ -45,6 +53,8 @@ pub(crate) struct RunningJob {
     pub(crate) fails: bool,
     /// Its validation says no.
     pub(crate) is_invalid: bool,
+    /// Its configuration, result and log are objects of the binary store.
+    pub(crate) uses_objects: bool,
     /// How long it runs, in microseconds.
     pub(crate) lasts: u64,
 }
@@ -85,6 +95,12 @@ pub struct DriverAttempt {
     pub(crate) waits_for_lock_until: Time,
     /// Its children do not heed SIGTERM.
     pub(crate) ignores_term: bool,
+    /// The tag of its executors, if it has any.
+    pub(crate) tag: Option<Tag>,
+    /// The index of its application at the cluster manager, in cluster mode.
+    pub(crate) application: Option<usize>,
+    /// It has warned that the executors of earlier attempts may still run.
+    pub(crate) is_warned: bool,
 }
 
 impl DriverAttempt {
@@ -130,9 +146,35 @@ impl Hosts {
             boot: 1,
             pids: 1_000,
             processes: BTreeMap::new(),
-            locks: Vec::new(),
+            signatures: Vec::new(),
+            container: None,
+            namespace: 0,
+            volume: HostId(self.hosts.len()),
         });
         HostId(self.hosts.len() - 1)
+    }
+
+    /// Turns a new machine into a container.
+    pub(crate) fn make_container(&mut self, id: HostId, container: Container) {
+        let shares = |other: &Container| {
+            other.machine == container.machine && other.shares_data && container.shares_data
+        };
+        let volume = self
+            .hosts
+            .iter()
+            .position(|host| host.container.as_ref().is_some_and(shares));
+        let host = &mut self.hosts[id.0];
+        host.volume = volume.map_or(id, HostId);
+        host.name.clone_from(&container.machine);
+        host.container = Some(container);
+    }
+
+    /// Gives a container that ends with its server a new PID namespace. Returns whether it is one.
+    pub(crate) fn renew_container(&mut self, id: HostId) -> bool {
+        let host = &mut self.hosts[id.0];
+        let ends = (host.container.as_ref()).is_some_and(|container| container.ends_with_server);
+        host.namespace += u32::from(ends);
+        ends
     }
 
     /// Every machine.
@@ -149,11 +191,12 @@ impl Hosts {
     /// A process is started for a launch; it has a pid, and holds no lock yet.
     pub(crate) fn start(&mut self, now: Time, new: NewAttempt) -> AttemptId {
         let id = AttemptId(self.attempts.len());
+        let boot = self.namespace_of(new.host);
         let host = &mut self.hosts[new.host.0];
         host.pids = host.pids.wrapping_add(1);
         let process = ProcessId {
             host: host.name.clone(),
-            boot: boot_id(host),
+            boot,
             pid: host.pids,
             // Ticks of 10 ms, as the kernel counts them.
             start_time: now.as_millis() / 10,
@@ -177,6 +220,9 @@ impl Hosts {
             lease: None,
             waits_for_lock_until: now,
             ignores_term: false,
+            tag: None,
+            application: None,
+            is_warned: false,
         });
         id
     }
@@ -184,13 +230,12 @@ impl Hosts {
     /// A driver takes its lock (E2); `false` when another process of the host holds it.
     pub(crate) fn take_lock(&mut self, id: AttemptId) -> bool {
         let (context, host) = (self[id].context.clone(), self[id].host);
-        let locks = &mut self.hosts[host.0].locks;
-        if !locks.contains(&context) {
-            locks.push(context.clone());
-        }
         let free = self[id].without_lock || !self.is_locked(host, &context);
         self[id].driver_lives = free;
-        if !free {
+        if free {
+            let (volume, driver) = (self.hosts[host.0].volume, self[id].driver);
+            self.hosts[volume.0].signatures.push(driver);
+        } else {
             self.forget_pid(id);
         }
         free
@@ -202,9 +247,18 @@ impl Hosts {
     }
 
     fn is_locked(&self, host: HostId, context: &ContextId) -> bool {
-        let mut here = self.attempts.iter();
-        here.any(|one| {
-            one.host == host && one.context == *context && one.shows() && !one.without_lock
+        self.attempts.iter().any(|one| {
+            let its = &self.hosts[one.host.0];
+            // The processes of jobs need not hold the lock. In a container they never do.
+            let holds = if its.container.is_some() {
+                one.driver_lives
+            } else {
+                one.shows()
+            };
+            its.volume == self.hosts[host.0].volume
+                && one.context == *context
+                && holds
+                && !one.without_lock
         })
     }
 
@@ -226,8 +280,10 @@ impl Hosts {
 
     /// No lock file is there any more; whoever held one holds what nobody else sees.
     pub(crate) fn lose_data(&mut self, id: HostId) {
-        self.hosts[id.0].locks.clear();
-        for attempt in self.attempts.iter_mut().filter(|one| one.host == id) {
+        let volume = self.hosts[id.0].volume;
+        self.hosts[volume.0].signatures.clear();
+        let is_there = |one: &&mut DriverAttempt| self.hosts[one.host.0].volume == volume;
+        for attempt in self.attempts.iter_mut().filter(is_there) {
             attempt.without_lock = true;
         }
     }
@@ -239,34 +295,63 @@ impl Hosts {
         host.processes.clear();
     }
 
-    /// What a server finds out about an attempt (server/src/engine/attempt.rs): marks, then the lock.
+    /// What a server finds out about an attempt: it collects the evidence, and core judges it (E3).
     pub(crate) fn verify(
         &self,
         host: HostId,
         context: &ContextId,
         owner: Option<&Owner>,
     ) -> Verdict {
-        let here = &self.hosts[host.0];
-        if owner.is_some_and(|owner| owner.process.host != here.name) {
-            return Verdict::Unknown;
-        }
-        let mut marked = self.attempts.iter().filter(|one| {
-            one.host == host
-                && one.context == *context
-                && owner.is_none_or(|owner| owner.driver == one.driver)
+        let has_processes = self.attempts.iter().any(|one| {
+            let is_its =
+                one.context == *context && owner.is_none_or(|owner| owner.driver == one.driver);
+            one.host == host && is_its && (one.shows() || self.has_pid(one))
         });
-        if marked.any(|one| one.shows() || self.has_pid(one)) {
-            return Verdict::Alive;
+        let is_locked = self.is_locked(host, context);
+        let Some(owner) = owner else {
+            return if has_processes || is_locked {
+                Verdict::Alive
+            } else {
+                Verdict::Dead
+            };
+        };
+        let signatures = &self.hosts[self.hosts[host.0].volume.0].signatures;
+        let lock = match (is_locked, signatures.contains(&owner.driver)) {
+            (true, _) => Lock::Held,
+            (false, true) => Lock::Released,
+            (false, false) => Lock::Unrelated,
+        };
+        Evidence::new(self.place(host, owner), lock, has_processes).verdict()
+    }
+
+    /// Where a driver ran, as seen from this host.
+    fn place(&self, host: HostId, owner: &Owner) -> Place {
+        let (here, process) = (&self.hosts[host.0], &owner.process);
+        let is_this_kernel = process.boot.split('/').next() == Some(&boot_id(here));
+        #[cfg(feature = "planted")]
+        if is_planted(Bug::ContainerIsHere) && is_this_kernel {
+            return Place::Here;
         }
-        if owner.is_some_and(|owner| owner.process.boot != boot_id(here)) {
-            return Verdict::Dead;
+        let its_host = self.of_driver(owner.driver).map(|id| self[id].host);
+        if process.boot == self.namespace_of(host) {
+            Place::Here
+        } else if is_this_kernel
+            && its_host.is_some_and(|its| process.boot != self.namespace_of(its))
+        {
+            Place::EndedContainer
+        } else if process.host == here.name && here.container.is_none() {
+            Place::EarlierBoot
+        } else {
+            Place::Elsewhere
         }
-        let was_made = here.locks.contains(context);
-        match (self.is_locked(host, context), was_made) {
-            (true, _) => Verdict::Alive,
-            (false, true) => Verdict::Dead,
-            (false, false) if owner.is_none() => Verdict::Dead,
-            (false, false) => Verdict::Unknown,
+    }
+
+    /// The boot id of a host's kernel, with the PID namespace if it is a container.
+    fn namespace_of(&self, id: HostId) -> String {
+        let host = &self.hosts[id.0];
+        match host.container {
+            Some(_) => format!("{}/{}.{}", boot_id(host), id.0, host.namespace),
+            None => boot_id(host),
         }
     }
 
@@ -290,7 +375,7 @@ impl Hosts {
     /// Whom a kill hits: the process of this pid, if it is the one that was meant (E5).
     pub(crate) fn find(&self, host: HostId, owner: &Owner) -> Option<AttemptId> {
         let here = &self.hosts[host.0];
-        if owner.process.host != here.name || owner.process.boot != boot_id(here) {
+        if owner.process.boot != self.namespace_of(host) {
             return None;
         }
         let (start, attempt) = here.processes.get(&owner.process.pid)?;

@@ -70,7 +70,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn plan_engine(&mut self, id: AttemptId, after: Duration, step: EngineStep) {
+    pub(super) fn plan_engine(&mut self, id: AttemptId, after: Duration, step: EngineStep) {
         let event = Event::Engine(id, step);
         self.queue.push(self.now.after(after), event);
     }
@@ -95,7 +95,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.deed(node, &deed);
         let takes = self.engine_delay(id, 50_000, 600_000);
-        self.plan_engine(id, takes, EngineStep::Ready);
+        if !self.clear_for_engine(id, context) {
+            self.plan_engine(id, takes, EngineStep::Ready);
+        }
     }
 
     pub(crate) fn stop_engine(&mut self, node: NodeId) {
@@ -138,6 +140,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             dies: false,
             fails,
             is_invalid: job.main_class == INVALID,
+            uses_objects: matches!(job.config, Payload::Object(_)),
             lasts,
         };
         engine.jobs.insert(job.id.clone(), running);
@@ -182,7 +185,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             EngineStep::Ready => {
                 engine.is_ready = true;
                 let report = EffectReport::EngineReady {
-                    application_id: None,
+                    application_id: self.start_executors(id),
                     url: None,
                 };
                 self.report_to_driver(id, Duration::from_micros(200), report);
@@ -232,12 +235,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return self.report_to_driver(id, Duration::from_micros(200), refused(job));
         }
         running.runs = true;
-        let lasts = Duration::from_micros(running.lasts);
+        let (lasts, has_log) = (Duration::from_micros(running.lasts), running.uses_objects);
         let deed = Deed::JobStarted {
             job: job.clone(),
             driver,
         };
         self.deed(node, &deed);
+        if has_log {
+            self.store_log(id, &job);
+        }
         let report = EffectReport::JobRunning { job: job.clone() };
         self.report_to_driver(id, Duration::from_micros(200), report);
         self.plan_engine(id, lasts, EngineStep::Returns(job));
@@ -256,7 +262,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let error = JobError::new("java.lang.RuntimeException", "told to fail");
             EffectReport::JobFailed { job, error }
         } else {
-            let result = Payload::Inline("\"slept\"".to_owned());
+            let result = match running.uses_objects {
+                true => self.store_result(id, &job),
+                false => Payload::Inline("\"slept\"".to_owned()),
+            };
             EffectReport::JobFinished { job, result }
         };
         let takes = self.engine_delay(id, 200, 3_000);
@@ -297,6 +306,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 driver: attempt.driver,
             };
             self.deed(node, &deed);
+            self.orphan_executors(id);
         }
     }
 
@@ -324,6 +334,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             orderly: false,
             error: Some(error()),
         };
+        self.end_jvm(id);
         self.report_to_driver(id, Duration::from_micros(500), report);
     }
 
@@ -335,6 +346,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             self.engine_gone(id);
             self.report_keeper_gone(id);
+            self.end_jvm(id);
         }
     }
 
@@ -354,6 +366,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.hosts[id].driver_lives = false;
         self.hosts.forget_pid(id);
+        self.end_jvm(id);
         let Some(engine) = &self.hosts[id].engine else {
             return;
         };

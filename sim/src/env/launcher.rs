@@ -6,12 +6,15 @@ use super::events::{Event, Life};
 use super::executor::Executor;
 use super::hosts::{AttemptId, NewAttempt};
 use super::lifecycle::ProcessSpec;
+use super::manager::Submission;
 use crate::env::outputs::Response;
 use crate::schedule::model::LaunchFault;
+use crate::schedule::options::has_executors;
 use crate::trace::seen::{Deed, NodeId, Seen, Sink};
 use doyen_core::driver::{DriverLaunch, Heeded};
-use doyen_core::identity::{Address, ContextId, Identity, Incarnation, Role};
-use doyen_core::input::{Command, EffectReport, Input};
+use doyen_core::identity::{Address, ClusterId, ContextId, Identity, Incarnation, Role};
+use doyen_core::input::{Command, EffectReport, Input, Verdict};
+use doyen_core::jobs::application::{Tag, is_cluster_mode};
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, IntentNumber, Owner};
 use doyen_core::records::job::JobError;
@@ -51,15 +54,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match effect {
             Effect::Launch { context, intent } => self.launch(id, &context, intent, response),
             Effect::Verify { context, owner } => {
-                self.verify(id, context, owner.as_ref(), response);
+                self.verify(
+                    self.nodes[id].life,
+                    context,
+                    (owner.as_ref(), false),
+                    response,
+                );
             }
             Effect::Kill {
                 context,
                 intent,
                 owner,
             } => self.begin_kill(id, context, intent, owner, response),
-            // The binary store is not simulated.
-            Effect::DeleteObjects { .. } => {}
+            Effect::DeleteObjects { names } => self.delete_objects(id, &names),
             Effect::StartEngine { context } => self.start_engine(id, &context),
             Effect::Lease { until } => self.renew_lease(id, until),
             Effect::StopEngine => self.stop_engine(id),
@@ -107,34 +114,32 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let what = format!("the driver of `{name}` was not started: {reason}");
             JobError::new("doyen.LaunchFailed", what)
         });
+        let is_reported =
+            response == Response::Delivered && !self.launch_fault(id, LaunchFault::Unreported);
         if let (None, Some((cluster, members))) = (&error, known) {
             let servers = members
                 .into_iter()
                 .filter(|member| member.role == Role::Server)
                 .map(|member| member.identity.address);
-            let servers: Vec<Address> = servers.collect();
-            let first = self.start_attempt(life, context, intent);
-            let second = self
-                .launch_fault(id, LaunchFault::Doubled)
-                .then(|| self.start_attempt(life, context, intent));
-            for attempt in [Some(first), second].into_iter().flatten() {
-                let launch = DriverLaunch {
-                    identity: driver_identity(self.hosts[attempt].driver),
-                    cluster: cluster.clone(),
-                    context: context.id.clone(),
-                    intent,
-                    process: self.hosts[attempt].process.clone(),
-                    servers: servers.clone(),
-                };
-                self.hosts[attempt].launch = Some(launch);
+            let submission = Submission {
+                by: life,
+                cluster,
+                servers: servers.collect(),
+                context: context.clone(),
+                intent,
+                is_warned: false,
+            };
+            if self.manager.is_some() && is_cluster_mode(&context.settings) {
+                return self.submit_driver(submission, response);
+            }
+            self.launch_here(&submission);
+            if self.launch_fault(id, LaunchFault::Doubled) {
+                let double = self.launch_here(&submission);
                 // A double may come where locks are no use.
-                let random = &mut self.nodes[id].random.launch;
-                self.hosts[attempt].without_lock = attempt != first && random.below(2) == 0;
+                self.hosts[double].without_lock = self.nodes[id].random.launch.below(2) == 0;
             }
         }
-        let told =
-            response == Response::Delivered && !self.launch_fault(id, LaunchFault::Unreported);
-        if told {
+        if is_reported {
             let report = EffectReport::Launched {
                 context: context.id.clone(),
                 intent,
@@ -144,13 +149,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn start_attempt(
-        &mut self,
-        launcher: Life,
-        context: &ContextRecord,
-        intent: IntentNumber,
-    ) -> AttemptId {
-        let id = launcher.node;
+    /// Starts a driver on the launching server's host.
+    fn launch_here(&mut self, launch: &Submission) -> AttemptId {
+        let (id, context) = (launch.by.node, &launch.context);
         let late = self.launch_fault(id, LaunchFault::Late);
         let orphans = self.launch_fault(id, LaunchFault::Orphaned);
         let node = &mut self.nodes[id];
@@ -163,20 +164,50 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let new = NewAttempt {
             context: context.id.clone(),
             context_name: context.name.clone(),
-            intent,
+            intent: launch.intent,
             driver,
             host: node.host,
-            launcher,
+            launcher: launch.by,
         };
-        let attempt = self.hosts.start(self.now, new);
+        let attempt =
+            self.start_attempt(new, takes, launch.cluster.clone(), launch.servers.clone());
         self.hosts[attempt].orphans = orphans;
+        if self.manager.is_some() && has_executors(&context.settings) {
+            self.hosts[attempt].tag = Some(Tag::new(
+                &launch.cluster,
+                &context.id,
+                launch.intent,
+                driver,
+            ));
+        }
         // A first driver that finds the lock held is a double, which gains nothing by waiting.
         if context.attempt() > 1 {
             self.hosts[attempt].waits_for_lock_until = self.now.after(takes + LOCK_WITHIN);
         }
-        let event = Event::DriverStarts(attempt);
-        self.queue.push(self.now.after(takes), event);
         attempt
+    }
+
+    /// Creates a driver's process, which begins to run after a while.
+    pub(super) fn start_attempt(
+        &mut self,
+        new: NewAttempt,
+        takes: Duration,
+        cluster: ClusterId,
+        servers: Vec<Address>,
+    ) -> AttemptId {
+        let id = self.hosts.start(self.now, new);
+        let attempt = &mut self.hosts[id];
+        attempt.launch = Some(DriverLaunch {
+            identity: driver_identity(attempt.driver),
+            cluster,
+            context: attempt.context.clone(),
+            intent: attempt.intent,
+            process: attempt.process.clone(),
+            servers,
+        });
+        self.queue
+            .push(self.now.after(takes), Event::DriverStarts(id));
+        id
     }
 
     /// A launched driver starts running, if it gets its lock (rule E2).
@@ -215,18 +246,42 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.start_process(node, ProcessSpec::Driver(config, launch));
     }
 
+    /// This host answers first; the cluster manager is asked about a driver that it cannot tell of.
     fn verify(
+        &mut self,
+        life: Life,
+        context: ContextId,
+        (owner, kills): (Option<&Owner>, bool),
+        response: Response,
+    ) {
+        let driver = owner.map(|owner| owner.driver);
+        let mut launches = self.tasks(life).launches.keys();
+        let verdict = match owner.is_none() && launches.any(|(launched, _)| *launched == context) {
+            true => Verdict::Alive,
+            false => self
+                .hosts
+                .verify(self.nodes[life.node].host, &context, owner),
+        };
+        let attempt = driver.and_then(|driver| self.hosts.of_driver(driver));
+        let is_managed = attempt.is_some_and(|id| self.hosts[id].application.is_some());
+        if let (Some(driver), Verdict::Unknown, true) = (driver, verdict, is_managed)
+            && self.ask_manager(life, context.clone(), (driver, kills), response)
+        {
+            return;
+        }
+        self.give_verdict(life.node, context, driver, verdict, response);
+    }
+
+    pub(super) fn give_verdict(
         &mut self,
         id: NodeId,
         context: ContextId,
-        owner: Option<&Owner>,
+        driver: Option<Incarnation>,
+        verdict: Verdict,
         response: Response,
     ) {
         let node = &mut self.nodes[id];
-        let (life, host) = (node.life, node.host);
-        let took = node.random.launch.micros(1_000, 5_000);
-        let driver = owner.map(|owner| owner.driver);
-        let verdict = self.hosts.verify(host, &context, owner);
+        let (life, took) = (node.life, node.random.launch.micros(1_000, 5_000));
         let deed = Deed::Verified {
             context: context.clone(),
             driver,
@@ -269,6 +324,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let leave = Event::Request(self.nodes[driver].life, Box::new(Command::Leave));
             self.queue.push(self.now.after(KILL_POLL / 50), leave);
         }
+        self.clear_after_kill(life, &context);
         let of_mark = self.hosts.of_driver(owner.driver);
         let killing = KillInProgress {
             context,
@@ -313,7 +369,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             response,
             ..
         } = *killing;
-        self.verify(life.node, context, Some(&owner), response);
+        self.verify(life, context, (Some(&owner), true), response);
     }
 }
 

@@ -120,6 +120,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.sink.seen(now, &seen);
         let delay = node.random.store.micros(300, 1_500);
         self.queue.push(now.after(delay), Event::Watch(node.life));
+        if node.attempt.is_none() {
+            self.plan_tasks(self.nodes[id].life);
+        }
     }
 
     /// Whether this incarnation is the one that is alive at its node.
@@ -190,6 +193,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.sink.seen(self.now, &seen);
         self.answer_all(id, None);
         self.driver_ended(id);
+        if self.nodes[id].attempt.is_none() && *how != Ended::Stopped(StopReason::Reincarnate) {
+            self.server_exited(self.nodes[id].host);
+        }
     }
 
     /// SIGSTOP, or the machine is suspended. Each pause needs its own [`Self::resume`].

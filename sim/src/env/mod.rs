@@ -14,6 +14,9 @@
 //! | [`paths`] | partitions, and slow or lossy links |
 //! | [`store`] | the metadata store: latency, lost responses, watches |
 //! | [`hosts`], `launcher`, [`job_processes`], `leases` | machines, and the drivers and jobs on them |
+//! | `teardown` | the end of all processes on a host |
+//! | `manager`, `objects` | the cluster manager with its workers, and the binary store |
+//! | `tasks` | core's background tasks, which use those two |
 //! | `clients` | the requests and reads of the workload |
 //! | `callbacks` | the task of each server that delivers callbacks, and their receivers |
 //! | [`random`], [`clock`] | random streams, and the clock of each process |
@@ -29,13 +32,17 @@ pub mod job_processes;
 mod launcher;
 mod leases;
 pub(crate) mod lifecycle;
+mod manager;
 pub(crate) mod node;
+mod objects;
 pub(crate) mod outputs;
 pub mod paths;
 pub(crate) mod phases;
 pub mod random;
 pub mod store;
 mod targets;
+pub(crate) mod tasks;
+mod teardown;
 pub(crate) mod topology;
 
 use crate::schedule::model::{LaunchFault, Schedule};
@@ -50,7 +57,9 @@ use events::{Life, Queue};
 use executor::Executor;
 use faults::Active;
 use hosts::{HostId, Hosts};
+use manager::Manager;
 use node::{Node, Nodes};
+use objects::Objects;
 use paths::Paths;
 use random::{Purpose, Random, Streams};
 use std::collections::BTreeMap;
@@ -85,6 +94,10 @@ pub(crate) struct Env<X: Executor, S> {
     /// Commits waiting in the socket buffers of processes that cannot reach the store.
     unsent: Vec<StoreCall>,
     hosts: Hosts,
+    /// Only if the schedule uses it.
+    manager: Option<Manager>,
+    /// The binary store; only if the schedule uses it.
+    objects: Option<Objects>,
     /// Whether any submission has a callback.
     has_callbacks: bool,
     /// How many more requests the receiver of each job's callback answers with an error.
@@ -113,7 +126,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Some(name) => HarnessFault(format!("setting `{name}`: {error}")),
                 None => HarnessFault(format!("settings of `{}`: {error}", server.name)),
             })?;
-            env.add_server(&server.name, address_of(&server.name), config)?;
+            let id = env.add_server(&server.name, address_of(&server.name), config)?;
+            if let Ok(Some(container)) = server.container() {
+                env.hosts.make_container(env.nodes[id].host, container);
+            }
+        }
+        if schedule.uses_manager() {
+            let random = env.streams.stream(Purpose::Launch, u64::MAX, 0);
+            env.manager = Some(Manager::new(&mut env.hosts, random));
         }
         env.plan();
         Ok(env)
@@ -140,6 +160,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             streams,
             unsent: Vec::new(),
             hosts: Hosts::default(),
+            manager: None,
+            objects: schedule.uses_objects().then(Objects::default),
             has_callbacks: (schedule.workload.iter())
                 .any(|ask| matches!(ask.callback(), Ok(Some(_)))),
             receivers: BTreeMap::new(),

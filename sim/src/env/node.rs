@@ -8,6 +8,7 @@ use super::hosts::{AttemptId, HostId};
 use super::outputs::CrashPoints;
 use super::random::{Purpose, Random, Streams};
 use super::store::Watch;
+use super::tasks::Tasks;
 use crate::trace::seen::NodeId;
 use doyen_core::config::ValidConfig;
 use doyen_core::driver::Heeded;
@@ -88,6 +89,8 @@ pub(crate) struct ProcessState<E> {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) watch: Watch,
     pub(crate) callbacks: Sender,
+    /// Its other background tasks.
+    pub(crate) tasks: Tasks,
     /// A millisecond, and the number of timer wake-ups in it.
     pub(crate) wakes: (u64, u32),
     /// Whether it was caught in a busy loop.
@@ -106,6 +109,7 @@ impl<E> Default for ProcessState<E> {
             cluster: None,
             watch: Watch::new(Time::ZERO),
             callbacks: Sender::default(),
+            tasks: Tasks::default(),
             wakes: (0, 0),
             spins: false,
         }

@@ -59,7 +59,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         Some(life.node)
     }
 
-    fn record<T: Record>(&self, key: &Key) -> Option<T> {
+    pub(super) fn record<T: Record>(&self, key: &Key) -> Option<T> {
         let stored = self.store.model.get(key)?;
         decode(key, "a record", stored).ok().map(|one| one.value)
     }

@@ -15,6 +15,7 @@ mod membership;
 pub(crate) mod process;
 mod requests;
 mod singleton;
+mod storage;
 mod store;
 pub mod support;
 
@@ -178,10 +179,13 @@ oracles! {
     requests::no_lost_request::NoLostRequest = "no_lost_call",
     requests::no_lost_job::NoLostJob,
     requests::truthful_answers::TruthfulAnswers,
+    storage::atomic_uploads::AtomicUploads,
+    storage::no_lost_object::NoLostObject,
     store::read_your_writes::ReadYourWrites,
+    requests::consistent_job_status::ConsistentJobStatus,
     drivers::driver_self_fencing::DriverSelfFencing = "alone",
     drivers::fenced_drivers_exit::FencedDriversExit = "fenced_drivers",
-    drivers::abandoned_applications::AbandonedApplications,
+    drivers::managed_launch::ManagedLaunch,
     membership::graceful_leave::GracefulLeave = "leaving",
     singleton::timely_failover::TimelyFailover = "failover",
     drivers::launch_recovery::LaunchRecovery = "taken_up",
@@ -194,6 +198,8 @@ oracles! {
     singleton::fast_takeover::FastTakeover = "proof",
     membership::convergence::Convergence = "converges",
     requests::callback_delivery::CallbackDelivery,
+    drivers::abandoned_applications::AbandonedApplications,
+    storage::eventual_deletion::EventualDeletion,
 }
 
 impl Oracles {

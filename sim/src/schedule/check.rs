@@ -25,8 +25,8 @@ pub const BURST_MAX: u32 = 10_000;
 pub const DRIFT_MAX: i32 = 500_000;
 /// The largest number of an act.
 pub const NTH_MAX: u32 = 1_000_000;
-/// The largest step of the store's clock, in milliseconds: a day.
-pub const STAMP_STEP_MAX: i64 = 86_400_000;
+/// The largest step of the store's clock, in milliseconds: ten days.
+pub const STAMP_STEP_MAX: i64 = 864_000_000;
 /// The longest name, in bytes.
 pub const NAME_MAX: usize = 100;
 /// The longest story, in bytes.
@@ -117,6 +117,9 @@ fn servers(schedule: &Schedule) -> Checked {
             return wrong(at("name"), format!("`{}` appears twice", server.name));
         }
         time(at("start"), server.start)?;
+        if let Err((option, expected)) = server.container() {
+            return wrong(at(option), expected);
+        }
     }
     for (index, server) in schedule.servers.iter().enumerate() {
         let at = |key: &str| Path::element("servers", index, key);
@@ -199,10 +202,7 @@ impl<'a> Names<'a> {
                 Request::Submit { job, .. } => {
                     names.jobs.insert(job);
                 }
-                Request::DeleteContext { .. }
-                | Request::Kill { .. }
-                | Request::ReadJob { .. }
-                | Request::ReadContext { .. } => {}
+                _ => {}
             }
         }
         names
@@ -305,6 +305,10 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
             )
         }
         Request::Kill { .. } | Request::ReadJob { .. } => Ok(()),
+        Request::UploadBinary { binary, .. } | Request::DeleteBinary { binary } => {
+            name(at("binary"), binary)
+        }
+        Request::UploadData { file } | Request::DeleteData { file } => name(at("file"), file),
     }
 }
 
@@ -391,7 +395,9 @@ fn targets(fault: &Fault) -> Vec<(&'static str, &Target)> {
         | FaultKind::IgnoresTerm { target }
         | FaultKind::PidReused { target }
         | FaultKind::DataLost { target } => vec![("target", target)],
-        FaultKind::CrashAll { .. } | FaultKind::StampStep { .. } => Vec::new(),
+        FaultKind::CrashAll { .. } | FaultKind::StampStep { .. } | FaultKind::Manager { .. } => {
+            Vec::new()
+        }
     }
 }
 
@@ -462,7 +468,8 @@ fn bounds(fault: &Fault, at: &impl Fn(&str) -> Path) -> Checked {
         | FaultKind::Launches { .. }
         | FaultKind::IgnoresTerm { .. }
         | FaultKind::PidReused { .. }
-        | FaultKind::DataLost { .. } => Ok(()),
+        | FaultKind::DataLost { .. }
+        | FaultKind::Manager { .. } => Ok(()),
     }
 }
 

@@ -101,4 +101,9 @@ coverage_points! {
     DeletionForced "deletion-forced" "A context was deleted by force.",
     CallbackAccepted "callback-accepted" "A receiver accepted the request of a callback.",
     CallbackRejected "callback-rejected" "A receiver answered a callback with an error.",
+    ApplicationResubmitted "application-resubmitted" "A cluster manager accepted a second submission of one launch.",
+    ApplicationReaped "application-reaped" "An abandoned application, or its executors, were killed.",
+    ExecutorsUnconfirmed "executors-unconfirmed" "An attempt started with a warning that earlier executors may still run.",
+    ObjectDeleted "object-deleted" "An object of the binary store was deleted.",
+    BinaryInUse "binary-in-use" "The deletion of a binary was refused because a job uses it.",
 }

@@ -10,6 +10,20 @@ use std::time::Duration;
 /// For what no setting bounds: gossip, reads, starts of processes, delays of the network.
 const SLACK: Duration = Duration::from_secs(10);
 
+/// A holder begins to delete the history so long after its take-over.
+pub(crate) const FIRST_CLEANUP: Duration = Duration::from_secs(120);
+
+/// How long the deletion of the history takes, if the store's clock jumps by more than a day: the holder
+/// looks at one hour of it in a second or two.
+pub(crate) fn cleanup_bound<'a>(faults: impl Iterator<Item = &'a FaultKind>) -> Option<Duration> {
+    let hours = faults.map(|fault| match fault {
+        FaultKind::StampStep { millis } => u64::try_from(*millis / 3_600_000).unwrap_or_default(),
+        _ => 0,
+    });
+    let hours: u64 = hours.sum();
+    (hours > 24).then(|| FIRST_CLEANUP + Duration::from_secs(2 * hours + 60))
+}
+
 /// A part of the time that convergence may take, and what for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Term {
@@ -64,7 +78,9 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let policies = schedule.workload.iter().map(Ask::restart_policy);
     let lease = policies.flatten().flatten().map(|one| one.lease()).max();
     let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
-    let all = all.into_iter().chain(lease);
+    let cleanup = cleanup_bound(schedule.faults.iter().map(|fault| &fault.kind));
+    let cleanup = cleanup.map(|lasts| ("clean-up of the history", lasts));
+    let all = all.into_iter().chain(lease).chain(cleanup);
     all.map(|(name, lasts)| Term { name, lasts }).collect()
 }
 
@@ -111,11 +127,7 @@ fn jobs(schedule: &Schedule) -> Duration {
         .iter()
         .filter_map(|ask| match &ask.what {
             Request::Submit { lasts, .. } => Some(lasts.duration()),
-            Request::CreateContext { .. }
-            | Request::DeleteContext { .. }
-            | Request::Kill { .. }
-            | Request::ReadJob { .. }
-            | Request::ReadContext { .. } => None,
+            _ => None,
         })
         .collect();
     let slots = Config::new(Vec::new()).limits.jobs_per_context;

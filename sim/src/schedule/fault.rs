@@ -298,6 +298,51 @@ pub enum FaultKind {
         /// Whose host.
         target: Target,
     },
+    /// The cluster manager misbehaves. It has no effect unless a context has a `spark.master`.
+    Manager {
+        /// How it misbehaves.
+        how: ManagerFault,
+    },
+}
+
+/// How the cluster manager misbehaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ManagerFault {
+    /// No submission gets a response, and half are accepted. Some lists and kills fail.
+    LostResponses,
+    /// Each submission makes two applications with one tag.
+    Duplicates,
+    /// Its lists show the state from when the fault began.
+    StaleLists,
+    /// Its lists omit two applications of three.
+    FilteredLists,
+    /// It is down. Afterwards it has forgotten what has ended or waits, and lists the rest late.
+    Restart,
+    /// It places no driver.
+    Full,
+    /// It loses a worker, whose processes run on until the fault ends.
+    WorkerUnreachable,
+    /// It loses a worker, whose processes die.
+    WorkerCrash,
+}
+
+impl ManagerFault {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::LostResponses,
+        Self::Duplicates,
+        Self::StaleLists,
+        Self::FilteredLists,
+        Self::Restart,
+        Self::Full,
+        Self::WorkerUnreachable,
+        Self::WorkerCrash,
+    ];
+
+    pub(crate) const fn loses_worker(self) -> bool {
+        matches!(self, Self::WorkerUnreachable | Self::WorkerCrash)
+    }
 }
 
 /// How launches misbehave.
@@ -362,7 +407,7 @@ impl FaultKind {
             Self::Cut { topology, .. } | Self::Flap { topology, .. } => {
                 matches!(topology, Topology::Isolate(alone) if alone.contains(&Target::Store))
             }
-            Self::StampStep { .. } => true,
+            Self::StampStep { .. } | Self::Manager { .. } => true,
             _ => false,
         }
     }
@@ -417,6 +462,7 @@ impl FaultKind {
             Self::IgnoresTerm { .. } => "ignores-term",
             Self::PidReused { .. } => "pid-reused",
             Self::DataLost { .. } => "data-lost",
+            Self::Manager { .. } => "manager",
         }
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
 pub use super::crash_point::{Accident, Act, Family};
-pub use super::fault::{Fault, FaultKind, LaunchFault, Topology};
+pub use super::fault::{Fault, FaultKind, LaunchFault, ManagerFault, Topology};
 pub use super::words::{At, AtError, Target, TargetError};
 
 /// The version of the format that this release writes.
@@ -288,4 +288,39 @@ pub enum Request {
         /// The context's name.
         context: String,
     },
+    /// `POST /binaries/<binary>`.
+    UploadBinary {
+        /// Its name.
+        binary: String,
+        /// Stands for its bytes: equal numbers are one object of the binary store.
+        content: u32,
+    },
+    /// `DELETE /binaries/<binary>`.
+    DeleteBinary {
+        /// Its name.
+        binary: String,
+    },
+    /// `POST /data/<file>`.
+    UploadData {
+        /// The prefix of its name.
+        file: String,
+    },
+    /// Deletes the data files that were uploaded under this prefix.
+    DeleteData {
+        /// The prefix of their names.
+        file: String,
+    },
+}
+
+impl Request {
+    /// Whether it changes a binary or a data file. Such a request does not reach a server's core process.
+    pub(crate) const fn is_of_catalog(&self) -> bool {
+        matches!(
+            self,
+            Self::UploadBinary { .. }
+                | Self::DeleteBinary { .. }
+                | Self::UploadData { .. }
+                | Self::DeleteData { .. }
+        )
+    }
 }

@@ -1,6 +1,8 @@
-//! The options of a request, such as the settings of a new context. They are kept in [`Ask::rest`].
+//! The options of requests and servers, such as the settings of a new context. They are kept in
+//! [`Ask::rest`] and [`Server::rest`].
 
-use super::model::{Ask, At, Request};
+use super::model::{Ask, At, Request, Rest, Schedule, Server};
+use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -12,6 +14,11 @@ pub(crate) const MAX_RESTARTS: &str = "max-restarts";
 pub(crate) const FORCE: &str = "force";
 pub(crate) const PINNED: &str = "pinned";
 pub(crate) const CALLBACK: &str = "callback";
+pub(crate) const BINARY: &str = "binary";
+pub(crate) const MACHINE: &str = "machine";
+pub(crate) const SHARES_DATA: &str = "shares-data";
+pub(crate) const MAIN_PROCESS: &str = "main-process";
+pub(crate) const SERVER_OPTIONS: [&str; 3] = [MACHINE, SHARES_DATA, MAIN_PROCESS];
 
 /// Simulated servers give a callback up after this many attempts.
 pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
@@ -19,16 +26,79 @@ pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
 /// An option with an invalid value, and what was expected.
 pub(crate) type InvalidOption = (&'static str, String);
 
+/// The container that a server runs in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Container {
+    /// The containers of one machine have its kernel and its name, and see only their own processes.
+    pub(crate) machine: String,
+    /// It has one data folder with the other containers of its machine that say so.
+    pub(crate) shares_data: bool,
+    /// It ends when its server exits, with all its processes.
+    pub(crate) ends_with_server: bool,
+}
+
+impl Server {
+    /// `None` if it has a machine of its own.
+    pub(crate) fn container(&self) -> Result<Option<Container>, InvalidOption> {
+        let shares_data: Option<bool> = option(&self.rest, SHARES_DATA)?;
+        let ends_with_server: Option<bool> = option(&self.rest, MAIN_PROCESS)?;
+        match (option(&self.rest, MACHINE)?, shares_data, ends_with_server) {
+            (Some(machine), ..) => Ok(Some(Container {
+                machine,
+                shares_data: shares_data.unwrap_or_default(),
+                ends_with_server: ends_with_server.unwrap_or_default(),
+            })),
+            (None, None, None) => Ok(None),
+            (None, Some(_), _) => Err((SHARES_DATA, "needs `machine`".to_owned())),
+            (None, None, Some(_)) => Err((MAIN_PROCESS, "needs `machine`".to_owned())),
+        }
+    }
+}
+
+impl Schedule {
+    /// Whether a context needs a cluster manager.
+    pub(crate) fn uses_manager(&self) -> bool {
+        let with_settings = self
+            .workload
+            .iter()
+            .filter(|ask| ask.rest.contains_key(SETTINGS));
+        let mut settings = with_settings.filter_map(|ask| ask.context_settings().ok());
+        settings.any(|settings| has_executors(&settings))
+    }
+
+    /// Whether a request needs the binary store.
+    pub(crate) fn uses_objects(&self) -> bool {
+        (self.workload.iter()).any(|ask| ask.what.is_of_catalog() || ask.rest.contains_key(BINARY))
+    }
+}
+
+/// Whether a context with these settings (JSON) gets executors from the cluster manager.
+pub(crate) fn has_executors(settings: &str) -> bool {
+    settings.contains("master\"") || settings.contains("deployMode") && is_cluster_mode(settings)
+}
+
+fn option<T: DeserializeOwned>(
+    rest: &Rest,
+    name: &'static str,
+) -> Result<Option<T>, InvalidOption> {
+    let read = rest
+        .get(name)
+        .cloned()
+        .map(toml::Value::try_into)
+        .transpose();
+    read.map_err(|error: toml::de::Error| (name, error.message().to_owned()))
+}
+
 impl Ask {
     /// The options that its kind of request has.
     pub(crate) const fn option_names(&self) -> &'static [&'static str] {
         match self.what {
-            Request::CreateContext { .. } => &[SETTINGS, RESTART, LEASE, MAX_RESTARTS],
+            Request::CreateContext { .. } => &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY],
             Request::Submit { adhoc: true, .. } => {
-                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, CALLBACK]
+                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, CALLBACK, BINARY]
             }
             Request::DeleteContext { .. } => &[FORCE, PINNED],
-            Request::Submit { .. } => &[PINNED, CALLBACK],
+            Request::Submit { .. } => &[PINNED, CALLBACK, BINARY],
             _ => &[],
         }
     }
@@ -78,19 +148,25 @@ impl Ask {
         self.option(CALLBACK)
     }
 
+    /// The binary in the class path of its job or context.
+    pub(crate) fn binary(&self) -> Result<Option<String>, InvalidOption> {
+        self.option(BINARY)
+    }
+
     /// # Errors
     /// The first option with an invalid value.
     pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
         self.context_settings()?;
         self.is_forced()?;
         self.callback()?;
+        self.binary()?;
         self.is_pinned().map(drop)
     }
 
     fn option<T: DeserializeOwned>(&self, name: &'static str) -> Result<Option<T>, InvalidOption> {
-        let value = self.rest.get(name);
-        let value = value.filter(|_| self.option_names().contains(&name));
-        let read = value.cloned().map(toml::Value::try_into).transpose();
-        read.map_err(|error: toml::de::Error| (name, error.message().to_owned()))
+        match self.option_names().contains(&name) {
+            true => option(&self.rest, name),
+            false => Ok(None),
+        }
     }
 }

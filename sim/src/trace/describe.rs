@@ -113,6 +113,12 @@ pub(crate) fn request(request: &Request) -> String {
         Request::Kill { job } => format!("to kill job {job}"),
         Request::ReadJob { job } => format!("to read job {job}"),
         Request::ReadContext { context } => format!("to read context {context}"),
+        Request::UploadBinary { binary, content } => {
+            format!("to store content {content} as binary {binary}")
+        }
+        Request::DeleteBinary { binary } => format!("to delete binary {binary}"),
+        Request::UploadData { file } => format!("to store a data file {file}"),
+        Request::DeleteData { file } => format!("to delete the data files {file}"),
     }
 }
 

@@ -4,6 +4,7 @@ use crate::schedule::model::Request;
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, RequestId, Verdict};
 use doyen_core::jobs::callback::Subject;
+use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::context::{IntentNumber, Owner};
@@ -249,7 +250,8 @@ pub enum Seen<'a> {
     },
 }
 
-/// An observation of a server's background task, which runs beside its process.
+/// An observation of a background task, which runs beside its process, or of a system that only such
+/// tasks use.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum TaskSeen<'a> {
@@ -265,6 +267,92 @@ pub enum TaskSeen<'a> {
         subject: &'a Subject,
         /// Whether the receiver accepted it.
         is_accepted: bool,
+    },
+    /// The cluster manager accepted a submission.
+    ApplicationAccepted {
+        /// For which context.
+        context: &'a ContextId,
+        /// Of which launch.
+        intent: IntentNumber,
+        /// The driver that it is to start.
+        driver: Incarnation,
+    },
+    /// The JVM of an application has exited, or will never start.
+    ApplicationEnded {
+        /// The driver that it was to start.
+        driver: Incarnation,
+    },
+    /// A launch in cluster mode reported that no driver will come.
+    LaunchFailed {
+        /// For which context.
+        context: &'a ContextId,
+        /// Which launch.
+        intent: IntentNumber,
+    },
+    /// The reaper asked for the end of an application or of its executors.
+    Reaped {
+        /// The reaper's node.
+        node: NodeId,
+        /// The application's driver.
+        driver: Incarnation,
+    },
+    /// The executors of an attempt started.
+    ExecutorsStarted {
+        /// For which context.
+        context: &'a ContextId,
+        /// Their driver.
+        driver: Incarnation,
+        /// The manager's id for them.
+        application: &'a str,
+        /// Whether the attempt warned that earlier executors may still run.
+        is_warned: bool,
+    },
+    /// A list that an attempt relies on omitted executors that are alive.
+    ExecutorsHidden {
+        /// Their driver.
+        driver: Incarnation,
+    },
+    /// The executors of an attempt have exited.
+    ExecutorsEnded {
+        /// Their driver.
+        driver: Incarnation,
+    },
+    /// An object was written to the binary store.
+    ObjectStored {
+        /// Its name.
+        name: &'a str,
+        /// The id of the request or job that is going to record it.
+        by: &'a str,
+    },
+    /// A request put an existing object into a class path.
+    ObjectChosen {
+        /// Its name.
+        name: &'a str,
+        /// The id of the job or context that is going to record it.
+        by: &'a str,
+    },
+    /// An object was deleted from the binary store.
+    ObjectDeleted {
+        /// By which node.
+        node: NodeId,
+        /// Its name.
+        name: &'a str,
+    },
+    /// A server took a request to change a binary or a data file.
+    ChangeRequested {
+        /// The server's node.
+        node: NodeId,
+        /// The request's id, with which the ids of its transactions begin.
+        id: &'a str,
+        /// The request itself.
+        what: &'a Request,
+    },
+    /// Such a request was answered.
+    ChangeAnswered {
+        /// The request's id.
+        id: &'a str,
+        /// What its client was told.
+        outcome: &'a Result<Changed, ChangeError>,
     },
 }
 

@@ -1,8 +1,21 @@
-//! Applications of a cluster manager: how they are tagged, and which of them are abandoned
-//! (rules M1 and M4). Pure.
+//! Applications of a cluster manager: how they are tagged, and which of them are abandoned. The tasks
+//! in this folder submit them, prove their end and kill them (rules M1, M3 and M4).
 //!
 //! Intent numbers only rise and an owner never returns, so an abandoned application stays
 //! abandoned. Any server may therefore kill it, without a fence and however late.
+
+mod death;
+mod launch;
+mod manager;
+mod reaper;
+
+#[doc(hidden)]
+pub use {
+    death::DeathCheck,
+    launch::{Launch, LaunchError},
+    manager::{Application, ManagerRequest, ManagerResponse, State, SubmitError},
+    reaper::Reaper,
+};
 
 use crate::identity::{ClusterId, ContextId, Incarnation};
 use crate::jobs::settings::ContextSettings;

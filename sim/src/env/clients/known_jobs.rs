@@ -33,10 +33,7 @@ impl KnownJobs {
         match what {
             Request::ReadJob { job } => self.taken.get(job),
             Request::Kill { job } => self.taken.get(job).or_else(|| self.going_on.get(job)),
-            Request::CreateContext { .. }
-            | Request::DeleteContext { .. }
-            | Request::Submit { .. }
-            | Request::ReadContext { .. } => None,
+            _ => None,
         }
     }
 }

@@ -217,9 +217,7 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
             });
             Command::Submit { request, job }
         }
-        Request::Kill { .. } | Request::ReadJob { .. } | Request::ReadContext { .. } => {
-            return None;
-        }
+        _ => return None,
     })
 }
 
@@ -237,7 +235,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.ask_of(node, ask);
     }
 
-    /// Sends a request to this node; `None` if it names a job whose id the client never got.
+    /// Sends a request to this node; `None` if it names a job whose id the client never got, or is not
+    /// for the server's core process.
     pub(crate) fn ask_of(&mut self, node: NodeId, ask: &Ask) -> Option<RequestId> {
         let reads = match &ask.what {
             Request::ReadJob { .. } | Request::Kill { .. } => Some(PendingRead::Job {
@@ -249,9 +248,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 name: context.clone(),
                 ids: None,
             }),
-            Request::CreateContext { .. }
-            | Request::DeleteContext { .. }
-            | Request::Submit { .. } => None,
+            what if what.is_of_catalog() => {
+                self.request_change(node, what);
+                return None;
+            }
+            _ => None,
         };
         let id = self.new_id();
         let job = match (&ask.what, &reads) {
@@ -265,9 +266,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return Some(request);
         }
         let way = self.nodes[node].random.client.micros(80, 500);
-        let at = self.now.after(way);
+        let mut at = self.now.after(way);
         let life = self.nodes[node].life;
-        let command = command(ask, &id, request).map(|one| one.pinned(self.pin(node, ask)));
+        let mut command = command(ask, &id, request);
+        if let (Some(command), Ok(Some(binary))) = (&mut command, ask.binary()) {
+            at = at.after(self.use_binary(node, &binary, command));
+        }
+        let command = command.map(|one| one.pinned(self.pin(node, ask)));
         let event = match (command.map(Box::new), ask.callback()) {
             (Some(command), Ok(Some(errors))) => {
                 Event::Callback(life, Box::new(CallbackEvent::Submitted(command, errors)))
@@ -293,7 +298,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         reads::record::<NameRecord>(&found, &key).map(|name| name.context)
     }
 
-    fn new_id(&mut self) -> String {
+    pub(super) fn new_id(&mut self) -> String {
         let millis = EPOCH_MS.saturating_add(self.now.as_millis());
         uuid_v7(millis, &mut self.random_ids)
     }

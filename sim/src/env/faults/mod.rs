@@ -32,6 +32,7 @@ enum Undo {
     StoreClock(i64),
     Store,
     Launches,
+    Manager,
     HeedTerm(AttemptId),
     WakeMachine(Side),
 }
@@ -192,6 +193,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.launch_faults.push((number, id, *how));
                 self.undo_later(number, Undo::Launches);
             }),
+            FaultKind::Manager { how } => {
+                self.break_manager(number, *how);
+                self.undo_later(number, Undo::Manager);
+            }
             FaultKind::DataLost { .. } => {
                 nodes.for_each(|id| self.hosts.lose_data(self.nodes[id].host));
             }
@@ -308,6 +313,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Undo::StoreClock(millis) => self.store.step(millis),
                 Undo::Store => self.store.end(number),
                 Undo::Launches => self.launch_faults.retain(|(fault, ..)| *fault != number),
+                Undo::Manager => self.repair_manager(number),
                 Undo::HeedTerm(attempt) => self.hosts[attempt].ignores_term = false,
             }
         }
@@ -361,6 +367,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for attempt in (0..self.hosts.attempts.len()).map(AttemptId) {
             self.sweep(attempt);
             self.hosts[attempt].launch = None;
+            self.end_jvm(attempt);
         }
         for host in self.hosts.ids() {
             self.hosts.power_off(host);

@@ -1,20 +1,23 @@
 //! `abandoned_applications`: in cluster mode, no application is killed while its context may need
-//! it, and none is kept after that. Every launched driver stands for an application.
+//! it, and none is kept after that. For the first two checks every driver stands for an application.
 //!
 //! | check | assumes |
 //! | --- | --- |
 //! | a driver whose application was abandoned never owns its context, so a late kill is safe (M4) | nothing |
 //! | an application is kept only for a context that runs in it or waits for it (M4) | nothing |
+//! | the reaper kills no driver that owns its context or may still take it (M4) | nothing |
+//! | all other applications and executors end (M4, E14) | the faults end |
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{Deed, Seen};
+use crate::trace::seen::{Deed, Seen, TaskSeen};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::jobs::application::{Standing, Tag};
+use doyen_core::records::context::IntentNumber;
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const NAME: &str = "abandoned_applications";
 
@@ -23,6 +26,26 @@ const NAME: &str = "abandoned_applications";
 pub(crate) struct AbandonedApplications {
     /// By driver, until its context is gone.
     applications: BTreeMap<Incarnation, Application>,
+    /// The context and launch of each driver that the cluster manager knows of.
+    managed: BTreeMap<Incarnation, (ContextId, IntentNumber)>,
+    /// What is alive at the manager: a driver's "application" and its "executors".
+    alive: BTreeSet<(Incarnation, &'static str)>,
+    /// One of these that no context wants, as of the last sample.
+    left: Option<(Incarnation, &'static str)>,
+}
+
+impl AbandonedApplications {
+    /// Whether a driver owns its context, or its launch is still waited for.
+    fn is_wanted(&self, driver: Incarnation, facts: &Facts) -> bool {
+        let Some((context, intent)) = self.managed.get(&driver) else {
+            return false;
+        };
+        let record = facts.records.owners.get(context).map(|one| &one.value);
+        record.is_some_and(|record| match &record.owner {
+            Some(owner) => owner.driver == driver,
+            None => record.intent == *intent,
+        })
+    }
 }
 
 #[derive(Debug)]
@@ -38,10 +61,59 @@ impl Oracle for AbandonedApplications {
     }
 
     fn listens(&self) -> u32 {
-        kinds::DEED | kinds::STORE
+        kinds::DEED | kinds::STORE | kinds::VIEWS
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match *seen {
+            TaskSeen::ApplicationAccepted {
+                context,
+                intent,
+                driver,
+            } => {
+                self.managed.insert(driver, (context.clone(), intent));
+                self.alive.insert((driver, "application"));
+            }
+            TaskSeen::ExecutorsStarted { driver, .. } => {
+                let launch = facts.launched.get(&driver);
+                (self.managed)
+                    .extend(launch.map(|one| (driver, (one.context.clone(), one.intent))));
+                self.alive.insert((driver, "executors"));
+            }
+            TaskSeen::ApplicationEnded { driver } => {
+                _ = self.alive.remove(&(driver, "application"))
+            }
+            TaskSeen::ExecutorsEnded { driver } => _ = self.alive.remove(&(driver, "executors")),
+            TaskSeen::Reaped { node, driver } => ensure!(
+                NAME,
+                at,
+                !self.is_wanted(driver, facts),
+                "reaped",
+                "{} killed the application of {driver}, which its context still wants",
+                facts.name_at(node)
+            ),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.left.is_none()
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        let (driver, what) = self.left?;
+        Some(format!(
+            "no context wants the {what} of {driver}, and no server kills it"
+        ))
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        if let Seen::Views { .. } = seen {
+            let mut alive = self.alive.iter().copied();
+            self.left = alive.find(|(driver, _)| !self.is_wanted(*driver, facts));
+            return Ok(());
+        }
         if let Seen::Deed { deed, .. } = seen
             && let Deed::DriverStarted {
                 context,

@@ -2,11 +2,13 @@
 
 pub(super) mod abandoned_applications;
 pub(super) mod driver_self_fencing;
+mod executors;
 pub(super) mod fenced_drivers_exit;
 pub(super) mod full_start_timeout;
 pub(super) mod harmless_expiry;
 pub(super) mod justified_driver_loss;
 pub(super) mod launch_recovery;
+pub(super) mod managed_launch;
 pub(super) mod no_double_run;
 pub(super) mod no_stale_effect;
 pub(super) mod policy_compliance;

@@ -5,18 +5,20 @@
 //! again. A job that did not start is never recorded as run, unless an attempt of it was numbered.
 //!
 //! With a policy, an asynchronous job may run again, each time under another number, but not after it
-//! has finished. Two engines of one context never run at once.
+//! has finished. Two engines of one context never run at once, nor do the executors of two attempts,
+//! unless the later attempt warns of it.
 //!
-//! The last two checks assume accurate clocks, and excuse a machine while it is suspended. The others
-//! assume nothing. Rules E2, E4, E7, E8, J5, J6.
+//! The last three checks assume accurate clocks, and excuse a machine while it is suspended. The others
+//! assume nothing. Rules E2, E4, E7, E8, E14, J5, J6.
 
+use super::executors::LiveExecutors;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Deed, NodeId, Seen};
+use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{EffectReport, Input};
 use doyen_core::output::{Effect, Output};
@@ -44,6 +46,7 @@ pub(crate) struct NoDoubleRun {
     attempts: BTreeMap<(JobId, Incarnation), Option<u32>>,
     /// The numbers under which jobs have run.
     numbers: BTreeSet<(JobId, Option<u32>)>,
+    executors: LiveExecutors,
 }
 
 /// Whether all clocks run true, and no machine is suspended or has just resumed.
@@ -104,6 +107,20 @@ impl Oracle for NoDoubleRun {
             | Deed::Killed { .. }
             | Deed::Verified { .. } => Ok(()),
         }
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        if let Some((context, [earlier, later])) = self.executors.overlap(seen, facts) {
+            ensure!(
+                NAME,
+                at,
+                !are_leases_sound(at, facts),
+                "executors",
+                "the executors of {later} started for context {context} without a warning, while \
+                 those of {earlier} still run"
+            );
+        }
+        Ok(())
     }
 }
 

@@ -74,6 +74,7 @@ impl Oracle for CallbackDelivery {
                 is_accepted,
                 ..
             } => self.posted(at, job, subject, *is_accepted, facts),
+            _ => Ok(()),
         }
     }
 

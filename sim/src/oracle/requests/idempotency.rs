@@ -186,7 +186,7 @@ const fn route(what: &Request) -> &'static str {
         Request::DeleteContext { .. } => "delete",
         Request::Submit { .. } => "submit",
         Request::Kill { .. } => "kill",
-        Request::ReadJob { .. } | Request::ReadContext { .. } => "read",
+        _ => "other",
     }
 }
 

@@ -1,6 +1,7 @@
 //! Oracles for what clients see: requests and jobs.
 
 pub(super) mod callback_delivery;
+pub(super) mod consistent_job_status;
 pub(super) mod idempotency;
 pub(super) mod job_admission;
 pub(super) mod no_foreign_context;

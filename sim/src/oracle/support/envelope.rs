@@ -321,6 +321,7 @@ pub fn classes(kind: &FaultKind) -> Classes {
         FaultKind::Launches { .. } | FaultKind::IgnoresTerm { .. } | FaultKind::DataLost { .. } => {
             LAUNCH
         }
+        FaultKind::Manager { .. } => LAUNCH,
     }
 }
 

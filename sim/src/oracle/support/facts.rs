@@ -15,7 +15,7 @@ use doyen_core::records::context::IntentNumber;
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::records::transaction::{CommitOutcome, ReadOutcome, Transaction};
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A percentage of a duration. Checks of times use it to leave some slack.
@@ -118,6 +118,8 @@ pub struct Facts {
     pub runs: BTreeMap<JobId, Incarnation>,
     /// Every driver that was started.
     pub launched: BTreeMap<Incarnation, Launched>,
+    /// The jobs that have left the history.
+    pub(crate) expired: BTreeSet<JobId>,
     /// The split-brain strategy of each server.
     pub(crate) strategies: Strategies,
     lives: Vec<Process>,
@@ -165,6 +167,7 @@ impl Facts {
             progressed: Time::ZERO,
             runs: BTreeMap::new(),
             launched: BTreeMap::new(),
+            expired: BTreeSet::new(),
             strategies: Strategies::new(schedule, config.down_if_alone),
             lives: Vec::new(),
             by_incarnation: BTreeMap::new(),
@@ -449,6 +452,11 @@ impl Facts {
             if self.changes.iter().any(progresses) {
                 self.progressed = at;
             }
+            let expired = self.changes.iter().filter_map(|change| match change {
+                Change::Done(id, step) if step.after.is_none() => Some(id.clone()),
+                _ => None,
+            });
+            self.expired.extend(expired);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod combinations;
 mod faults;
+mod features;
 mod options;
 pub mod profile;
 mod random_settings;
@@ -22,7 +23,7 @@ use super::model::{
     StoreProfile, Target,
 };
 use super::settings;
-use doyen_core::config::Config;
+use doyen_core::config::{Config, Times};
 use faults::Draw;
 use profile::{Between, Profile, ValidProfile};
 use std::collections::BTreeMap;
@@ -108,6 +109,8 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     if profile.heal.is_none() {
         hasten(&mut schedule, &mut Stream::of(seed, "hasten"));
     }
+    let loses_soon = times(&schedule.settings).driver_lost_after <= LOST_SOON;
+    features::draw(&mut schedule, profile, loses_soon);
     workload::end_soon(&mut schedule.workload, schedule.phases.heal);
     schedule.phases.end = fairness::end(&schedule);
     schedule
@@ -176,13 +179,17 @@ fn seed_list(own: &str, names: &[String], stream: &mut Stream) -> Vec<String> {
     list
 }
 
-/// Faults last long enough for a split in the middle of them to be decided, and for a driver to be lost
-/// where that takes not long.
-fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
+fn times(common: &BTreeMap<String, Setting>) -> Times {
     let mut config = Config::new(Vec::new());
     let applied = settings::apply(&mut config, common);
     debug_assert!(applied.is_ok(), "drawn settings are valid");
-    let times = &config.times;
+    config.times
+}
+
+/// Faults last long enough for a split in the middle of them to be decided, and for a driver to be lost
+/// where that takes not long.
+fn heal(common: &BTreeMap<String, Setting>, stream: &mut Stream) -> At {
+    let times = times(common);
     let decided = times
         .detection
         .saturating_add(times.stable_after)

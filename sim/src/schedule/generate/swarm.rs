@@ -2,6 +2,7 @@
 //! wildly different weights, so that kinds that hide each other's bugs are often alone.
 
 use super::combinations::{COMBOS, NAMED_ONLY};
+use super::features::FEATURES;
 use super::profile::Profile;
 use super::stream::Stream;
 use super::topology::TOPOLOGIES;
@@ -36,12 +37,16 @@ pub const KINDS: [(&str, u32); 26] = [
     ("data-lost", 3),
 ];
 
-/// The names that weights of a suite may have: kinds of faults, combinations, topologies.
+/// The names that weights of a suite may have: kinds of faults, combinations, topologies, features.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     let kinds = KINDS.iter().map(|(name, _)| *name);
     let combos = COMBOS.iter().map(|(name, _)| *name).chain(NAMED_ONLY);
-    kinds.chain(combos).chain(TOPOLOGIES).collect()
+    kinds
+        .chain(combos)
+        .chain(TOPOLOGIES)
+        .chain(FEATURES)
+        .collect()
 }
 
 /// What goes wrong in one run.

@@ -80,7 +80,11 @@ fn every_kind_and_every_topology_comes() {
         });
         two += u32::from(creates.collect::<BTreeSet<_>>().len() == 2);
     }
-    assert_eq!(kinds.len(), super::swarm::KINDS.len(), "{kinds:?}");
+    assert_eq!(
+        kinds.len(),
+        super::swarm::KINDS.len() + ["manager"].len(),
+        "{kinds:?}"
+    );
     assert!(kinds.values().all(|count| *count >= 20), "{kinds:?}");
     assert_eq!(shapes.len(), 8, "{shapes:?}");
     assert!(shapes.values().all(|count| *count >= 5), "{shapes:?}");

@@ -216,7 +216,7 @@ fn dues(ask: &Ask, hold: At) -> Vec<Due> {
             due(&Target::SingletonHost, Family::Context),
         ],
         Request::Submit { .. } | Request::Kill { .. } => vec![due(&ask.of, Family::Job)],
-        Request::ReadJob { .. } | Request::ReadContext { .. } => Vec::new(),
+        _ => Vec::new(),
     }
 }
 

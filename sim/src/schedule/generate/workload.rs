@@ -239,7 +239,7 @@ fn mistake(what: &mut Request) {
         Request::CreateContext { context: name }
         | Request::DeleteContext { context: name }
         | Request::Submit { job: name, .. } => name.push_str("-other"),
-        Request::Kill { .. } | Request::ReadJob { .. } | Request::ReadContext { .. } => {}
+        _ => {}
     }
 }
 

@@ -220,7 +220,7 @@ impl Digest for Request {
             Self::Kill { job } => (3, job),
             Self::ReadJob { job } => (4, job),
             Self::ReadContext { context } => (5, context),
-            Self::Submit { .. } => {
+            _ => {
                 hash.word(6);
                 return hash.debug(self);
             }

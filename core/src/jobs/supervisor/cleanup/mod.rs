@@ -23,6 +23,7 @@ mod past;
 use super::{Supervisor, SupervisorOp};
 use crate::jobs::purpose::{NodeHandle, Purpose};
 use crate::output::{Effect, Output};
+use crate::planted::planted;
 use crate::records::call::KeyRecord;
 use crate::records::context::NameRecord;
 use crate::records::layout::Layout;
@@ -229,6 +230,7 @@ impl Supervisor {
             deleted.push(item);
         }
         if transaction.operations.len() > guards {
+            planted!(ResultsDeletedFirst => delete_objects(node, deleted.clone()));
             self.cleanup.stage = Stage::Deleting(deleted);
             let op = SupervisorOp::CleanupDelete(self.epoch);
             node.commit(transaction, Purpose::Supervisor(op));

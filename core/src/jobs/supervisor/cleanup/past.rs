@@ -213,6 +213,7 @@ impl Rules {
         stored: &Stored,
         context: Versioned<ContextRecord>,
     ) -> Option<Item> {
+        planted!(KeepsEndedContexts => return None);
         let mut item = self.item(key, stored, None)?;
         let last = layout.last_context(&context.value.name);
         item.last = Some((last, context.value.id));

@@ -1,0 +1,113 @@
+//! Kills the abandoned applications of one Spark cluster (rule M4): those of launches that were
+//! superseded or timed out, of submissions whose answer was lost, and of drivers that were declared
+//! lost. Their executors go with them (rule E14).
+
+use super::{Application, ManagerRequest, ManagerResponse, Standing, Tag};
+use crate::identity::ClusterId;
+use crate::jobs::executors::Executors;
+use crate::jobs::task::{Reply, Step, Task, found};
+use crate::planted::planted;
+use crate::records::layout::Layout;
+use crate::store::transaction::{Query, ReadOutcome, Snapshot};
+use crate::time::Time;
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::take;
+use std::time::Duration;
+
+/// Each run of the task is one round. It ends with whether the manager listed anything alive.
+#[derive(Clone, Debug)]
+pub struct Reaper {
+    cluster: ClusterId,
+    applications: Vec<Application>,
+    remains: Vec<Executors>,
+    /// As of the last round. Each gets one round to exit by itself, as after a graceful stop.
+    abandoned: BTreeSet<Tag>,
+    kills: VecDeque<ManagerRequest>,
+}
+
+type Next = Step<ManagerRequest, bool>;
+
+impl Reaper {
+    /// The pause between two rounds.
+    pub const INTERVAL: Duration = Duration::from_secs(5);
+
+    /// The reaper of this Doyen cluster's applications.
+    #[must_use]
+    pub const fn new(cluster: ClusterId) -> Self {
+        Self {
+            cluster,
+            applications: Vec::new(),
+            remains: Vec::new(),
+            abandoned: BTreeSet::new(),
+            kills: VecDeque::new(),
+        }
+    }
+
+    /// The lists come first: the records are then at least as new as every submission in them.
+    fn read_owners(&mut self) -> Next {
+        if self.applications.is_empty() && self.remains.is_empty() {
+            self.abandoned.clear();
+            return Step::Done(false);
+        }
+        Step::Read(Query::default().with_folder(Layout::new(&self.cluster).owners()))
+    }
+
+    fn plan_kills(&mut self, owners: ReadOutcome) {
+        let (applications, remains) = (take(&mut self.applications), take(&mut self.remains));
+        let earlier = take(&mut self.abandoned);
+        let owners = found(owners);
+        planted!(ReapsWithoutRecords => let owners = Ok(owners.unwrap_or_default()));
+        let Ok::<Snapshot, _>(owners) = owners else {
+            return;
+        };
+        let is_abandoned = |tag: &Tag| {
+            let standing = tag.standing(&self.cluster, &owners);
+            planted!(ReapsAwaited if standing == Standing::Awaited => return true);
+            standing == Standing::Abandoned
+        };
+        let tags = applications.iter().map(|application| application.tag);
+        let tags = tags.chain(remains.iter().filter_map(|remains| remains.tag));
+        self.abandoned = tags.filter(is_abandoned).collect();
+        let is_due = |tag: Tag| self.abandoned.contains(&tag) && earlier.contains(&tag);
+        let applications = applications.into_iter().filter(|one| is_due(one.tag));
+        self.kills = applications.map(ManagerRequest::Kill).collect();
+        planted!(ReaperSkipsExecutors => return);
+        let remains = remains
+            .into_iter()
+            .filter(|one| one.tag.is_some_and(is_due));
+        self.kills.extend(remains.map(ManagerRequest::KillRemains));
+    }
+
+    fn next_kill(&mut self) -> Next {
+        self.kills
+            .pop_front()
+            .map_or(Step::Done(true), Step::Request)
+    }
+}
+
+impl Task for Reaper {
+    type Request = ManagerRequest;
+    type Response = ManagerResponse;
+    type Outcome = bool;
+
+    fn next(&mut self, _: Time, reply: Reply<ManagerResponse>) -> Next {
+        match reply {
+            Reply::Resumed => Step::Request(ManagerRequest::ListApplications),
+            Reply::Response(ManagerResponse::Applications(listed)) => {
+                self.applications = listed.unwrap_or_default();
+                self.applications.retain(|one| !one.state.has_ended());
+                Step::Request(ManagerRequest::ListRemains)
+            }
+            Reply::Response(ManagerResponse::Remains(remains)) => {
+                self.remains = remains;
+                self.read_owners()
+            }
+            Reply::Read(owners) => {
+                self.plan_kills(owners);
+                self.next_kill()
+            }
+            Reply::Response(ManagerResponse::KillSent) => self.next_kill(),
+            other => unreachable!("the reaper did not ask for {other:?}"),
+        }
+    }
+}

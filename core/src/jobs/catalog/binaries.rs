@@ -1,0 +1,182 @@
+//! Uploads and deletions of binaries.
+
+use super::{ChangeError, Changed, Decide, Decision};
+use crate::identity::{ContextId, JobId};
+use crate::planted::planted;
+use crate::records::job::{
+    BINARY_VERSIONS_MAX, BinaryRecord, BinaryType, BinaryVersion, JobRecord,
+};
+use crate::records::layout::Layout;
+use crate::store::key::Key;
+use crate::store::transaction::{Query, Snapshot, Transaction, Version};
+use crate::store::{decode, encode};
+use crate::time::Stamp;
+
+/// Contexts, and the jobs of each, that one read asks for.
+const CONTEXTS_PER_READ: usize = 32;
+const JOBS_PER_READ: usize = 200;
+
+#[derive(Debug)]
+pub(super) struct Upload {
+    name: String,
+    /// As its last try wrote it.
+    version: BinaryVersion,
+    /// As the tries with an unknown outcome wrote it.
+    in_doubt: Vec<BinaryVersion>,
+}
+
+impl Upload {
+    pub(super) const fn new(name: String, version: BinaryVersion) -> Self {
+        Self {
+            name,
+            version,
+            in_doubt: Vec::new(),
+        }
+    }
+}
+
+impl Decide for Upload {
+    fn query(&self, layout: &Layout) -> Query {
+        Query::keys([layout.binary(&self.name)])
+    }
+
+    fn decide(
+        &mut self,
+        layout: &Layout,
+        found: &Snapshot,
+        transaction: Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let key = layout.binary(&self.name);
+        let stored = found.records.get(&key);
+        let mut record = match stored {
+            Some(stored) => decode::<BinaryRecord>(&key, "a binary", stored)?.value,
+            None => BinaryRecord {
+                name: self.name.clone(),
+                ..BinaryRecord::default()
+            },
+        };
+        // A later upload may lie on top of it already, and must stay the newest.
+        let candidates = record.versions.len();
+        planted!(UploadsAgain => let candidates = 1);
+        if (record.versions.iter().take(candidates)).any(|one| self.in_doubt.contains(one)) {
+            return Ok(Decision::Done(Changed::default()));
+        }
+        let newest = record.versions.first().map_or(Stamp(0), |one| one.uploaded);
+        self.version.uploaded = found.stamp.max(Stamp(newest.0.saturating_add(1)));
+        record.versions.insert(0, self.version.clone());
+        record.versions.truncate(BINARY_VERSIONS_MAX);
+        let transaction = match stored {
+            Some(stored) => {
+                planted!(UploadOverwrites => return Ok(Decision::Commit(transaction.put_any(key, encode(&record)), Changed::default())));
+                transaction.put(key, encode(&record), stored.version)
+            }
+            None => transaction.create(key, encode(&record)),
+        };
+        Ok(Decision::Commit(transaction, Changed::default()))
+    }
+
+    fn doubt(&mut self) {
+        self.in_doubt.push(self.version.clone());
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Deletion {
+    name: String,
+    /// The search for jobs that use it, once the binary was found.
+    search: Option<UserSearch>,
+    is_in_doubt: bool,
+}
+
+#[derive(Debug)]
+struct UserSearch {
+    binary: Version,
+    /// The reads that are left, the next one last.
+    reads: Vec<Query>,
+    users: Vec<(JobId, String)>,
+}
+
+impl Deletion {
+    pub(super) const fn new(name: String) -> Self {
+        Self {
+            name,
+            search: None,
+            is_in_doubt: false,
+        }
+    }
+}
+
+impl UserSearch {
+    fn see(&mut self, layout: &Layout, binary: &str, found: &Snapshot) {
+        let Some(query) = self.reads.pop() else {
+            return;
+        };
+        self.reads.extend(query.next_pages(found));
+        let contexts = layout.contexts();
+        if query.pages.contains_key(&contexts) {
+            let folder = |(key, _): (&Key, _)| layout.jobs(&ContextId::new(key.name()));
+            let folders = found.in_folder(&contexts).map(folder);
+            let jobs = folders.fold(Query::default(), |all, one| {
+                all.with_page(one, JOBS_PER_READ)
+            });
+            self.reads.extend((!jobs.pages.is_empty()).then_some(jobs));
+            return;
+        }
+        // A job that cannot be read is not going to run.
+        let jobs = found.records.iter();
+        let jobs = jobs.filter_map(|(key, stored)| decode::<JobRecord>(key, "a job", stored).ok());
+        for job in jobs
+            .map(|job| job.value)
+            .filter(|job| !job.state.is_final())
+        {
+            let mut entries = job.class_path.iter();
+            if entries.any(|entry| entry.name == binary && entry.binary_type != BinaryType::Uri) {
+                self.users.push((job.id, job.user));
+            }
+        }
+    }
+}
+
+impl Decide for Deletion {
+    fn query(&self, layout: &Layout) -> Query {
+        let next = self.search.as_ref().and_then(|search| search.reads.last());
+        (next.cloned()).unwrap_or_else(|| Query::keys([layout.binary(&self.name)]))
+    }
+
+    fn decide(
+        &mut self,
+        layout: &Layout,
+        found: &Snapshot,
+        transaction: Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let key = layout.binary(&self.name);
+        let mut search = match (self.search.take(), found.records.get(&key)) {
+            (Some(mut search), _) => {
+                search.see(layout, &self.name, found);
+                search
+            }
+            (None, Some(stored)) => UserSearch {
+                binary: stored.version,
+                reads: vec![Query::default().with_page(layout.contexts(), CONTEXTS_PER_READ)],
+                users: Vec::new(),
+            },
+            (None, None) if self.is_in_doubt => return Ok(Decision::Done(Changed::default())),
+            (None, None) => return Err(ChangeError::NotFound),
+        };
+        planted!(DeletesBinaryInUse => search.users.clear());
+        if !search.reads.is_empty() {
+            self.search = Some(search);
+            return Ok(Decision::ReadMore);
+        }
+        if !search.users.is_empty() {
+            search.users.sort();
+            return Err(ChangeError::InUse(search.users));
+        }
+        let transaction = transaction.delete(key, search.binary);
+        Ok(Decision::Commit(transaction, Changed::default()))
+    }
+
+    fn doubt(&mut self) {
+        self.is_in_doubt = true;
+    }
+}

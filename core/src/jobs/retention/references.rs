@@ -1,0 +1,162 @@
+//! One look at all records that may name some objects, a bounded read at a time.
+
+use crate::identity::ContextId;
+use crate::jobs::settings::ContextSettings;
+use crate::planted::planted;
+use crate::records::context::ContextRecord;
+use crate::records::data::DataSuspects;
+use crate::records::layout::Layout;
+use crate::records::orphans::Suspects;
+use crate::records::reports::{LogSegments, Segment};
+use crate::store::key::Key;
+use crate::store::transaction::{Query, Snapshot};
+use crate::store::{RecordError, decode};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The objects that no record has named so far, and the reads that are left.
+#[derive(Clone, Debug)]
+pub(super) struct ReferenceSearch {
+    layout: Layout,
+    page_records: usize,
+    data: DataSuspects,
+    /// By the job or context of their log.
+    segments: BTreeMap<String, BTreeSet<String>>,
+    others: Suspects,
+    reads: VecDeque<(Source, Query)>,
+}
+
+/// The records that a read asks for.
+#[derive(Clone, Debug)]
+enum Source {
+    DataFiles,
+    Log(String),
+    JobsOfPayloads,
+    ContextsOfSettings,
+    LiveContexts,
+    LiveJobs(ContextId),
+    Binaries,
+}
+
+impl ReferenceSearch {
+    pub(super) fn new(layout: Layout, objects: Vec<String>, page_records: usize) -> Self {
+        let mut segments: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for object in &objects {
+            if let Some(owner) = Segment::owner_of(object) {
+                let of_owner = segments.entry(owner.to_owned()).or_default();
+                of_owner.insert(object.clone());
+            }
+        }
+        let (data, others) = (DataSuspects::of(&objects), Suspects::of(objects));
+        let pages = |folder| Query::default().with_page(folder, page_records);
+        let mut reads = VecDeque::from([(Source::DataFiles, pages(layout.data_files()))]);
+        reads.extend(segments.keys().map(|owner| {
+            let query = Query::keys([layout.log(owner)]);
+            (Source::Log(owner.clone()), query)
+        }));
+        let jobs = others.jobs(&layout).into_iter();
+        reads.extend(jobs.map(|query| (Source::JobsOfPayloads, query)));
+        let contexts = others.contexts(&layout).into_iter();
+        reads.extend(contexts.map(|query| (Source::ContextsOfSettings, query)));
+        reads.push_back((Source::LiveContexts, pages(layout.contexts())));
+        // Last: what was submitted meanwhile uses what a binary's record names now.
+        reads.push_back((Source::Binaries, pages(layout.binaries())));
+        Self {
+            layout,
+            page_records,
+            data,
+            segments,
+            others,
+            reads,
+        }
+    }
+
+    /// The next read; `None` when the search is complete.
+    pub(super) fn query(&mut self) -> Option<Query> {
+        while let Some((source, query)) = self.reads.front() {
+            let is_needed = match source {
+                Source::DataFiles => !self.data.is_empty(),
+                Source::Log(_) => true,
+                _ => !self.others.is_empty(),
+            };
+            if is_needed {
+                return Some(query.clone());
+            }
+            self.reads.pop_front();
+        }
+        None
+    }
+
+    /// Takes the result of [`Self::query`].
+    ///
+    /// # Errors
+    /// A record or folder cannot be read. It may name anything, so nothing may be deleted.
+    pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), String> {
+        let Some((source, query)) = self.reads.pop_front() else {
+            return Ok(());
+        };
+        match (query.next_pages(found), found.more.first()) {
+            (Some(next), _) => {
+                planted!(SweepReadsOnePage => return self.strike(&source, found).map_err(|e| e.to_string()));
+                self.reads.push_front((source.clone(), next));
+            }
+            (None, Some(folder)) => {
+                return Err(format!("folder `{folder}` cannot be read to its end"));
+            }
+            (None, None) => {}
+        }
+        self.strike(&source, found).map_err(|e| e.to_string())
+    }
+
+    /// The objects that nothing names.
+    pub(super) fn into_unreferenced(self) -> Vec<String> {
+        let names = self.data.into_names().chain(self.others.into_names());
+        planted!(SweepKeepsSegments => return names.collect());
+        names.chain(self.segments.into_values().flatten()).collect()
+    }
+
+    /// Strikes off the objects that these records name.
+    fn strike(&mut self, source: &Source, found: &Snapshot) -> Result<(), RecordError> {
+        let layout = &self.layout;
+        match source {
+            Source::DataFiles => self.data.see(&layout.data_files(), found),
+            Source::Log(owner) => self.strike_segments(owner, found),
+            Source::JobsOfPayloads => self.others.see_jobs(layout, found),
+            Source::ContextsOfSettings => {
+                self.others.see_contexts(layout, found);
+                Ok(())
+            }
+            Source::LiveContexts => self.strike_contexts(&layout.contexts(), found),
+            Source::LiveJobs(context) => {
+                planted!(SweepIgnoresJobs => return Ok(()));
+                self.others.see_live(&layout.jobs(context), found)
+            }
+            Source::Binaries => self.others.see_binaries(&layout.binaries(), found),
+        }
+    }
+
+    fn strike_segments(&mut self, owner: &str, found: &Snapshot) -> Result<(), RecordError> {
+        let key = self.layout.log(owner);
+        if let (Some(stored), Some(objects)) =
+            (found.records.get(&key), self.segments.get_mut(owner))
+        {
+            for segment in decode::<LogSegments>(&key, "a log", stored)?.value.segments {
+                objects.remove(&segment.object(owner));
+            }
+        }
+        Ok(())
+    }
+
+    /// A context's restart needs the jars of its class path again.
+    fn strike_contexts(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
+        for (key, stored) in found.in_folder(folder) {
+            let context = decode::<ContextRecord>(key, "a context", stored)?.value;
+            let jobs = Query::default().with_page(self.layout.jobs(&context.id), self.page_records);
+            self.reads.push_front((Source::LiveJobs(context.id), jobs));
+            planted!(SweepIgnoresContexts => continue);
+            for hash in ContextSettings::parse(&context.settings).class_path_hashes() {
+                self.others.keep_binary(hash);
+            }
+        }
+        Ok(())
+    }
+}

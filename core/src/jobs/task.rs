@@ -1,0 +1,63 @@
+//! The form of a server's background work: a state machine whose host carries out one step at a time.
+//!
+//! The host calls [`Task::next`] with [`Reply::Resumed`], carries out the [`Step`], and calls it again
+//! with the result. A server does so on tokio, the simulator in its event loop.
+
+use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
+use crate::time::Time;
+use std::time::Duration;
+
+/// Work that reads, decides and writes.
+pub trait Task {
+    /// What it asks of a system other than the metadata store.
+    type Request;
+    /// What that system responds.
+    type Response;
+    /// How it ends.
+    type Outcome;
+
+    /// Takes the result of the last step, and decides the next one.
+    fn next(
+        &mut self,
+        now: Time,
+        reply: Reply<Self::Response>,
+    ) -> Step<Self::Request, Self::Outcome>;
+}
+
+/// What the host does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step<Request, Outcome> {
+    /// Wait, then reply [`Reply::Resumed`].
+    Wait(Duration),
+    /// Read, then reply [`Reply::Read`].
+    Read(Query),
+    /// Commit once, then reply [`Reply::Committed`].
+    Commit(Transaction),
+    /// Make this request once, then reply [`Reply::Response`].
+    Request(Request),
+    /// The task has ended.
+    Done(Outcome),
+}
+
+/// The result of a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reply<Response> {
+    /// The task begins, or its wait is over.
+    Resumed,
+    /// Of [`Step::Read`].
+    Read(ReadOutcome),
+    /// Of [`Step::Commit`].
+    Committed(CommitOutcome),
+    /// Of [`Step::Request`].
+    Response(Response),
+}
+
+/// What a read found, or why it failed.
+pub(super) fn found(outcome: ReadOutcome) -> Result<Snapshot, String> {
+    match outcome {
+        ReadOutcome::Snapshot(found) => Ok(found),
+        ReadOutcome::Failed { reason } => Err(reason),
+    }
+}

@@ -1,0 +1,131 @@
+//! Executors. They start with their driver's engine, and half of them outlive it until they are killed.
+
+use super::{Manager, ManagerEvent};
+use crate::env::Env;
+use crate::env::executor::Executor;
+use crate::env::hosts::{AttemptId, HostId};
+use crate::schedule::model::ManagerFault;
+use crate::trace::seen::{Sink, TaskSeen};
+use doyen_core::jobs::application::Tag;
+use doyen_core::jobs::executors::{Earlier, ExecutorState, Executors};
+use doyen_core::time::Time;
+
+#[derive(Debug)]
+pub(super) struct ManagedExecutors {
+    tag: Tag,
+    pub(super) worker: HostId,
+    pub(super) is_alive: bool,
+    is_ending: bool,
+    /// From when the manager lists them; `None` if it has forgotten them.
+    pub(super) listed_from: Option<Time>,
+}
+
+fn id_of(tag: Tag) -> String {
+    format!("app-{}", tag.driver())
+}
+
+impl Manager {
+    pub(super) fn current_executors(&self, now: Time) -> Vec<Executors> {
+        let is_shown = |one: &&ManagedExecutors| {
+            (one.listed_from).is_some_and(|from| self.shows(one.tag, from, now))
+        };
+        let entry = |one: &ManagedExecutors| {
+            let state = match (self.has_lost(one.worker), one.is_alive, one.is_ending) {
+                (true, ..) => ExecutorState::Lost,
+                (_, false, _) => ExecutorState::Gone,
+                (.., true) => ExecutorState::Ending,
+                (.., false) => ExecutorState::Running,
+            };
+            Executors::new(id_of(one.tag), Some(one.tag), state, String::new())
+        };
+        self.executors.iter().filter(is_shown).map(entry).collect()
+    }
+
+    fn listed_executors(&mut self, now: Time) -> Option<Vec<Executors>> {
+        self.responds()
+            .then(|| match self.has(ManagerFault::StaleLists) {
+                true => self.stale.1.clone(),
+                false => self.current_executors(now),
+            })
+    }
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    /// Returns the id of their application, if the attempt has executors.
+    pub(in crate::env) fn start_executors(&mut self, id: AttemptId) -> Option<String> {
+        let (tag, now) = (self.hosts[id].tag?, self.now);
+        let manager = self.manager();
+        let worker = manager.choose_worker()?;
+        manager.executors.push(ManagedExecutors {
+            tag,
+            worker,
+            is_alive: true,
+            is_ending: false,
+            listed_from: Some(now),
+        });
+        let (attempt, application) = (&self.hosts[id], id_of(tag));
+        let seen = TaskSeen::ExecutorsStarted {
+            context: &attempt.context,
+            driver: attempt.driver,
+            application: &application,
+            is_warned: attempt.is_warned,
+        };
+        self.sink.task_seen(now, &seen);
+        Some(application)
+    }
+
+    /// The engine of an attempt is gone.
+    pub(in crate::env) fn orphan_executors(&mut self, id: AttemptId) {
+        let Some(tag) = self.hosts[id].tag else {
+            return;
+        };
+        let manager = self.manager();
+        let index = manager.executors.iter().position(|one| one.tag == tag);
+        if let Some(index) = index.filter(|_| manager.random.permille(500)) {
+            self.plan_manager((1, 2_000), ManagerEvent::ExecutorsExit(index));
+        }
+    }
+
+    /// `None` if the manager does not respond.
+    pub(in crate::env) fn list_executors(&mut self, earlier: &Earlier) -> Option<Vec<Executors>> {
+        let now = self.now;
+        let mut listed = self.manager().listed_executors(now)?;
+        for one in self.manager.iter().flat_map(|manager| &manager.executors) {
+            if one.is_alive && !listed.iter().any(|shown| shown.tag == Some(one.tag)) {
+                let driver = one.tag.driver();
+                self.sink
+                    .task_seen(now, &TaskSeen::ExecutorsHidden { driver });
+            }
+        }
+        listed.extend(earlier.missing_from(listed.iter().map(|one| one.id.as_str())));
+        Some(listed)
+    }
+
+    pub(in crate::env) fn list_remains(&mut self) -> Vec<Executors> {
+        let now = self.now;
+        let mut listed = self.manager().listed_executors(now).unwrap_or_default();
+        listed.retain(|one| one.state == ExecutorState::Running);
+        listed
+    }
+
+    pub(in crate::env) fn kill_executors(&mut self, listed: &Executors) {
+        let manager = self.manager();
+        let index = manager
+            .executors
+            .iter()
+            .position(|one| Some(one.tag) == listed.tag);
+        let index = index.filter(|index| !manager.has_lost(manager.executors[*index].worker));
+        if let Some(index) = index.filter(|_| manager.responds()) {
+            manager.executors[index].is_ending = true;
+            self.plan_manager((20, 3_000), ManagerEvent::ExecutorsExit(index));
+        }
+    }
+
+    pub(super) fn executors_exit(&mut self, index: usize) {
+        let executors = &mut self.manager().executors[index];
+        if std::mem::take(&mut executors.is_alive) {
+            let driver = executors.tag.driver();
+            (self.sink).task_seen(self.now, &TaskSeen::ExecutorsEnded { driver });
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The tasks that talk to the cluster manager: launches, checks of drivers, the reaper, and the end of
+//! earlier executors (rules M1, M3, M4, E14).
+
+use super::{Progress, Running, StepResult};
+use crate::env::Env;
+use crate::env::events::{EngineStep, Life};
+use crate::env::executor::Executor;
+use crate::env::hosts::AttemptId;
+use crate::env::manager::Submission;
+use crate::env::outputs::Response;
+use crate::trace::seen::{Sink, TaskSeen};
+use doyen_core::identity::{ClusterId, ContextId, Incarnation};
+use doyen_core::input::{EffectReport, Verdict};
+use doyen_core::jobs::application::{
+    DeathCheck, Launch, LaunchError, ManagerRequest, ManagerResponse, Reaper, Tag,
+};
+use doyen_core::jobs::executors::{Clearance, Earlier, Step};
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::JobError;
+use std::time::Duration;
+
+/// How often the executors of earlier attempts are listed.
+const EXECUTORS_POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Debug)]
+pub(super) enum ApplicationTask {
+    Launch(Launch, PendingLaunch),
+    Check(DeathCheck, PendingCheck),
+    Reaper(Reaper),
+    Clearance(Clearance, Earlier, AfterClearance),
+}
+
+#[derive(Debug)]
+pub(super) struct PendingLaunch {
+    submission: Submission,
+    response: Response,
+}
+
+#[derive(Debug)]
+pub(super) struct PendingCheck {
+    context: ContextId,
+    driver: Incarnation,
+    kills: bool,
+    response: Response,
+}
+
+/// What waits for the end of earlier executors.
+#[derive(Debug)]
+pub(super) enum AfterClearance {
+    Launch(PendingLaunch),
+    Engine(AttemptId),
+    Nothing,
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    pub(super) fn start_reaper(&mut self, life: Life, cluster: ClusterId) {
+        let task = ApplicationTask::Reaper(Reaper::new(cluster));
+        self.start_task(life, Reaper::INTERVAL, Running::Application(task));
+    }
+
+    /// Begins a launch in cluster mode.
+    pub(in crate::env) fn submit_driver(&mut self, submission: Submission, response: Response) {
+        let (life, context) = (submission.by, &submission.context);
+        let key = (context.id.clone(), submission.intent);
+        self.tasks(life).launches.insert(key, None);
+        let tag = Tag::new(
+            &submission.cluster,
+            &context.id,
+            submission.intent,
+            Incarnation(0),
+        );
+        let earlier = Earlier::before(tag, context);
+        let launch = PendingLaunch {
+            submission,
+            response,
+        };
+        let timeout = self.nodes[life.node].config.times().driver_take;
+        match earlier {
+            Some(earlier) => self.clear(life, earlier, timeout, AfterClearance::Launch(launch)),
+            None => self.cleared(life, AfterClearance::Launch(launch), false),
+        }
+    }
+
+    /// In client mode the new driver ends the earlier executors. Returns whether its engine waits.
+    pub(in crate::env) fn clear_for_engine(
+        &mut self,
+        id: AttemptId,
+        context: &ContextRecord,
+    ) -> bool {
+        let attempt = &self.hosts[id];
+        let earlier = attempt.tag.and_then(|tag| Earlier::before(tag, context));
+        let (Some(earlier), Some(node), None) = (earlier, attempt.node, attempt.application) else {
+            return false;
+        };
+        let (life, timeout) = (
+            self.nodes[node].life,
+            self.nodes[node].config.times().context_init,
+        );
+        self.clear(life, earlier, timeout, AfterClearance::Engine(id));
+        true
+    }
+
+    /// A server that is to kill a driver ends its executors, if no attempt follows.
+    pub(in crate::env) fn clear_after_kill(&mut self, life: Life, context: &ContextId) {
+        let cluster = self.nodes[life.node].process.cluster.clone();
+        let Some(cluster) = cluster.filter(|_| self.manager.is_some()) else {
+            return;
+        };
+        let layout = self.layout(cluster.clone());
+        let record =
+            (self.record(&layout.context(context))).or(self.record(&layout.ended(context)));
+        if let Some(earlier) = record.and_then(|record| Earlier::of_ending(&cluster, &record)) {
+            self.clear(life, earlier, Duration::MAX, AfterClearance::Nothing);
+        }
+    }
+
+    /// Asks the manager about a driver that this host knows nothing of. Returns `false` if the same
+    /// question is open already.
+    pub(in crate::env) fn ask_manager(
+        &mut self,
+        life: Life,
+        context: ContextId,
+        (driver, kills): (Incarnation, bool),
+        response: Response,
+    ) -> bool {
+        let is_new = self.tasks(life).checks.insert((driver, kills));
+        if is_new {
+            let check = PendingCheck {
+                context,
+                driver,
+                kills,
+                response,
+            };
+            let task = ApplicationTask::Check(DeathCheck::new(driver, kills), check);
+            self.start_task(life, Duration::ZERO, Running::Application(task));
+        }
+        is_new
+    }
+
+    fn clear(&mut self, life: Life, earlier: Earlier, timeout: Duration, then: AfterClearance) {
+        let deadline = self.now.after(Clearance::limit(timeout));
+        let clearance = Clearance::new(earlier.clone(), deadline, Duration::ZERO);
+        let task = ApplicationTask::Clearance(clearance, earlier, then);
+        self.start_task(life, Duration::ZERO, Running::Application(task));
+    }
+
+    fn cleared(&mut self, life: Life, then: AfterClearance, is_warned: bool) {
+        match then {
+            AfterClearance::Launch(mut launch) => {
+                let submission = &mut launch.submission;
+                submission.is_warned = is_warned;
+                let (cluster, context) =
+                    (submission.cluster.clone(), submission.context.id.clone());
+                let machine = Launch::new(cluster, context, submission.intent);
+                let task = ApplicationTask::Launch(machine, launch);
+                self.start_task(life, Duration::ZERO, Running::Application(task));
+            }
+            AfterClearance::Engine(id) => {
+                self.hosts[id].is_warned = is_warned;
+                self.plan_engine(id, Duration::from_millis(50), EngineStep::Ready);
+            }
+            AfterClearance::Nothing => {}
+        }
+    }
+
+    pub(super) fn resume_application_task(
+        &mut self,
+        life: Life,
+        task: ApplicationTask,
+        result: StepResult,
+    ) {
+        let task = match task {
+            ApplicationTask::Launch(mut machine, launch) => {
+                match self.advance_task(life, &mut machine, result) {
+                    Progress::Waits => {}
+                    Progress::Requests(request) => {
+                        self.request_of_manager(life, request, Some(&launch.submission));
+                    }
+                    Progress::Done(outcome) => return self.launch_ended(life, launch, outcome),
+                }
+                ApplicationTask::Launch(machine, launch)
+            }
+            ApplicationTask::Check(mut machine, check) => {
+                match self.advance_task(life, &mut machine, result) {
+                    Progress::Waits => {}
+                    Progress::Requests(request) => self.request_of_manager(life, request, None),
+                    Progress::Done(proof) => return self.check_ended(life, check, proof.is_some()),
+                }
+                ApplicationTask::Check(machine, check)
+            }
+            ApplicationTask::Reaper(mut machine) => {
+                match self.advance_task(life, &mut machine, result) {
+                    Progress::Waits => {}
+                    Progress::Requests(request) => self.request_of_reaper(life, request),
+                    Progress::Done(_) => {
+                        self.respond_later(life, Reaper::INTERVAL, StepResult::Resumed)
+                    }
+                }
+                ApplicationTask::Reaper(machine)
+            }
+            ApplicationTask::Clearance(mut machine, earlier, then) => {
+                let listed = self.list_executors(&earlier);
+                match machine.next(self.now, listed.as_deref().ok_or("the manager is down")) {
+                    Step::Kill(due) => due.iter().for_each(|one| self.kill_executors(one)),
+                    step => return self.cleared(life, then, step != Step::Start),
+                }
+                self.respond_later(life, EXECUTORS_POLL_INTERVAL, StepResult::Resumed);
+                ApplicationTask::Clearance(machine, earlier, then)
+            }
+        };
+        self.suspend(life, Running::Application(task));
+    }
+
+    fn request_of_reaper(&mut self, life: Life, request: ManagerRequest) {
+        let tag = match &request {
+            ManagerRequest::Kill(application) => Some(application.tag),
+            ManagerRequest::KillRemains(executors) => executors.tag,
+            _ => None,
+        };
+        if let Some(tag) = tag {
+            let (node, driver) = (life.node, tag.driver());
+            (self.sink).task_seen(self.now, &TaskSeen::Reaped { node, driver });
+        }
+        self.request_of_manager(life, request, None);
+    }
+
+    fn request_of_manager(&mut self, life: Life, request: ManagerRequest, of: Option<&Submission>) {
+        let response = match (request, of) {
+            (ManagerRequest::Submit, Some(submission)) => {
+                let driver = Incarnation(self.nodes[life.node].random.identity.next());
+                let (context, intent) = (submission.context.id.clone(), submission.intent);
+                let tag = Tag::new(&submission.cluster, &context, intent, driver);
+                self.tasks(life)
+                    .launches
+                    .insert((context, intent), Some(tag));
+                ManagerResponse::Submitted(tag, self.submit_application(tag, submission))
+            }
+            (ManagerRequest::ListApplications, _) => {
+                ManagerResponse::Applications(self.list_applications())
+            }
+            (ManagerRequest::ListRemains, _) => ManagerResponse::Remains(self.list_remains()),
+            (ManagerRequest::Kill(application), _) => {
+                self.kill_application(&application);
+                ManagerResponse::KillSent
+            }
+            (ManagerRequest::KillRemains(executors), _) => {
+                self.kill_executors(&executors);
+                ManagerResponse::KillSent
+            }
+            (other, _) => unreachable!("the manager does not know {other:?}"),
+        };
+        let takes = self.nodes[life.node].random.launch.micros(2_000, 150_000);
+        self.respond_later(life, takes, StepResult::Manager(response));
+    }
+
+    fn launch_ended(
+        &mut self,
+        life: Life,
+        launch: PendingLaunch,
+        outcome: Result<(), LaunchError>,
+    ) {
+        let (context, intent) = (launch.submission.context.id, launch.submission.intent);
+        self.tasks(life).launches.remove(&(context.clone(), intent));
+        if outcome.is_err() {
+            let seen = TaskSeen::LaunchFailed {
+                context: &context,
+                intent,
+            };
+            self.sink.task_seen(self.now, &seen);
+        }
+        if launch.response == Response::Delivered {
+            let error = outcome
+                .err()
+                .map(|why| JobError::new("doyen.LaunchFailed", format!("{why:?}")));
+            let report = EffectReport::Launched {
+                context,
+                intent,
+                error,
+            };
+            self.report(life, Duration::from_micros(100), report);
+        }
+    }
+
+    fn check_ended(&mut self, life: Life, check: PendingCheck, is_proved: bool) {
+        self.tasks(life).checks.remove(&(check.driver, check.kills));
+        let verdict = if is_proved {
+            Verdict::Dead
+        } else {
+            Verdict::Unknown
+        };
+        self.give_verdict(
+            life.node,
+            check.context,
+            Some(check.driver),
+            verdict,
+            check.response,
+        );
+    }
+}

@@ -1,0 +1,217 @@
+//! Runs core's background tasks beside a process, as the server's own runner does.
+//!
+//! A task lives, pauses and dies with its process, and reaches the store as that does. Tasks run only
+//! in schedules that use a cluster manager or the binary store.
+
+mod applications;
+mod storage;
+
+use super::Env;
+use super::events::{Event, Life};
+use super::executor::Executor;
+use super::outputs::Response;
+use super::store::Call;
+use crate::trace::seen::Sink;
+use applications::ApplicationTask;
+use doyen_core::identity::{ContextId, Incarnation};
+use doyen_core::input::{Input, Ticket};
+use doyen_core::jobs::application::{ManagerResponse, Tag};
+use doyen_core::jobs::retention::StorageResponse;
+use doyen_core::jobs::task::{Reply, Step, Task};
+use doyen_core::records::context::IntentNumber;
+use doyen_core::records::transaction::{CommitOutcome, ReadOutcome};
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+use storage::StorageTask;
+
+pub(crate) use storage::SEARCH_AGAIN_AFTER;
+
+/// The tickets of these tasks begin here, among those that [`super::callbacks::is_of_task`] accepts.
+const FIRST_TICKET: u64 = 3 << 61;
+/// How often a server that knows no cluster yet tries to start its periodic tasks.
+const START_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Whether one of these tasks made the store call with this ticket.
+pub(super) const fn is_of_runner(ticket: Ticket) -> bool {
+    ticket.0 >> 61 == FIRST_TICKET >> 61
+}
+
+/// The tasks of one process.
+#[derive(Debug, Default)]
+pub(crate) struct Tasks {
+    /// By the number of the step that each waits for.
+    waiting: BTreeMap<u64, Box<Running>>,
+    steps: u64,
+    /// The launches under way, each with the submission whose package is served.
+    pub(super) launches: BTreeMap<(ContextId, IntentNumber), Option<Tag>>,
+    /// The drivers that the manager is asked about, and whether with a kill.
+    checks: BTreeSet<(Incarnation, bool)>,
+}
+
+#[derive(Debug)]
+enum Running {
+    Application(ApplicationTask),
+    Storage(StorageTask),
+}
+
+/// What the tasks of a process do next.
+#[derive(Debug)]
+pub(crate) enum TaskEvent {
+    /// The periodic tasks start.
+    Start,
+    /// The step with this number has its result.
+    Resume(u64, StepResult),
+}
+
+/// The result of a step of any task.
+#[derive(Debug)]
+pub(crate) enum StepResult {
+    Resumed,
+    Read(ReadOutcome),
+    Committed(CommitOutcome),
+    Manager(ManagerResponse),
+    Storage(StorageResponse),
+}
+
+/// A kind of response that [`StepResult`] can hold.
+trait SystemResponse: Sized {
+    fn of(result: StepResult) -> Option<Self>;
+}
+
+impl SystemResponse for ManagerResponse {
+    fn of(result: StepResult) -> Option<Self> {
+        match result {
+            StepResult::Manager(response) => Some(response),
+            _ => None,
+        }
+    }
+}
+
+impl SystemResponse for StorageResponse {
+    fn of(result: StepResult) -> Option<Self> {
+        match result {
+            StepResult::Storage(response) => Some(response),
+            _ => None,
+        }
+    }
+}
+
+impl SystemResponse for Infallible {
+    fn of(_: StepResult) -> Option<Self> {
+        None
+    }
+}
+
+/// Where a task stands after a step.
+enum Progress<T: Task> {
+    /// It waits for time or for the store.
+    Waits,
+    Requests(T::Request),
+    Done(T::Outcome),
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    pub(super) fn task_event(&mut self, life: Life, event: TaskEvent) {
+        match event {
+            TaskEvent::Start => self.start_tasks(life),
+            TaskEvent::Resume(number, result) => {
+                if let Some(task) = self.tasks(life).waiting.remove(&number) {
+                    self.resume_task(life, *task, result);
+                }
+            }
+        }
+    }
+
+    /// Takes the response to a store call of a task.
+    pub(super) fn runner_answered(&mut self, life: Life, ticket: Ticket, input: Input) {
+        let result = match input {
+            Input::Read { outcome, .. } => StepResult::Read(outcome),
+            Input::Committed { outcome, .. } => StepResult::Committed(outcome),
+            _ => return,
+        };
+        self.task_event(life, TaskEvent::Resume(ticket.0 - FIRST_TICKET, result));
+    }
+
+    /// Plans the start of a new server's periodic tasks.
+    pub(super) fn plan_tasks(&mut self, life: Life) {
+        if self.manager.is_some() || self.objects.is_some() {
+            let event = Event::Task(life, Box::new(TaskEvent::Start));
+            self.queue.push(self.now.after(START_INTERVAL), event);
+        }
+    }
+
+    fn start_tasks(&mut self, life: Life) {
+        let Some(cluster) = self.nodes[life.node].process.cluster.clone() else {
+            return self.plan_tasks(life);
+        };
+        if self.manager.is_some() {
+            self.start_reaper(life, cluster.clone());
+        }
+        if self.objects.is_some() {
+            let layout = self.layout(cluster);
+            self.start_retention(life, layout);
+        }
+    }
+
+    fn resume_task(&mut self, life: Life, task: Running, result: StepResult) {
+        match task {
+            Running::Application(task) => self.resume_application_task(life, task, result),
+            Running::Storage(task) => self.resume_storage_task(life, task, result),
+        }
+    }
+
+    /// Gives a task its result, and begins its next step if that is a wait or a store call. The caller
+    /// then passes the task to [`Self::suspend`].
+    fn advance_task<T>(&mut self, life: Life, task: &mut T, result: StepResult) -> Progress<T>
+    where
+        T: Task<Response: SystemResponse>,
+    {
+        let reply = match result {
+            StepResult::Read(outcome) => Reply::Read(outcome),
+            StepResult::Committed(outcome) => Reply::Committed(outcome),
+            other => T::Response::of(other).map_or(Reply::Resumed, Reply::Response),
+        };
+        let ticket = self.next_ticket(life);
+        let call = match task.next(self.now, reply) {
+            Step::Wait(wait) => {
+                self.respond_later(life, wait, StepResult::Resumed);
+                return Progress::Waits;
+            }
+            Step::Read(query) => Call::Read(ticket, query),
+            Step::Commit(transaction) => Call::Commit(ticket, transaction),
+            Step::Request(request) => return Progress::Requests(request),
+            Step::Done(outcome) => return Progress::Done(outcome),
+            _ => unreachable!("a step that the simulator does not know"),
+        };
+        self.call_store(life.node, call, Response::Delivered);
+        Progress::Waits
+    }
+
+    fn next_ticket(&mut self, life: Life) -> Ticket {
+        Ticket(FIRST_TICKET + self.tasks(life).steps)
+    }
+
+    /// Plans the result for the task that is suspended next.
+    fn respond_later(&mut self, life: Life, after: Duration, result: StepResult) {
+        let event = TaskEvent::Resume(self.tasks(life).steps, result);
+        (self.queue).push(self.now.after(after), Event::Task(life, Box::new(event)));
+    }
+
+    /// Keeps a task until the step that was just begun has its result.
+    fn suspend(&mut self, life: Life, task: Running) {
+        let tasks = self.tasks(life);
+        tasks.waiting.insert(tasks.steps, Box::new(task));
+        tasks.steps += 1;
+    }
+
+    /// Lets a task begin after a while.
+    fn start_task(&mut self, life: Life, after: Duration, task: Running) {
+        self.respond_later(life, after, StepResult::Resumed);
+        self.suspend(life, task);
+    }
+
+    pub(super) fn tasks(&mut self, life: Life) -> &mut Tasks {
+        &mut self.nodes[life.node].process.tasks
+    }
+}

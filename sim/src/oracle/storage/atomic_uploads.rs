@@ -1,0 +1,207 @@
+//! `atomic_uploads`: an upload or deletion of a binary or data file takes effect once, as its client
+//! was told.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | an acknowledged upload was recorded; a deletion that is refused deleted nothing | nothing |
+//! | no upload is recorded twice, unless it was deleted in between | nothing |
+//! | an upload keeps the earlier versions of its binary | no deletion of that binary before |
+//! | a binary is not deleted while a job uses it that was accepted before the request | nothing |
+//!
+//! Rules W3, W4.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::report::{ensure, or_none};
+use crate::oracle::{Oracle, Violation};
+use crate::schedule::model::Request;
+use crate::trace::describe;
+use crate::trace::seen::{Seen, TaskSeen, Written};
+use doyen_core::jobs::catalog::{ChangeError, Changed};
+use doyen_core::records::data::DataRecord;
+use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion};
+use doyen_core::records::key::Key;
+use doyen_core::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "atomic_uploads";
+
+/// The oracle `atomic_uploads`.
+#[derive(Debug, Default)]
+pub(crate) struct AtomicUploads {
+    requests: BTreeMap<String, ChangeRequest>,
+    /// The versions of each binary.
+    binaries: BTreeMap<Key, Vec<BinaryVersion>>,
+    /// The binaries that were ever deleted. Their records' versions have started over.
+    deleted: BTreeSet<Key>,
+    /// The request that created each data file.
+    files: BTreeMap<Key, String>,
+}
+
+#[derive(Debug)]
+struct ChangeRequest {
+    what: Request,
+    began: Time,
+    has_committed: bool,
+}
+
+impl Oracle for AtomicUploads {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        0
+    }
+
+    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            TaskSeen::ChangeRequested { id, what, .. } => {
+                let request = ChangeRequest {
+                    what: (*what).clone(),
+                    began: at,
+                    has_committed: false,
+                };
+                self.requests.insert((*id).to_owned(), request);
+                Ok(())
+            }
+            TaskSeen::Store(written) if !written.changed.is_empty() => {
+                self.committed(at, written, facts)
+            }
+            TaskSeen::ChangeAnswered { id, outcome } => self.answered(at, id, outcome),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl AtomicUploads {
+    fn committed(
+        &mut self,
+        at: Time,
+        written: &Written<'_>,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let id = written
+            .transaction
+            .id
+            .0
+            .split('/')
+            .next()
+            .unwrap_or_default();
+        let Some(request) = self.requests.get_mut(id) else {
+            return Ok(());
+        };
+        request.has_committed = true;
+        let (what, began) = (request.what.clone(), request.began);
+        for key in written.changed {
+            let value = written.store.get(key).map(|stored| &stored.value);
+            match (&what, value) {
+                (Request::UploadBinary { .. }, Some(value)) => {
+                    let record = value.read::<BinaryRecord>().unwrap_or_default();
+                    self.uploaded(at, key, record)?;
+                }
+                (Request::DeleteBinary { binary }, _) => {
+                    self.binaries.remove(key);
+                    self.deleted.insert(key.clone());
+                    check_unused(at, binary, began, facts)?;
+                }
+                (Request::UploadData { file }, Some(value))
+                    if value.read::<DataRecord>().is_ok() =>
+                {
+                    ensure!(
+                        NAME,
+                        at,
+                        !self.files.values().any(|other| other == id),
+                        "file twice",
+                        "one upload of {file} became two data files"
+                    );
+                    self.files.insert(key.clone(), id.to_owned());
+                }
+                _ => _ = self.files.remove(key),
+            }
+        }
+        Ok(())
+    }
+
+    fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> Result<(), Violation> {
+        let (name, versions) = (record.name, record.versions);
+        let before = self.binaries.remove(key).unwrap_or_default();
+        let is_kept = before
+            .iter()
+            .take(BINARY_VERSIONS_MAX - 1)
+            .eq(versions.iter().skip(1));
+        ensure!(
+            NAME,
+            at,
+            is_kept,
+            "version lost",
+            "an upload of {name} dropped or changed an earlier version"
+        );
+        // Each simulated upload has a size of its own.
+        let size = versions.first().map(|newest| newest.bytes);
+        ensure!(
+            NAME,
+            at,
+            !before.iter().any(|earlier| Some(earlier.bytes) == size),
+            "version twice",
+            "one upload of {name} became two versions"
+        );
+        self.binaries.insert(key.clone(), versions);
+        Ok(())
+    }
+
+    fn answered(
+        &self,
+        at: Time,
+        id: &str,
+        outcome: &Result<Changed, ChangeError>,
+    ) -> Result<(), Violation> {
+        let Some(request) = self.requests.get(id) else {
+            return Ok(());
+        };
+        let is_upload = matches!(
+            request.what,
+            Request::UploadBinary { .. } | Request::UploadData { .. }
+        );
+        let is_true = match outcome {
+            Ok(_) => request.has_committed || !is_upload,
+            Err(ChangeError::NotFound | ChangeError::InUse(_) | ChangeError::Full) => {
+                !request.has_committed
+            }
+            Err(_) => true,
+        };
+        ensure!(
+            NAME,
+            at,
+            is_true,
+            "answer",
+            "a request {} was answered with {outcome:?}, which the store contradicts",
+            describe::request(&request.what)
+        );
+        Ok(())
+    }
+}
+
+fn check_unused(at: Time, binary: &str, requested: Time, facts: &Facts) -> Result<(), Violation> {
+    let mut jobs = facts.records.jobs.values();
+    let user = jobs.find(|job| {
+        let uses = job
+            .value
+            .class_path
+            .iter()
+            .any(|entry| entry.name == binary);
+        uses && job.since < requested && !job.value.state.is_final()
+    });
+    ensure!(
+        NAME,
+        at,
+        user.is_none(),
+        "in use",
+        "binary {binary} was deleted while job {} uses it",
+        or_none(user.map(|job| &job.value.id))
+    );
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! `eventual_deletion`: everything expired goes in the end.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | an object that no record needs is deleted | the faults end |
+//! | jobs, contexts and context operations leave the history after `cleanup-after`, or after a day if they have an idempotency key | the faults end before the first clean-up of the history; the next one is an hour later |
+//! | the log of a job goes after the job | the faults end |
+//!
+//! It checks only runs that use the binary store.
+
+use super::inventory::{Inventory, is_in_history, job_of_log};
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::{Oracle, Violation};
+use crate::schedule::fairness::FIRST_CLEANUP;
+use crate::trace::seen::{Phase, Seen, TaskSeen};
+use doyen_core::identity::hour_of;
+use doyen_core::time::{Stamp, Time};
+use std::time::Duration;
+
+const NAME: &str = "eventual_deletion";
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+/// The history is deleted by whole hours.
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// The oracle `eventual_deletion`.
+#[derive(Debug, Default)]
+pub(crate) struct EventualDeletion {
+    inventory: Inventory,
+    /// The store's time at the last commit.
+    stamp: Stamp,
+    healed: Option<Time>,
+    /// Something that should be gone, as of the last sample.
+    left: Option<String>,
+}
+
+impl Oracle for EventualDeletion {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE | kinds::VIEWS | kinds::PHASE
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Store(written) => {
+                self.stamp = written.stamp;
+                self.inventory.written(written);
+            }
+            Seen::Phase(Phase::Converge) => self.healed = Some(at),
+            Seen::Views { .. }
+                if self.inventory.is_in_use() && facts.phase.0 == Phase::Converge =>
+            {
+                self.left = (self.expired_history(facts))
+                    .or_else(|| self.expired_log(facts))
+                    .or_else(|| self.unneeded_object(facts));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
+        self.inventory.observe(at, seen);
+        Ok(())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.left.is_none()
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        self.left
+            .as_ref()
+            .map(|what| format!("{what} is not deleted"))
+    }
+}
+
+impl EventualDeletion {
+    fn expired_history(&self, facts: &Facts) -> Option<String> {
+        if facts.mixed || self.healed?.since(Time::ZERO) >= FIRST_CLEANUP {
+            return None;
+        }
+        let kept = facts.times.cleanup_after.max(DAY).saturating_add(HOUR);
+        let records = &facts.records;
+        let jobs = (records.done.iter()).map(|(id, one)| ("job", id.as_str(), one.created));
+        let contexts =
+            (records.ended.iter()).map(|(id, one)| ("context", id.as_str(), one.created));
+        let calls =
+            (records.settled.iter()).map(|(id, one)| ("operation", id.as_str(), one.created));
+        let mut all = jobs.chain(contexts).chain(calls);
+        let (what, id, _) = all.find(|(.., created)| created.after(kept) < self.stamp)?;
+        Some(format!("the expired {what} {id}"))
+    }
+
+    fn expired_log(&self, facts: &Facts) -> Option<String> {
+        let is_expired = |job: &&str| {
+            let began = Stamp(hour_of(job).unwrap_or_default() * 3_600_000);
+            began.after(facts.times.cleanup_after + HOUR) < self.stamp && !is_in_history(job, facts)
+        };
+        let mut logs = self.inventory.records.keys().filter_map(job_of_log);
+        let job = logs.find(is_expired).filter(|_| !facts.mixed)?;
+        Some(format!("the log of the deleted job {job}"))
+    }
+
+    /// An object that only a refused job or a log without a job names goes with that record.
+    fn unneeded_object(&self, facts: &Facts) -> Option<String> {
+        let inventory = &self.inventory;
+        let is_named = |object: &&String| {
+            let mut records = inventory.records.iter();
+            records.any(|(key, stored)| {
+                let is_open = key.as_str().contains("/job/") || job_of_log(key).is_some();
+                is_open
+                    && (stored.value.contains(object.as_str()) || stored.written_by.0 == **object)
+            })
+        };
+        let is_awaited = |object: &&String| {
+            facts
+                .records
+                .jobs
+                .keys()
+                .any(|job| object.contains(job.as_str()))
+        };
+        let mut unneeded =
+            (inventory.objects.iter()).filter(|one| inventory.users(one, facts).next().is_none());
+        let object = unneeded.find(|one| !is_named(one) && !is_awaited(one))?;
+        Some(format!("the unreferenced object {object}"))
+    }
+}

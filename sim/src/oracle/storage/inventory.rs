@@ -1,0 +1,100 @@
+//! Which objects exist, and which of them users can still reach through a record.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::records::{Kind, kind};
+use crate::trace::seen::{TaskSeen, Written};
+use doyen_core::identity::{ContextId, JobId};
+use doyen_core::records::key::Key;
+use doyen_core::records::transaction::Stored;
+use doyen_core::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The objects and records of a run. It searches the text of records, and so shares nothing with the
+/// sweep's own knowledge of them.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    pub(super) objects: BTreeSet<String>,
+    /// Kept from the first object on: no record before that names one.
+    pub(super) records: BTreeMap<Key, Stored>,
+    /// When each request chose or stored an object, by object and request.
+    pub(super) chosen: BTreeMap<String, Vec<(String, Time)>>,
+}
+
+/// The job of a log's record.
+pub(super) fn job_of_log(key: &Key) -> Option<&str> {
+    key.name().strip_suffix("-log")
+}
+
+/// Whether the history still has this job or context.
+pub(super) fn is_in_history(id: &str, facts: &Facts) -> bool {
+    let (records, job, context) = (&facts.records, JobId::new(id), ContextId::new(id));
+    records.jobs.contains_key(&job)
+        || records.done.contains_key(&job)
+        || records.contexts.contains_key(&context)
+        || records.ended.contains_key(&context)
+}
+
+/// Whether a user of this record needs the object.
+pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> bool {
+    if let Some(job) = job_of_log(key) {
+        // The simulated driver names the transaction after the segment.
+        return stored.written_by.0 == object && is_in_history(job, facts);
+    }
+    let is_binary = !object.contains('-');
+    let is_used = match kind(key) {
+        Kind::Context | Kind::Other => true,
+        Kind::Job => {
+            let job = facts.records.jobs.get(&JobId::new(key.name()));
+            job.is_some_and(|job| !job.value.state.is_final())
+        }
+        // The history shows a job's configuration and result, and only the name of its binary.
+        Kind::Done => !is_binary,
+        _ => false,
+    };
+    is_used && stored.value.contains(&format!("\"{object}\""))
+}
+
+impl Inventory {
+    pub(super) fn is_in_use(&self) -> bool {
+        !self.chosen.is_empty()
+    }
+
+    pub(super) fn observe(&mut self, at: Time, seen: &TaskSeen<'_>) {
+        match seen {
+            TaskSeen::ObjectStored { name, by } | TaskSeen::ObjectChosen { name, by } => {
+                let uses = self.chosen.entry((*name).to_owned()).or_default();
+                uses.push(((*by).to_owned(), at));
+                if matches!(seen, TaskSeen::ObjectStored { .. }) {
+                    self.objects.insert((*name).to_owned());
+                }
+            }
+            TaskSeen::ObjectDeleted { name, .. } => _ = self.objects.remove(*name),
+            TaskSeen::Store(written) => self.written(written),
+            _ => {}
+        }
+    }
+
+    pub(super) fn written(&mut self, written: &Written<'_>) {
+        for key in written.changed.iter().filter(|_| !self.chosen.is_empty()) {
+            let may_name = matches!(
+                kind(key),
+                Kind::Context | Kind::Job | Kind::Done | Kind::Other
+            );
+            match written.store.get(key).filter(|_| may_name) {
+                Some(stored) => self.records.insert(key.clone(), stored.clone()),
+                None => self.records.remove(key),
+            };
+        }
+    }
+
+    /// The records whose users need this object.
+    pub(super) fn users<'a>(
+        &'a self,
+        object: &'a str,
+        facts: &'a Facts,
+    ) -> impl Iterator<Item = &'a Key> {
+        let users =
+            (self.records.iter()).filter(move |(key, stored)| needs(key, stored, object, facts));
+        users.map(|(key, _)| key)
+    }
+}

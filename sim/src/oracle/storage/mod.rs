@@ -1,0 +1,6 @@
+//! Properties of the binary store, of binaries and data files, and of deletion.
+
+pub(super) mod atomic_uploads;
+pub(super) mod eventual_deletion;
+mod inventory;
+pub(super) mod no_lost_object;

@@ -1,0 +1,205 @@
+//! Adds the features that only some runs have: a cluster manager, containers, the binary store, and
+//! days that pass. A suite's weight for one of them is the percentage of runs that have it.
+
+use super::profile::Profile;
+use super::stream::Stream;
+use super::warm_up::FORMED;
+use crate::schedule::fairness::FIRST_CLEANUP;
+use crate::schedule::model::ManagerFault;
+use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target};
+use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, SETTINGS, SHARES_DATA};
+
+const MANAGER: &str = "manager";
+const CONTAINERS: &str = "containers";
+const STORAGE: &str = "binary-store";
+/// Of the runs with the binary store.
+const DAYS: &str = "days";
+/// The names of the features in a suite's weights.
+pub(super) const FEATURES: [&str; 4] = [MANAGER, CONTAINERS, STORAGE, DAYS];
+
+const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
+
+/// `loses_soon`: a driver without proof of death is declared lost soon. Otherwise runs with a manager
+/// or containers are long, and so rare.
+pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool) {
+    let seed = schedule.seed;
+    let has = |feature: &str, percent: u32| {
+        let default = if profile.swarm { percent } else { 0 };
+        let percent = profile.weights.get(feature).copied().unwrap_or(default);
+        Stream::of(seed, feature).percent(u64::from(percent))
+    };
+    if has(MANAGER, if loses_soon { 40 } else { 4 }) {
+        add_manager(schedule, &mut Stream::of(seed, "manager faults"));
+    }
+    if has(CONTAINERS, if loses_soon { 25 } else { 4 }) {
+        add_containers(schedule, &mut Stream::of(seed, "machines"));
+    }
+    if has(STORAGE, 12) {
+        add_storage(schedule, &mut Stream::of(seed, "uploads"));
+        let is_free = profile.weights.get("stamp-step") != Some(&0)
+            && !profile.settings.contains_key("cleanup-after");
+        if is_free && schedule.phases.heal.duration() < FIRST_CLEANUP && has(DAYS, 12) {
+            add_days(schedule, &mut Stream::of(seed, "jump"));
+        }
+    }
+    schedule.workload.sort_by_key(|ask| ask.at);
+    schedule.faults.sort_by_key(|fault| fault.at);
+}
+
+/// The name under which a request creates a context. Options are drawn by it, so that a request that is
+/// repeated under its key stays the same.
+fn creates(ask: &Ask) -> Option<&str> {
+    match &ask.what {
+        Request::CreateContext { context: name }
+        | Request::Submit {
+            job: name,
+            adhoc: true,
+            ..
+        } => Some(name),
+        _ => None,
+    }
+}
+
+/// A time shortly before or after `near`, while faults may begin.
+fn around(near: At, spread: At, heal: At, stream: &mut Stream) -> At {
+    let (min, max) = (near.0.saturating_sub(spread.0), near.0 + spread.0);
+    stream
+        .time(At(min), At(max))
+        .min(At(heal.0.saturating_sub(1_000)))
+}
+
+fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
+    let (seed, heal) = (schedule.seed, schedule.phases.heal);
+    let mut launches: Vec<At> = schedule.faults.iter().map(|fault| fault.at).collect();
+    for ask in &mut schedule.workload {
+        let Some(name) = creates(ask) else { continue };
+        let is_cluster_mode = Stream::of(seed, &format!("mode {name}")).percent(75);
+        let settings = ask
+            .rest
+            .entry(SETTINGS)
+            .or_insert(toml::Table::new().into());
+        if let Some(settings) = settings.as_table_mut() {
+            settings.insert("spark.master".to_owned(), "spark://master".into());
+            if is_cluster_mode {
+                settings.insert("spark.submit.deployMode".to_owned(), "cluster".into());
+            }
+        }
+        launches.push(ask.at);
+    }
+    for _ in 0..stream.between(0, 3) {
+        let near = stream.pick(&launches).copied().unwrap_or(FORMED);
+        let at = around(near, At::from_secs(2), heal, stream);
+        let until = At(at.0 + stream.span(At::from_secs(1), At::from_secs(30)).0).min(heal);
+        let how = stream.pick(&ManagerFault::ALL).copied();
+        let fault = how.map(|how| Fault::new(at, FaultKind::Manager { how }).until(until));
+        schedule.faults.extend(fault);
+    }
+    // Restarts need the death of a driver.
+    let contexts = schedule.workload.iter().filter_map(|ask| match &ask.what {
+        Request::CreateContext { context } => Some(context.clone()),
+        _ => None,
+    });
+    let contexts: Vec<String> = contexts.collect();
+    if let Some(context) = stream.pick(&contexts).filter(|_| stream.percent(50)) {
+        let at = stream.time(FORMED, At(heal.0 - 1_000));
+        let target = Target::DriverOf(context.clone());
+        schedule
+            .faults
+            .push(Fault::new(at, FaultKind::Crash { target }));
+    }
+}
+
+fn add_containers(schedule: &mut Schedule, stream: &mut Stream) {
+    let (shares_data, is_main) = (stream.percent(70), stream.percent(40));
+    for server in &mut schedule.servers {
+        let machine = if stream.percent(80) { "m1" } else { "m2" };
+        server.rest.insert(MACHINE.to_owned(), machine.into());
+        for (option, is_set) in [(SHARES_DATA, shares_data), (MAIN_PROCESS, is_main)] {
+            if is_set {
+                server.rest.insert(option.to_owned(), true.into());
+            }
+        }
+    }
+}
+
+/// Uploads come early, so that their objects are old when jobs use them. Other changes come in bursts
+/// around those uses and around faults.
+fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
+    let (seed, heal) = (schedule.seed, schedule.phases.heal);
+    let mut uses: Vec<(At, &str)> = Vec::new();
+    for ask in &mut schedule.workload {
+        let (Request::Submit { job: name, .. } | Request::CreateContext { context: name }) =
+            &ask.what
+        else {
+            continue;
+        };
+        let mut stream = Stream::of(seed, &format!("binary {name}"));
+        if let Some(binary) = stream.pick(&BINARIES).filter(|_| stream.percent(80)) {
+            ask.rest.insert(BINARY.to_owned(), (*binary).into());
+            uses.push((ask.at, binary));
+        }
+    }
+    uses.extend(schedule.faults.iter().map(|fault| (fault.at, BINARIES[0])));
+    let servers: Vec<Target> = (schedule.servers.iter())
+        .map(|one| Target::Named(one.name.clone()))
+        .collect();
+    let mut ask = |at: At, what: Request, stream: &mut Stream| {
+        let of = stream.pick(&servers).cloned().unwrap_or(Target::FirstSeed);
+        schedule.workload.push(Ask::new(at, of, what));
+    };
+    for (content, binary) in (1..).zip(BINARIES) {
+        let binary = binary.to_owned();
+        let at = stream.time(At::from_millis(500), FORMED);
+        ask(at, Request::UploadBinary { binary, content }, stream);
+    }
+    for _ in 0..stream.between(2, 8) {
+        let (near, binary) = stream.pick(&uses).copied().unwrap_or((FORMED, BINARIES[0]));
+        let mut at = around(At(near.0 + 300_000), At::from_millis(300), heal, stream);
+        let is_data = stream.percent(30);
+        for _ in 0..stream.between(1, 4) {
+            ask(at, change(binary, is_data, stream), stream);
+            let gap = if stream.percent(60) {
+                At::from_millis(2)
+            } else {
+                At::from_secs(5)
+            };
+            at = At(at.0 + stream.time(At(0), gap).0).min(heal);
+        }
+    }
+    if stream.percent(40) {
+        let (near, _) = stream.pick(&uses).copied().unwrap_or((FORMED, BINARIES[0]));
+        let at = around(near, At::from_secs(1), heal, stream);
+        let kind = FaultKind::AnswersLost {
+            targets: Vec::new(),
+            permille: 400,
+        };
+        schedule
+            .faults
+            .push(Fault::new(at, kind).until(At(at.0 + 5_000_000).min(heal)));
+    }
+}
+
+fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
+    let (binary, file) = (binary.to_owned(), "f1".to_owned());
+    match (is_data, stream.percent(55)) {
+        (true, true) => Request::UploadData { file },
+        (true, false) => Request::DeleteData { file },
+        (false, true) => {
+            let content = stream.between_u32(1, 4);
+            Request::UploadBinary { binary, content }
+        }
+        (false, false) => Request::DeleteBinary { binary },
+    }
+}
+
+/// The store's clock jumps beyond the day for which idempotency keys are kept.
+fn add_days(schedule: &mut Schedule, stream: &mut Stream) {
+    let heal = schedule.phases.heal;
+    let millis = i64::from(stream.between_u32(26, 32)) * 3_600_000;
+    let at = stream.time(At(heal.0 / 2), At(heal.0 - 1_000));
+    schedule
+        .faults
+        .push(Fault::new(at, FaultKind::StampStep { millis }));
+    let kept = Setting::Time(At::from_secs(3_600));
+    schedule.settings.insert("cleanup-after".to_owned(), kept);
+}
