@@ -384,6 +384,8 @@ mod catalogue {
         UploadsAgain "uploads-again" ["atomic_uploads"],
         /// A data file with an unknown outcome is recorded a second time (W4).
         AddsDataFileAgain "adds-data-file-again" ["atomic_uploads"],
+        /// A data file with an unknown outcome is recorded again after somebody deleted it (W4).
+        RecordsDeletedFile "records-deleted-file" ["no_lost_object"],
         /// A change of a binary or data file with an unknown outcome counts as made (W4).
         UnknownIsChanged "unknown-is-changed" ["atomic_uploads", "no_lost_object"],
         /// A binary is deleted while a job uses it.

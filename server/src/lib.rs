@@ -32,4 +32,5 @@ pub mod run;
 #[cfg(feature = "server")]
 mod spark_settings;
 pub mod store;
+mod task_runner;
 mod tls;

@@ -95,6 +95,18 @@ impl DataIndex {
         (self.record.files < DATA_FILES_MAX).then(|| self.now.max(after_last))
     }
 
+    /// Whether a file that was added on top of `earlier` may have been deleted since. Each change raises
+    /// the version by one, and only an upload raises the count too.
+    pub(crate) fn may_have_deleted(&self, earlier: &Self) -> bool {
+        let balance = |index: &Self| {
+            let changes = index
+                .version
+                .map_or(0, |version| i128::from(version.0).saturating_add(1));
+            changes.saturating_sub(i128::from(index.record.files))
+        };
+        Some(self.record.last_upload) >= earlier.next_upload() && balance(self) != balance(earlier)
+    }
+
     /// Adds the creation of a file that was uploaded at [`Self::next_upload`].
     #[must_use]
     pub fn add(mut self, transaction: Transaction, key: Key, file: &DataRecord) -> Transaction {

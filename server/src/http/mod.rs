@@ -11,6 +11,7 @@ mod binaries;
 mod body;
 mod cache;
 pub(crate) mod callbacks;
+mod catalog;
 pub(crate) mod client;
 mod cluster;
 mod configured_contexts;

@@ -70,14 +70,15 @@ impl App {
 
     /// One read; its barrier begins now.
     pub(crate) async fn read(&self, query: Query) -> Result<Arc<Snapshot>, Failure> {
+        self.try_read(query).await.map_err(Failure::StoreAway)
+    }
+
+    /// The same, with the reason of a failure.
+    pub(super) async fn try_read(&self, query: Query) -> Result<Arc<Snapshot>, String> {
         let deadline = self.settings.read_deadline;
         match tokio::time::timeout(deadline, self.rounds.read(query)).await {
-            Ok(Ok(snapshot)) => Ok(snapshot),
-            Ok(Err(reason)) => Err(Failure::StoreAway(reason.to_string())),
-            Err(_) => Err(Failure::StoreAway(format!(
-                "no response within {} ms",
-                deadline.as_millis()
-            ))),
+            Ok(found) => found.map_err(|reason| reason.to_string()),
+            Err(_) => Err(format!("no response within {} ms", deadline.as_millis())),
         }
     }
 

@@ -2,17 +2,16 @@
 //! into the binary store under its hash, then recorded.
 
 use super::App;
-use super::binaries;
 use super::body::Bounded;
+use super::catalog::change;
 use super::reply::{self, Failure, Outcome};
 use super::request::Asked;
 use crate::binaries::checked::hex;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
-use doyen_core::records::job::{
-    BINARY_VERSIONS_MAX, BinaryRecord, BinaryType, BinaryVersion, JobError,
-};
+use doyen_core::jobs::catalog::Edit;
+use doyen_core::records::job::{BinaryType, BinaryVersion, JobError};
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::StreamExt;
@@ -67,19 +66,14 @@ pub(crate) async fn post(app: &App, name: &str, asked: &Asked, body: Body) -> Ou
     };
     let until = Instant::now() + app.settings.gateway_hold;
     store(app, &version.hash, spooled, until).await?;
-    let key = app.layout()?.binary(name);
     // A large object may have taken longer than that.
     let left = until.saturating_duration_since(Instant::now());
     let left = left.max(app.settings.short_timeout);
-    binaries::update(app, &key, left, |old, now| {
-        with_version(old, name, &version, now)
+    let edit = Edit::upload_binary(name.to_owned(), version);
+    Ok(match change(app, edit, left).await? {
+        Ok(_) => reply::success(StatusCode::CREATED, None),
+        Err(failed) => storage_failure(&failed.reason()),
     })
-    .await
-    .map_err(|failure| match failure {
-        Failure::StoreAway(reason) => storage_failure(&reason).into(),
-        Failure::Answer(_) => failure,
-    })?;
-    Ok(reply::success(StatusCode::CREATED, None))
 }
 
 /// The type that the content type names, and whether it is a ZIP archive; else the content type as
@@ -190,26 +184,6 @@ fn is_transient(error: &std::io::Error) -> bool {
             | Kind::Interrupted
             | Kind::UnexpectedEof
     )
-}
-
-/// The record with this version as its newest, never older than the one before.
-fn with_version(
-    old: Option<BinaryRecord>,
-    name: &str,
-    version: &BinaryVersion,
-    now: Stamp,
-) -> BinaryRecord {
-    let mut record = old.unwrap_or_else(|| BinaryRecord {
-        name: name.to_owned(),
-        ..BinaryRecord::default()
-    });
-    let before = record.versions.first().map_or(Stamp(0), |v| v.uploaded);
-    let uploaded = now.max(Stamp(before.0.saturating_add(1)));
-    let mut version = version.clone();
-    version.uploaded = uploaded;
-    record.versions.insert(0, version);
-    record.versions.truncate(BINARY_VERSIONS_MAX);
-    record
 }
 
 fn wrong_format() -> axum::response::Response {

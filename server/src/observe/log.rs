@@ -6,18 +6,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use doyen_core::records::Rest;
 use doyen_core::records::context::IntentNumber;
-use doyen_core::records::key::{Key, Layout};
+use doyen_core::records::reports::Segment;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The size of a full segment.
 pub(crate) const SEGMENT_BYTES: usize = 256 * 1024;
-
-const OBJECT_PREFIX: &str = "log-";
-
-/// The record of the log of a job or context.
-pub(crate) fn log_key(layout: &Layout, owner: &str) -> Key {
-    super::key(layout, owner, "log")
-}
 
 /// What is kept of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,28 +39,6 @@ impl LogRecord {
     pub(crate) fn end(&self) -> u64 {
         self.tail_start.saturating_add(self.tail.len() as u64)
     }
-}
-
-/// A part of a log that is an object of the binary store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Segment {
-    pub(crate) attempt: IntentNumber,
-    pub(crate) start: u64,
-    pub(crate) end: u64,
-}
-
-impl Segment {
-    /// The name determines the content, since objects are never replaced.
-    pub(crate) fn object(&self, owner: &str) -> String {
-        let (attempt, start, end) = (self.attempt.0, self.start, self.end);
-        format!("{OBJECT_PREFIX}{owner}_{attempt}_{start}_{end}")
-    }
-}
-
-/// The job or context of an object, if that is a segment.
-pub(super) fn owner_of(object: &str) -> Option<&str> {
-    let (owner, _) = object.strip_prefix(OBJECT_PREFIX)?.split_once('_')?;
-    doyen_core::identity::hour_of(owner).map(|_| owner)
 }
 
 /// A line that Doyen adds to a log.

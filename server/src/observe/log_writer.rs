@@ -3,11 +3,12 @@
 //! New output is first stored in the record itself. When that is too much, the last segment is
 //! replaced by a longer one, until it is full. So a log that grows slowly leaves few objects.
 
-use super::log::{LogRecord, SEGMENT_BYTES, Segment, log_key, note};
+use super::log::{LogRecord, SEGMENT_BYTES, note};
 use super::{SharedStores, StoreResult};
 use bytes::Bytes;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::key::Key;
+use doyen_core::records::reports::Segment;
 use doyen_core::records::transaction::Version;
 use futures_util::{StreamExt, stream};
 use std::time::Duration;
@@ -101,7 +102,7 @@ impl LogWriter {
     }
 
     fn key(&self) -> Key {
-        log_key(&self.stores.layout, &self.owner)
+        self.stores.layout.log(&self.owner)
     }
 
     async fn read_record(&mut self) -> StoreResult<()> {
@@ -163,11 +164,11 @@ impl LogWriter {
 
     /// Stores the first `length` bytes of `open` as the last segment.
     async fn store_open(&mut self, length: usize) -> StoreResult<()> {
-        let segment = Segment {
-            attempt: self.attempt,
-            start: self.open_start,
-            end: self.open_start + length as u64,
-        };
+        let segment = Segment::new(
+            self.attempt,
+            self.open_start,
+            self.open_start + length as u64,
+        );
         let content = stream::iter([Ok(Bytes::copy_from_slice(&self.open[..length]))]);
         let name = segment.object(&self.owner);
         let put = self.stores.binaries.put(&name, content.boxed());

@@ -20,7 +20,7 @@ pub(crate) mod status;
 mod tests;
 
 use doyen_core::records::content::Record;
-use doyen_core::records::key::{Key, Layout, escape};
+use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId, Version,
 };
@@ -74,8 +74,7 @@ impl SharedStores {
         read: Option<Version>,
         record: Option<&T>,
     ) -> StoreResult<Option<Version>> {
-        let id = TransactionId(format!("observe/{}", uuid::Uuid::new_v4()));
-        let (empty, key) = (Transaction::new(id), key.clone());
+        let (empty, key) = (Transaction::new(transaction_id()), key.clone());
         let (transaction, version) = match (read, record.map(encode)) {
             (None, None) => return Ok(None),
             (None, Some(content)) => (empty.create(key, content), Some(Version(0))),
@@ -91,14 +90,6 @@ impl SharedStores {
     }
 }
 
-/// Records are spread over 256 folders by the random end of their owner's id. Within a folder they
-/// sort by age, which lets the cleanup stop at the first young one.
-fn folder(layout: &Layout, shard: &str) -> Key {
-    layout.root().child("observe").child(shard)
-}
-
-fn key(layout: &Layout, owner: &str, kind: &str) -> Key {
-    let owner = escape(owner);
-    let shard = &owner[owner.len().saturating_sub(2)..];
-    folder(layout, shard).child(&format!("{owner}-{kind}"))
+fn transaction_id() -> TransactionId {
+    TransactionId(format!("observe/{}", uuid::Uuid::new_v4()))
 }

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
 
 pub(crate) fn progress_key(layout: &Layout, context: &ContextId) -> Key {
-    super::key(layout, context.as_str(), "progress")
+    layout.report(context.as_str(), "progress")
 }
 
 pub(crate) fn objects_key(layout: &Layout, context: &ContextId) -> Key {
-    super::key(layout, context.as_str(), "objects")
+    layout.report(context.as_str(), "objects")
 }
 
 /// The progress of a context's running jobs; absent while none has used Spark.

@@ -1,7 +1,7 @@
 //! Logs are written, continued and cleaned up, on the in-memory stores.
 
-use super::cleanup::{clean_shard, unnamed_segments};
-use super::log::{LogRecord, SEGMENT_BYTES, log_key};
+use super::cleanup::clean_shard;
+use super::log::{LogRecord, SEGMENT_BYTES};
 use super::log_writer::LogWriter;
 use super::*;
 use doyen_core::identity::{ClusterId, JobId};
@@ -33,7 +33,7 @@ async fn ship(writer: &mut LogWriter, output: &[u8], close: bool) -> StoreResult
 }
 
 async fn stored(stores: &SharedStores) -> (LogRecord, Vec<u8>) {
-    let key = log_key(&stores.layout, JOB);
+    let key = stores.layout.log(JOB);
     let log = stores.read::<LogRecord>(&key).await.unwrap().unwrap().value;
     let mut bytes = Vec::new();
     for segment in &log.segments {
@@ -110,18 +110,11 @@ async fn a_log_is_deleted_after_its_job_and_not_before() {
     let version = stores.write(&job, None, Some(&0)).await.unwrap();
     assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(0));
 
-    let mut objects = stores.binaries.list().await.unwrap();
-    assert_eq!(objects.len(), 2);
-    let left_over = format!("log-{JOB}_1_0_5");
-    objects.extend([left_over.clone(), "log-of_a_user".into()]);
-    assert_eq!(
-        unnamed_segments(&stores, &objects).await,
-        Ok(vec![left_over])
-    );
+    assert_eq!(stores.binaries.list().await.unwrap().len(), 2);
 
     stores.write::<u8>(&job, version, None).await.unwrap();
     assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(1));
     assert!(stores.binaries.list().await.unwrap().is_empty());
-    let key = log_key(&stores.layout, JOB);
+    let key = stores.layout.log(JOB);
     assert_eq!(stores.read::<LogRecord>(&key).await, Ok(None));
 }

@@ -2,7 +2,7 @@
 
 use super::Failure;
 use super::server::Site;
-use super::sweep::office;
+use super::sweep::layout_if_holder;
 use crate::http::observe::Observer;
 use crate::observe::SharedStores;
 use crate::observe::cleanup::clean_shard;
@@ -36,7 +36,7 @@ fn clean_up(site: &Site<'_>) -> impl Future<Output = ()> + use<> {
         loop {
             sleep(SHARD_INTERVAL).await;
             shard = shard.wrapping_add(1);
-            let Some(layout) = office(&handle) else {
+            let Some(layout) = layout_if_holder(&handle) else {
                 continue;
             };
             let stores = SharedStores::new(layout, &metadata, &binaries);

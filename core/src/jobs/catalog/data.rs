@@ -14,10 +14,10 @@ pub(super) struct Addition {
     /// With the prefix as its name.
     file: DataRecord,
     instant: fn(Stamp) -> String,
-    /// Where its last try wrote.
-    last: Option<Key>,
-    /// Where the tries with an unknown outcome wrote.
-    in_doubt: Vec<Key>,
+    /// Where its last try wrote, and the index that it was based on.
+    last: Option<(Key, DataIndex)>,
+    /// The same of the tries with an unknown outcome.
+    in_doubt: Vec<(Key, DataIndex)>,
 }
 
 impl Addition {
@@ -40,7 +40,8 @@ fn named(name: String) -> Changed {
 
 impl Decide for Addition {
     fn query(&self, layout: &Layout) -> Query {
-        Query::keys(self.in_doubt.iter().cloned().chain([layout.data_index()]))
+        let keys = self.in_doubt.iter().map(|(key, _)| key.clone());
+        Query::keys(keys.chain([layout.data_index()]))
     }
 
     fn decide(
@@ -50,7 +51,7 @@ impl Decide for Addition {
         mut transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
         let index = DataIndex::read(layout, found)?;
-        for key in &self.in_doubt {
+        for (key, _) in &self.in_doubt {
             let Some(stored) = found.records.get(key) else {
                 // A read is no snapshot: it may show the index after a try, and not that try's file.
                 transaction = transaction.check_absent(key.clone());
@@ -61,13 +62,21 @@ impl Decide for Addition {
                 return Ok(Decision::Done(named(file.name)));
             }
         }
+        // The object of a deleted file is gone, so it must not be recorded again.
+        let may_be_deleted = (self.in_doubt.iter()).any(|(_, then)| index.may_have_deleted(then));
+        planted!(RecordsDeletedFile => let may_be_deleted = false);
+        if may_be_deleted {
+            return Err(ChangeError::Uncommitted(
+                "data files were deleted meanwhile".to_owned(),
+            ));
+        }
         let time = (self.instant)(index.next_upload().ok_or(ChangeError::Full)?).replace(':', "_");
         let mut file = self.file.clone();
         file.name = format!("{}-{time}.dat", file.name);
         let key = layout.data_file(&file.name).ok_or_else(|| {
             ChangeError::Unreadable(format!("its clock shows {time}, which is out of range"))
         })?;
-        self.last = Some(key.clone());
+        self.last = Some((key.clone(), index.clone()));
         Ok(Decision::Commit(
             index.add(transaction, key, &file),
             named(file.name),

@@ -3,7 +3,7 @@
 use super::manager::{Application, Manager, Target};
 use super::managers;
 use crate::engine::held;
-use doyen_core::jobs::executors::Executors;
+use doyen_core::jobs::application::{ManagerRequest, ManagerResponse, Reaper};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,6 +19,7 @@ type Listing = Result<Vec<Application>, String>;
 /// One Spark cluster.
 pub(super) struct Cluster {
     pub(super) manager: Arc<dyn Manager>,
+    pub(super) reaper: tokio::sync::Mutex<Option<Reaper>>,
     listed: tokio::sync::Mutex<Option<(Instant, Listing)>>,
     used: Mutex<Instant>,
 }
@@ -33,6 +34,7 @@ impl Clusters {
         let manager = managers::of(target)?;
         let cluster = Arc::new(Cluster {
             manager: Arc::clone(&manager),
+            reaper: tokio::sync::Mutex::default(),
             listed: tokio::sync::Mutex::default(),
             used: Mutex::new(Instant::now()),
         });
@@ -76,13 +78,29 @@ impl Cluster {
         }
     }
 
-    /// Kills it; a failure is logged, and the next round of the reaper tries again.
-    pub(super) async fn kill(&self, application: &Application, why: &str) {
-        self.log_kill(&application.id, self.manager.kill(application).await, why);
-    }
-
-    pub(super) async fn kill_remains(&self, remains: &Executors, why: &str) {
-        self.log_kill(&remains.id, self.manager.kill_executors(remains).await, why);
+    /// Lists or kills for a task. A kill that fails is logged, and a later round tries again.
+    pub(super) async fn perform(
+        &self,
+        request: ManagerRequest,
+        why_killed: &str,
+    ) -> ManagerResponse {
+        let (outcome, id) = match request {
+            ManagerRequest::ListApplications => {
+                return ManagerResponse::Applications(self.applications().await.ok());
+            }
+            ManagerRequest::ListRemains => {
+                return ManagerResponse::Remains(self.manager.remains().await.unwrap_or_default());
+            }
+            ManagerRequest::Kill(application) => {
+                (self.manager.kill(&application).await, application.id)
+            }
+            ManagerRequest::KillRemains(remains) => {
+                (self.manager.kill_executors(&remains).await, remains.id)
+            }
+            other => unreachable!("only a launch can carry out {other:?}"),
+        };
+        self.log_kill(&id, outcome, why_killed);
+        ManagerResponse::KillSent
     }
 
     fn log_kill(&self, id: &str, outcome: Result<(), String>, why: &str) {

@@ -7,7 +7,6 @@
 use super::manager::{Manager, Tag, Target};
 use super::managers;
 use doyen_core::jobs::executors::{Clearance, Earlier, Step};
-use doyen_core::records::context::ContextRecord;
 use doyen_core::time::Time;
 use futures_util::{StreamExt, stream};
 use std::time::Duration;
@@ -24,12 +23,6 @@ pub(crate) struct Succession {
     pub(crate) tag: Tag,
     /// `context-init-timeout`.
     pub(crate) start_timeout: Duration,
-}
-
-/// The attempts before the one with this tag; `None` for a context's first attempt.
-pub(crate) fn earlier_than(tag: Tag, context: &ContextRecord) -> Option<Earlier> {
-    let restarts = context.restarts();
-    (restarts.total > 0).then(|| Earlier::new(tag, restarts.application_id))
 }
 
 /// Returns a warning if executors may still run. A local master is asked nothing.

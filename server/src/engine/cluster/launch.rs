@@ -1,11 +1,11 @@
-//! One launch in cluster mode, from its submission until a driver owns the context or the launch
-//! is abandoned (rule M1).
+//! One launch in cluster mode: prepares its submissions, and makes them when core's [`LaunchTask`]
+//! says so (rules M1, M5).
 
 use super::clusters::Cluster;
-use super::executors::{earlier_than, end_executors};
+use super::executors::end_executors;
 use super::jar_dir::SharedJars;
 use super::launcher::ClusterMode;
-use super::manager::{Application, State, Submission, SubmitError, Tag, Target};
+use super::manager::{Application, Manager, State, Submission, SubmitError, Tag, Target};
 use super::package::{Content, LaunchSecret, PROGRAMS, Package, SECRET, checksums};
 use super::reach::Needs;
 use super::staging::{HOST_JAR, Offer, Staged, Staging, program_checksums};
@@ -16,24 +16,20 @@ use crate::engine::held;
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;
 use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};
+use crate::task_runner::run_task;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
-use doyen_core::jobs::application::Standing;
+use doyen_core::jobs::application::{
+    Launch as LaunchTask, LaunchError, ManagerRequest, ManagerResponse,
+};
+use doyen_core::jobs::executors::Earlier;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::records::job::JobError;
-use doyen_core::records::key::Layout;
-use doyen_core::records::transaction::Query;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
-
-const POLL_EVERY: Duration = Duration::from_secs(1);
-/// A submission that the manager has not listed for so long is replaced by a new one.
-const SUBMIT_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// What Spark allows beyond the heap in the pods of a Python application. Ours is a jar to it.
 const PYTHON_OVERHEAD: (&str, &str) = ("spark.kubernetes.memoryOverheadFactor", "0.4");
@@ -61,12 +57,61 @@ struct Prepared {
     jar_dir: Option<PathBuf>,
 }
 
-/// Why a submission is no longer followed.
-enum Followed {
-    /// A driver owns the context, or none is wanted any more.
-    Over,
-    /// The manager does not know it.
-    Missing,
+/// Carries out the requests of a prepared launch.
+struct Submitter<'a> {
+    launch: &'a Launch,
+    prepared: Prepared,
+    staging: &'a Staging,
+    cluster: Arc<Cluster>,
+    /// With this context's own settings.
+    manager: Arc<dyn Manager>,
+    /// The last submission, whose package is served.
+    offer: Mutex<Option<(Tag, Offer)>>,
+}
+
+impl Submitter<'_> {
+    async fn perform(&self, request: ManagerRequest) -> ManagerResponse {
+        match request {
+            ManagerRequest::Submit => self.submit().await,
+            ManagerRequest::ListApplications => self.list().await,
+            other => unreachable!("a launch does not ask for {other:?}"),
+        }
+    }
+
+    async fn submit(&self) -> ManagerResponse {
+        *held(&self.offer) = None;
+        let (offer, submission) = match self.launch.offer(self.staging, &self.prepared) {
+            Ok(offered) => offered,
+            Err(error) => return ManagerResponse::CannotStart(error.to_string()),
+        };
+        *held(&self.offer) = Some((submission.tag, offer));
+        let outcome = self.manager.submit(&submission).await;
+        if let Err(SubmitError::Unknown(why)) = &outcome {
+            self.launch.waits_for(format!("the cluster manager: {why}"));
+        }
+        ManagerResponse::Submitted(submission.tag, outcome)
+    }
+
+    /// Also notes what the launch waits for.
+    async fn list(&self) -> ManagerResponse {
+        let listed = self.cluster.applications().await;
+        if let Some((tag, offer)) = &*held(&self.offer) {
+            if let Some(why) = offer.failure() {
+                return ManagerResponse::CannotStart(why);
+            }
+            let own = (listed.as_deref()).map(|all| Application::deciding(all, tag.driver()));
+            match own.map(|own| own.filter(|own| !own.state.has_ended())) {
+                Err(why) => self.launch.waits_for(format!("the cluster manager: {why}")),
+                Ok(Some(Application { id, detail, .. })) if offer.was_fetched() => {
+                    self.launch
+                        .waits_for(format!("the driver of {id} ({detail}) to reach the store"));
+                }
+                Ok(Some(application)) => self.launch.waits_for(describe(application)),
+                Ok(None) => {}
+            }
+        }
+        ManagerResponse::Applications(listed.ok())
+    }
 }
 
 impl Launch {
@@ -142,25 +187,27 @@ impl Launch {
         let open = || Staging::open(host, own.staging_port, own.programs_dir.clone());
         let staging = self.mode.staging.get_or_try_init(open).await?;
         self.waits_for("the cluster manager to accept the driver".to_owned());
-        loop {
-            let (offer, submission) = self.offer(staging, &prepared).map_err(|e| e.to_string())?;
-            if self.is_over(&prepared.cluster, submission.tag).await {
-                return Ok(());
+        let mut task = LaunchTask::new(prepared.cluster.clone(), self.context.clone(), self.intent);
+        let submitter = Submitter {
+            launch: self,
+            prepared,
+            staging,
+            cluster,
+            manager,
+            offer: Mutex::default(),
+        };
+        match run_task(&mut task, &setup.metadata, |request| {
+            submitter.perform(request)
+        })
+        .await
+        {
+            Ok(()) => Ok(()),
+            Err(LaunchError::Ended(application)) => {
+                let how = submitter.cluster.manager.diagnostics(&application).await;
+                Err(format!("its application {} ended: {how}", application.id))
             }
-            match manager.submit(&submission).await {
-                Ok(()) => {}
-                Err(SubmitError::Refused(why)) => return Err(why),
-                Err(SubmitError::Unknown(why)) => {
-                    self.waits_for(format!("the cluster manager: {why}"));
-                }
-            }
-            match self
-                .follow(&prepared.cluster, &cluster, submission.tag, &offer)
-                .await?
-            {
-                Followed::Over => return Ok(()),
-                Followed::Missing => {}
-            }
+            Err(LaunchError::Refused(why)) => Err(why),
+            Err(other) => Err(format!("{other:?}")),
         }
     }
 
@@ -168,7 +215,7 @@ impl Launch {
     async fn end_earlier_executors(&self, id: &ClusterId, target: &Target) -> Option<String> {
         // No driver is drawn yet; the intent alone orders attempts.
         let tag = Tag::new(id, &self.context, self.intent, Incarnation(0));
-        let earlier = earlier_than(tag, &self.record)?;
+        let earlier = Earlier::before(tag, &self.record)?;
         self.waits_for("the executors of its previous attempt to end".to_owned());
         let timeout = self.mode.setup.settings.core.times().driver_take;
         let warning = end_executors(target, &earlier, timeout).await?;
@@ -194,51 +241,6 @@ impl Launch {
         let name = split.submitted.entry("spark.app.name".into());
         name.or_insert_with(|| self.name.clone());
         split
-    }
-
-    async fn is_over(&self, id: &ClusterId, tag: Tag) -> bool {
-        let owner = Query::keys([Layout::new(id).owner(&self.context)]);
-        let found = self.mode.read(owner).await;
-        found.is_some_and(|found| tag.standing(id, &found) != Standing::Awaited)
-    }
-
-    async fn follow(
-        &self,
-        id: &ClusterId,
-        cluster: &Cluster,
-        tag: Tag,
-        offer: &Offer,
-    ) -> Result<Followed, String> {
-        let mut known_at = Instant::now();
-        loop {
-            sleep(POLL_EVERY).await;
-            let listed = cluster.applications().await;
-            if let Some(why) = offer.failure() {
-                return Err(why);
-            }
-            if self.is_over(id, tag).await {
-                return Ok(Followed::Over);
-            }
-            match listed.map(|all| all.into_iter().find(|app| app.tag == tag)) {
-                Err(why) => self.waits_for(format!("the cluster manager: {why}")),
-                Ok(Some(application)) if application.state.has_ended() => {
-                    let how = cluster.manager.diagnostics(&application).await;
-                    return Err(format!("its application {} ended: {how}", application.id));
-                }
-                Ok(Some(Application { id, detail, .. })) if offer.was_fetched() => {
-                    known_at = Instant::now();
-                    self.waits_for(format!("the driver of {id} ({detail}) to reach the store"));
-                }
-                Ok(Some(application)) => {
-                    known_at = Instant::now();
-                    self.waits_for(describe(&application));
-                }
-                Ok(None) if known_at.elapsed() >= SUBMIT_AGAIN_AFTER => {
-                    return Ok(Followed::Missing);
-                }
-                Ok(None) => {}
-            }
-        }
     }
 
     /// Each submission has a driver incarnation of its own, so at most one takes the context (E2).
@@ -346,7 +348,7 @@ pub(super) fn describe(application: &Application) -> String {
     let Application { id, detail, .. } = application;
     match application.state {
         State::Waiting => detail.clone(),
-        State::Running | State::Exited | State::Lost => format!("{id} ({detail}) to start"),
+        _ => format!("{id} ({detail}) to start"),
     }
 }
 

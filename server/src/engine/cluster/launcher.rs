@@ -4,7 +4,7 @@
 use super::clusters::{Cluster, Clusters};
 use super::executors::end_executors;
 use super::launch::{Launch, describe};
-use super::manager::{State, Tag, Target};
+use super::manager::Target;
 use super::managers;
 use super::staging::Staging;
 use crate::config::Settings as ServerSettings;
@@ -13,15 +13,16 @@ use crate::engine::launcher::Surroundings;
 use crate::engine::settings::Settings;
 use crate::engine::spark::{Installation, JvmFolders, placed};
 use crate::engine::{environment, held};
+use crate::task_runner::run_task;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
-use doyen_core::jobs::application::{WAITING_FOR, is_cluster_mode};
+use doyen_core::jobs::application::{DeathCheck, WAITING_FOR, is_cluster_mode};
 use doyen_core::jobs::executors::Earlier;
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
 use doyen_core::records::key::Layout;
-use doyen_core::records::transaction::{Query, ReadOutcome, Snapshot};
+use doyen_core::records::transaction::{Query, ReadOutcome};
 use doyen_core::store::decode;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
@@ -31,8 +32,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, mpsc, watch};
 
-/// From the JVM's exit until sidecar and keeper have ended everything beside it (rule M2).
-const PROOF_AFTER: Duration = Duration::from_secs(8);
 /// How long a REST request waits for the cluster manager's word on a launch.
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -53,8 +52,8 @@ pub(crate) struct ClusterMode {
     pub(super) staging: OnceCell<Staging>,
     /// What each launch of this server waits for.
     pub(super) waiting: Mutex<BTreeMap<(ContextId, IntentNumber), String>>,
-    /// Drivers whose proof of death is on its way.
-    proving: Mutex<BTreeSet<Incarnation>>,
+    /// The drivers that the manager is asked about, and whether with a kill.
+    checks: Mutex<BTreeSet<(Incarnation, bool)>>,
     /// By `spark.home`: finding PySpark starts a Python.
     installations: Mutex<BTreeMap<Option<String>, Installation>>,
 }
@@ -66,7 +65,7 @@ impl ClusterMode {
             clusters: Clusters::default(),
             staging: OnceCell::new(),
             waiting: Mutex::default(),
-            proving: Mutex::default(),
+            checks: Mutex::default(),
             installations: Mutex::default(),
         })
     }
@@ -169,17 +168,12 @@ impl ClusterMode {
         }
     }
 
-    pub(super) async fn read(&self, query: Query) -> Option<Snapshot> {
-        match self.setup.metadata.read(query).await {
-            ReadOutcome::Snapshot(found) => Some(found),
-            ReadOutcome::Failed { .. } => None,
-        }
-    }
-
     async fn record(&self, context: &ContextId) -> Option<ContextRecord> {
         let layout = Layout::new(&self.setup.surroundings.borrow().cluster.clone()?);
         let keys = [layout.context(context), layout.ended(context)];
-        let found = self.read(Query::keys(keys)).await?;
+        let ReadOutcome::Snapshot(found) = self.setup.metadata.read(Query::keys(keys)).await else {
+            return None;
+        };
         let (key, stored) = found.records.iter().next()?;
         let record = decode::<ContextRecord>(key, "a context", stored);
         Some(record.ok()?.value)
@@ -187,7 +181,7 @@ impl ClusterMode {
 
     /// After the kill of a lost driver, in both deploy modes: the reaper watches its cluster from
     /// now on. If no attempt follows that would end its executors, they are ended here (rule E14).
-    async fn end_lost_attempt(&self, context: &ContextId, driver: Incarnation) -> Option<()> {
+    async fn end_lost_attempt(&self, context: &ContextId) -> Option<()> {
         let record = self.record(context).await?;
         let settings = Settings::parse(&record.settings).ok()?;
         if settings.text("doyen.engine").as_deref() == Some("process") {
@@ -203,13 +197,9 @@ impl ClusterMode {
         };
         // What is wrong with the settings is reported when executors are to be ended.
         let _ = self.clusters.of(&target);
-        if record.ending.is_none() && !record.state.is_final() {
-            return None;
-        }
         let cluster = self.setup.surroundings.borrow().cluster.clone()?;
-        let last = Tag::new(&cluster, context, IntentNumber(u64::MAX), driver);
-        let stored = (record.application_id.clone()).or(record.restarts().application_id);
-        let warning = end_executors(&target, &Earlier::new(last, stored), Duration::MAX).await?;
+        let attempts = Earlier::of_ending(&cluster, &record)?;
+        let warning = end_executors(&target, &attempts, Duration::MAX).await?;
         tracing::warn!(context = record.name, "{warning}");
         Some(())
     }
@@ -221,22 +211,19 @@ impl ClusterMode {
         let cluster = self
             .cluster_of(&cluster_settings(&record.settings)?)
             .await?;
-        let applications = cluster.applications().await.ok()?;
-        // A copy of an application carries its tag too, and its exit proves nothing.
-        let tagged = applications.iter().filter(|app| app.tag.driver() == driver);
-        let application =
-            tagged.min_by_key(|app| (app.state == State::Exited, app.state.has_ended()))?;
-        if kill && !application.state.has_ended() {
-            cluster.kill(application, "its driver did not stop").await;
-        }
-        if application.state != State::Exited || !held(&self.proving).insert(driver) {
+        if !held(&self.checks).insert((driver, kill)) {
             return None;
         }
-        let (how, ()) = tokio::join!(
-            cluster.manager.diagnostics(application),
-            tokio::time::sleep(PROOF_AFTER)
-        );
-        held(&self.proving).remove(&driver);
+        let perform = |request| cluster.perform(request, "its driver did not stop");
+        let exited = run_task(
+            &mut DeathCheck::new(driver, kill),
+            &self.setup.metadata,
+            perform,
+        )
+        .await;
+        held(&self.checks).remove(&(driver, kill));
+        let application = exited?;
+        let how = cluster.manager.diagnostics(&application).await;
         Some(format!("{}: {how}", application.id))
     }
 }
@@ -257,9 +244,9 @@ impl ClusterLauncher {
     /// This host answers first, since a worker may share it; the manager is asked if it cannot tell.
     async fn check(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
         let kill = matches!(effect, Effect::Kill { .. });
-        if let Effect::Kill { context, owner, .. } = &effect {
-            let (mode, context, driver) = (Arc::clone(&self.mode), context.clone(), owner.driver);
-            tokio::spawn(async move { mode.end_lost_attempt(&context, driver).await });
+        if let Effect::Kill { context, .. } = &effect {
+            let (mode, context) = (Arc::clone(&self.mode), context.clone());
+            tokio::spawn(async move { mode.end_lost_attempt(&context).await });
         }
         let (sender, mut local) = mpsc::channel(1);
         self.local.begin(effect, sender).await;

@@ -4,7 +4,7 @@
 //! server can continue what another one began.
 
 use async_trait::async_trait;
-pub(crate) use doyen_core::jobs::application::Tag;
+pub(crate) use doyen_core::jobs::application::{Application, State, SubmitError, Tag};
 use doyen_core::jobs::executors::{Earlier, Executors};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -101,43 +101,4 @@ pub(crate) struct Submission {
     pub(crate) environment: BTreeMap<String, String>,
     /// Secret variables of executors, on Kubernetes. They must appear in no pod's specification.
     pub(crate) executor_environment: BTreeMap<String, String>,
-}
-
-/// Why a submission did not succeed.
-#[derive(Debug)]
-pub(crate) enum SubmitError {
-    /// Trying again will not help. No application was created, or one that cannot be followed.
-    Refused(String),
-    /// The manager is unavailable or its answer was lost: an application may exist.
-    Unknown(String),
-}
-
-/// An application as its manager lists it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Application {
-    /// The manager's own id.
-    pub(crate) id: String,
-    pub(crate) tag: Tag,
-    pub(crate) state: State,
-    /// What it waits for (a noun phrase), where it runs, or how it ended.
-    pub(crate) detail: String,
-}
-
-/// How far an application is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
-    /// Accepted, and not placed yet.
-    Waiting,
-    /// Placed; or the manager does not know at present.
-    Running,
-    /// The JVM's host reported its exit, or it never started. This is proof (rule M3).
-    Exited,
-    /// The manager gave it up without such a report, as when its host is unreachable.
-    Lost,
-}
-
-impl State {
-    pub(crate) const fn has_ended(self) -> bool {
-        matches!(self, Self::Exited | Self::Lost)
-    }
 }

@@ -7,8 +7,8 @@
 //!      └────────── staging port: program, package ─────────────┘ └─ doyen driver ─ keeper
 //! ```
 //!
-//! [`ClusterLauncher`] carries out a server's effects for such contexts. Which applications are
-//! abandoned is decided in [`doyen_core::jobs::application`].
+//! [`ClusterLauncher`] carries out a server's effects for such contexts. When to submit, what
+//! proves a death and what is killed is decided in [`doyen_core::jobs::application`].
 
 mod clusters;
 pub(crate) mod executors;

@@ -4,7 +4,8 @@ use super::installation::Installation;
 use super::placed;
 use crate::engine::base::EngineBase;
 use crate::engine::cluster::Target;
-use crate::engine::cluster::executors::{earlier_than, end_executors, unconfirmed};
+use crate::engine::cluster::executors::{end_executors, unconfirmed};
+use doyen_core::jobs::executors::Earlier;
 
 const PROVIDER: &str = "spark.master-provider";
 
@@ -12,7 +13,7 @@ const PROVIDER: &str = "spark.master-provider";
 /// still run.
 pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<String> {
     let succession = base.succession?;
-    let earlier = earlier_than(succession.tag, &base.context)?;
+    let earlier = Earlier::before(succession.tag, &base.context)?;
     let (settings, environment) = (&base.settings, &base.environment);
     let master = &base.setup.defaults.spark_master;
     let properties = match placed::properties(settings, master, spark, environment) {

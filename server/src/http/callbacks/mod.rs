@@ -7,7 +7,7 @@ pub(crate) mod sender;
 pub(crate) mod signature;
 
 use super::App;
-use super::binaries::transaction_id;
+use super::catalog::transaction_id;
 use super::format::instant;
 use super::reader::record;
 use super::reply::{self, Failure};

@@ -53,10 +53,10 @@ pub(crate) async fn post(app: &Arc<App>, prefix: &str, asked: &Asked, body: Body
     let spooled = upload::spool(app, body, false).await?;
     let object = format!("{}-{DATA_OBJECT}{}", spooled.hash, uuid::Uuid::now_v7());
     let user = asked.caller.owner().to_owned();
-    let file = DataRecord::new(String::new(), object, spooled.bytes, user);
+    let file = DataRecord::new(prefix.to_owned(), object, spooled.bytes, user);
     let until = Instant::now() + app.settings.gateway_hold;
     upload::store(app, &file.object, spooled, until).await?;
-    let name = changes::add(app, prefix, file).await?;
+    let name = changes::add(app, file).await?;
     let body = json!({"result": {"filename": name}});
     Ok(reply::json(StatusCode::OK, &body))
 }

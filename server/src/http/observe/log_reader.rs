@@ -4,13 +4,14 @@ use super::held;
 use crate::http::reader::record;
 use crate::http::reply::{self, Failure};
 use crate::http::{App, jobs};
-use crate::observe::log::{LogRecord, SEGMENT_BYTES, Segment, log_key};
+use crate::observe::log::{LogRecord, SEGMENT_BYTES};
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::decode;
 use doyen_core::records::job::{JobRecord, JobRefusal, JobState};
+use doyen_core::records::reports::Segment;
 use doyen_core::records::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::BinaryError;
@@ -132,7 +133,7 @@ pub(super) async fn view(app: &App, owner: &Owner) -> Result<Arc<LogView>, Failu
         },
         Owner::Context(id) => end_of_context(app, id).await?,
     };
-    let key = log_key(&app.layout()?, owner.id());
+    let key = app.layout()?.log(owner.id());
     let found = app.read(Query::keys([key.clone()])).await?;
     let stored = found.records.get(&key);
     let log = stored.map(|stored| decode::<LogRecord>(&key, "a log", stored));

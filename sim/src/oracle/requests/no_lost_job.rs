@@ -3,7 +3,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | an acknowledged job never disappears; a refused and withdrawn one never returns | nothing |
+//! | an acknowledged job never disappears before it expires; a refused and withdrawn one never returns | nothing |
 //! | a reported result is stored before its driver records its own end | nothing |
 //! | a reported result is stored within [`STORED`] | a quiet period |
 //! | every acknowledged job ends | the faults end; see [`liveness`] |
@@ -332,7 +332,7 @@ impl NoLostJob {
         found: Option<Option<&Stored>>,
         facts: &Facts,
     ) -> Result<(), Violation> {
-        if !self.acknowledged.contains(id) {
+        if !self.acknowledged.contains(id) || facts.expired.contains(id) {
             return Ok(());
         }
         if found.is_none() && !facts.calm_for(liveness::membership_bound(facts)) {

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | an acknowledged upload was recorded; a deletion that is refused deleted nothing | nothing |
 //! | no upload is recorded twice, unless it was deleted in between | nothing |
-//! | an upload keeps the earlier versions of its binary | no deletion of that binary before |
+//! | an upload keeps the earlier versions of its binary | no deletion of that binary during the upload |
 //! | a binary is not deleted while a job uses it that was accepted before the request | nothing |
 //!
 //! Rules W3, W4.
@@ -21,7 +21,7 @@ use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion};
 use doyen_core::records::key::Key;
 use doyen_core::time::Time;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const NAME: &str = "atomic_uploads";
 
@@ -31,8 +31,8 @@ pub(crate) struct AtomicUploads {
     requests: BTreeMap<String, ChangeRequest>,
     /// The versions of each binary.
     binaries: BTreeMap<Key, Vec<BinaryVersion>>,
-    /// The binaries that were ever deleted. Their records' versions have started over.
-    deleted: BTreeSet<Key>,
+    /// When each binary was last deleted. The versions of its record start over then.
+    deleted: BTreeMap<Key, Time>,
     /// The request that created each data file.
     files: BTreeMap<Key, String>,
 }
@@ -101,11 +101,11 @@ impl AtomicUploads {
             match (&what, value) {
                 (Request::UploadBinary { .. }, Some(value)) => {
                     let record = value.read::<BinaryRecord>().unwrap_or_default();
-                    self.uploaded(at, key, record)?;
+                    self.uploaded(at, key, record, began)?;
                 }
                 (Request::DeleteBinary { binary }, _) => {
                     self.binaries.remove(key);
-                    self.deleted.insert(key.clone());
+                    self.deleted.insert(key.clone(), at);
                     check_unused(at, binary, began, facts)?;
                 }
                 (Request::UploadData { file }, Some(value))
@@ -126,7 +126,13 @@ impl AtomicUploads {
         Ok(())
     }
 
-    fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> Result<(), Violation> {
+    fn uploaded(
+        &mut self,
+        at: Time,
+        key: &Key,
+        record: BinaryRecord,
+        began: Time,
+    ) -> Result<(), Violation> {
         let (name, versions) = (record.name, record.versions);
         let before = self.binaries.remove(key).unwrap_or_default();
         let is_kept = before
@@ -136,7 +142,7 @@ impl AtomicUploads {
         ensure!(
             NAME,
             at,
-            is_kept,
+            is_kept || self.deleted.get(key) >= Some(&began),
             "version lost",
             "an upload of {name} dropped or changed an earlier version"
         );

@@ -105,7 +105,7 @@ impl EventualDeletion {
         Some(format!("the log of the deleted job {job}"))
     }
 
-    /// An object that only a refused job or a log without a job names goes with that record.
+    /// An object of a refused job, or of a log without a job, goes after their records.
     fn unneeded_object(&self, facts: &Facts) -> Option<String> {
         let inventory = &self.inventory;
         let is_named = |object: &&String| {
@@ -119,7 +119,7 @@ impl EventualDeletion {
         let is_awaited = |object: &&String| {
             facts
                 .records
-                .jobs
+                .places
                 .keys()
                 .any(|job| object.contains(job.as_str()))
         };

@@ -51,7 +51,10 @@ pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> 
         Kind::Done => !is_binary,
         _ => false,
     };
-    is_used && stored.value.contains(&format!("\"{object}\""))
+    // A hash also begins other names. In a context's settings its closing quote is escaped.
+    let text = stored.value.as_str();
+    let is_whole = |(at, _): (usize, &str)| text[at + object.len()..].starts_with(['"', '\\']);
+    is_used && text.match_indices(object).any(is_whole)
 }
 
 impl Inventory {

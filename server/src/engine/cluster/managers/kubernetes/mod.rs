@@ -184,12 +184,7 @@ impl Manager for Kubernetes {
     async fn applications(&self) -> Result<Vec<Application>, String> {
         let application = |(id, tag, pod): (String, Tag, Value)| {
             let (state, detail) = pod::state(&pod);
-            Application {
-                id,
-                tag,
-                state,
-                detail,
-            }
+            Application::new(id, tag, state, detail)
         };
         Ok(self
             .pods(LABEL)

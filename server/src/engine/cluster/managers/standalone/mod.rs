@@ -278,16 +278,13 @@ impl Overview {
                 "ERROR" => State::Lost,
                 _ => State::Running,
             };
-            Some(Application {
-                id: driver.id.clone(),
-                tag: driver.mainclass.parse().ok()?,
-                state,
-                detail: match (state, driver.worker.as_str()) {
-                    (State::Waiting, _) => self.shortage(driver),
-                    (_, "None" | "") => driver.state.clone(),
-                    (_, worker) => format!("{} on {worker}", driver.state),
-                },
-            })
+            let detail = match (state, driver.worker.as_str()) {
+                (State::Waiting, _) => self.shortage(driver),
+                (_, "None" | "") => driver.state.clone(),
+                (_, worker) => format!("{} on {worker}", driver.state),
+            };
+            let tag = driver.mainclass.parse().ok()?;
+            Some(Application::new(driver.id.clone(), tag, state, detail))
         };
         drivers.filter_map(application).collect()
     }

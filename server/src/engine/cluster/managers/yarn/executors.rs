@@ -59,11 +59,13 @@ mod tests {
     #[test]
     fn an_application_that_ended_before_the_last_attempt_causes_no_warning() {
         let tag = |intent: u32| format!("doyen_1_2_{intent}_4").parse().unwrap();
-        let application = |intent, state| Application {
-            id: format!("application_7_000{intent}"),
-            tag: tag(intent),
-            state,
-            detail: String::new(),
+        let application = |intent, state| {
+            Application::new(
+                format!("application_7_000{intent}"),
+                tag(intent),
+                state,
+                String::new(),
+            )
         };
         let listed = vec![
             application(1, State::Lost),

@@ -176,12 +176,8 @@ impl Yarn {
                 }
             }
         };
-        Some(Application {
-            detail: report.detail(state),
-            id: report.id,
-            tag,
-            state,
-        })
+        let detail = report.detail(state);
+        Some(Application::new(report.id, tag, state, detail))
     }
 
     /// The ResourceManager reports an end before the JVM has exited, and also when its node is
