@@ -19,6 +19,7 @@ use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, IntentNumber, Owner};
 use doyen_core::records::job::JobError;
 use doyen_core::time::Time;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a driver may take to end after SIGTERM (E5).
@@ -125,7 +126,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 by: life,
                 cluster,
                 servers: servers.collect(),
-                context: context.clone(),
+                context: Rc::new(context.clone()),
                 intent,
                 is_warned: false,
             };

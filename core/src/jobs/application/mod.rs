@@ -8,6 +8,8 @@ mod death;
 mod launch;
 mod manager;
 mod reaper;
+#[cfg(test)]
+mod task_tests;
 
 #[doc(hidden)]
 pub use {

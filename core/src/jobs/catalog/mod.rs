@@ -217,3 +217,6 @@ impl Task for Change {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

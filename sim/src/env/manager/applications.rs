@@ -11,6 +11,7 @@ use doyen_core::identity::{Address, ClusterId};
 use doyen_core::jobs::application::{Application, State, SubmitError, Tag};
 use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::time::Time;
+use std::rc::Rc;
 
 /// From the JVM's exit until the sidecar kills the driver, in milliseconds. The keeper may take another
 /// five seconds (rules M2, E4).
@@ -22,7 +23,7 @@ pub(crate) struct Submission {
     pub(crate) by: Life,
     pub(crate) cluster: ClusterId,
     pub(crate) servers: Vec<Address>,
-    pub(crate) context: ContextRecord,
+    pub(crate) context: Rc<ContextRecord>,
     pub(crate) intent: IntentNumber,
     /// The launch reported that earlier executors may still run.
     pub(crate) is_warned: bool,

@@ -193,7 +193,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     Progress::Waits => {}
                     Progress::Requests(request) => self.request_of_reaper(life, request),
                     Progress::Done(_) => {
-                        self.respond_later(life, Reaper::INTERVAL, StepResult::Resumed)
+                        self.respond_later(life, Reaper::INTERVAL, StepResult::Resumed);
                     }
                 }
                 ApplicationTask::Reaper(machine)
@@ -259,7 +259,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         launch: PendingLaunch,
         outcome: Result<(), LaunchError>,
     ) {
-        let (context, intent) = (launch.submission.context.id, launch.submission.intent);
+        let (context, intent) = (launch.submission.context.id.clone(), launch.submission.intent);
         self.tasks(life).launches.remove(&(context.clone(), intent));
         if outcome.is_err() {
             let seen = TaskSeen::LaunchFailed {

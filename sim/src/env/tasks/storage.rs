@@ -103,7 +103,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     Progress::Waits => {}
                     Progress::Requests(request) => self.request_of_storage(life, request),
                     Progress::Done(_) => {
-                        self.respond_later(life, Duration::ZERO, StepResult::Resumed)
+                        self.respond_later(life, Duration::ZERO, StepResult::Resumed);
                     }
                 }
                 StorageTask::Sweep(sweep)

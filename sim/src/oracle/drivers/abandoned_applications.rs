@@ -81,7 +81,7 @@ impl Oracle for AbandonedApplications {
                 self.alive.insert((driver, "executors"));
             }
             TaskSeen::ApplicationEnded { driver } => {
-                _ = self.alive.remove(&(driver, "application"))
+                self.alive.remove(&(driver, "application"));
             }
             TaskSeen::ExecutorsEnded { driver } => _ = self.alive.remove(&(driver, "executors")),
             TaskSeen::Reaped { node, driver } => ensure!(

@@ -4,8 +4,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | an acknowledged upload was recorded; a deletion that is refused deleted nothing | nothing |
-//! | no upload is recorded twice, unless it was deleted in between | nothing |
-//! | an upload keeps the earlier versions of its binary | no deletion of that binary during the upload |
+//! | no upload is recorded twice, and one of a binary keeps its earlier versions | no deletion of what it uploads before its last commit arrives |
 //! | a binary is not deleted while a job uses it that was accepted before the request | nothing |
 //!
 //! Rules W3, W4.
@@ -135,6 +134,10 @@ impl AtomicUploads {
     ) -> Result<(), Violation> {
         let (name, versions) = (record.name, record.versions);
         let before = self.binaries.remove(key).unwrap_or_default();
+        if self.deleted.get(key) >= Some(&began) {
+            self.binaries.insert(key.clone(), versions);
+            return Ok(());
+        }
         let is_kept = before
             .iter()
             .take(BINARY_VERSIONS_MAX - 1)
@@ -142,7 +145,7 @@ impl AtomicUploads {
         ensure!(
             NAME,
             at,
-            is_kept || self.deleted.get(key) >= Some(&began),
+            is_kept,
             "version lost",
             "an upload of {name} dropped or changed an earlier version"
         );

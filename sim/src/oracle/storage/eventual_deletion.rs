@@ -11,11 +11,13 @@
 use super::inventory::{Inventory, is_in_history, job_of_log};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
+use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::fairness::FIRST_CLEANUP;
 use crate::trace::seen::{Phase, Seen, TaskSeen};
 use doyen_core::identity::hour_of;
 use doyen_core::time::{Stamp, Time};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const NAME: &str = "eventual_deletion";
@@ -30,6 +32,8 @@ pub(crate) struct EventualDeletion {
     /// The store's time at the last commit.
     stamp: Stamp,
     healed: Option<Time>,
+    /// When the outcome of its callback was added to a job, which is kept from then on.
+    amended: BTreeMap<String, Stamp>,
     /// Something that should be gone, as of the last sample.
     left: Option<String>,
 }
@@ -64,6 +68,10 @@ impl Oracle for EventualDeletion {
 
     fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
         self.inventory.observe(at, seen);
+        if let TaskSeen::Store(written) = seen {
+            let jobs = written.changed.iter().filter(|key| kind(key) == Kind::Done);
+            (self.amended).extend(jobs.map(|key| (key.name().to_owned(), written.stamp)));
+        }
         Ok(())
     }
 
@@ -91,7 +99,9 @@ impl EventualDeletion {
         let calls =
             (records.settled.iter()).map(|(id, one)| ("operation", id.as_str(), one.created));
         let mut all = jobs.chain(contexts).chain(calls);
-        let (what, id, _) = all.find(|(.., created)| created.after(kept) < self.stamp)?;
+        let (what, id, _) = all.find(|(_, id, created)| {
+            self.amended.get(*id).unwrap_or(created).after(kept) < self.stamp
+        })?;
         Some(format!("the expired {what} {id}"))
     }
 

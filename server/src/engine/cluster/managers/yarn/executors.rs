@@ -42,10 +42,10 @@ fn of_earlier(mut applications: Vec<Application>, earlier: &Earlier) -> Vec<Exec
     let latest = ids.max_by_key(|id| (id.len(), *id)).cloned();
     let executors = |app: Application| {
         let state = match app.state {
-            State::Waiting | State::Running => ExecutorState::Running,
             State::Lost if latest.as_ref() == Some(&app.id) => ExecutorState::Lost,
             State::Lost => return None,
             State::Exited => ExecutorState::Gone,
+            _ => ExecutorState::Running,
         };
         Some(Executors::new(app.id, Some(app.tag), state, app.detail))
     };

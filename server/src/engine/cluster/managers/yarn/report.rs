@@ -87,7 +87,7 @@ impl Report {
         let diagnostics: String = words.join(" ").chars().take(DIAGNOSTICS_MAX).collect();
         let mut detail = match state {
             State::Waiting => format!("a container in YARN's queue {}", self.queue),
-            State::Running | State::Exited | State::Lost => self.state.clone(),
+            _ => self.state.clone(),
         };
         if !diagnostics.is_empty() {
             detail = format!("{detail}: {diagnostics}");

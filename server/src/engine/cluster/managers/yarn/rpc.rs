@@ -29,6 +29,7 @@ pub(super) async fn kill(target: &Target, id: &str, owner: Option<&str>) -> Resu
         Ok(()) => Ok(()),
         Err(SubmitError::Refused(reason)) if reason.contains("doesn't exist in RM") => Ok(()),
         Err(SubmitError::Refused(reason) | SubmitError::Unknown(reason)) => Err(reason),
+        Err(other) => Err(format!("{other:?}")),
     }
 }
 

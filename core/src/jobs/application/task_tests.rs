@@ -1,0 +1,153 @@
+//! The tasks of cluster mode, step by step.
+
+use super::*;
+use crate::jobs::task::{Reply, Step, Task};
+use crate::store::encode;
+use crate::store::model::StoreModel;
+use crate::store::transaction::{Query, ReadOutcome, Transaction, TransactionId};
+use crate::time::{Stamp, Time};
+use std::time::Duration;
+
+type Response = Reply<ManagerResponse>;
+
+fn cluster() -> ClusterId {
+    ClusterId::new("one")
+}
+
+fn tag(intent: u64, driver: u64) -> Tag {
+    Tag::new(
+        &cluster(),
+        &ContextId::new("c"),
+        IntentNumber(intent),
+        Incarnation(driver),
+    )
+}
+
+fn application(tag: Tag, state: State) -> Application {
+    Application::new(tag.to_string(), tag, state, String::new())
+}
+
+fn listed(applications: &[Application]) -> Response {
+    Reply::Response(ManagerResponse::Applications(Some(applications.to_vec())))
+}
+
+/// The records of a context that waits for the driver of this intent.
+fn awaiting(intent: u64) -> Response {
+    let (layout, mut store) = (Layout::new(&cluster()), StoreModel::new());
+    let record = OwnerRecord {
+        intent: IntentNumber(intent),
+        owner: None,
+        given_up: None,
+        rest: Default::default(),
+    };
+    let transaction = Transaction::new(TransactionId("t".into()));
+    store.commit(
+        &transaction.create(layout.owner(&ContextId::new("c")), encode(&record)),
+        Stamp(1),
+    );
+    Reply::Read(ReadOutcome::Snapshot(
+        store.read(&Query::default().with_folder(layout.owners()), Stamp(1)),
+    ))
+}
+
+/// The last step of a launch that was submitted at time zero, and then saw these lists, each at its second.
+fn follow(lists: Vec<(u64, Response)>) -> Step<ManagerRequest, Result<(), LaunchError>> {
+    let mut launch = Launch::new(cluster(), ContextId::new("c"), IntentNumber(1));
+    launch.next(Time::ZERO, Reply::Resumed);
+    assert_eq!(
+        launch.next(Time::ZERO, awaiting(1)),
+        Step::Request(ManagerRequest::Submit)
+    );
+    let unknown = Err(SubmitError::Unknown("no response".into()));
+    let mut step = launch.next(
+        Time::ZERO,
+        Reply::Response(ManagerResponse::Submitted(tag(1, 7), unknown)),
+    );
+    for (second, list) in lists {
+        let now = Time::from_millis(second * 1_000);
+        launch.next(now, Reply::Resumed);
+        assert!(matches!(launch.next(now, list), Step::Read(_)));
+        step = launch.next(now, awaiting(1));
+    }
+    step
+}
+
+#[test]
+fn a_submission_is_repeated_only_when_the_manager_has_not_listed_it_for_five_seconds() {
+    let (wait, submit) = (
+        Step::Wait(Duration::from_secs(1)),
+        Step::Request(ManagerRequest::Submit),
+    );
+    let waiting = || listed(&[application(tag(1, 7), State::Waiting)]);
+    assert_eq!(follow(vec![(4, listed(&[]))]), wait);
+    assert_eq!(follow(vec![(5, listed(&[]))]), submit);
+    assert_eq!(follow(vec![(3, waiting()), (7, listed(&[]))]), wait);
+    assert_eq!(
+        follow(vec![(
+            9,
+            Reply::Response(ManagerResponse::Applications(None))
+        )]),
+        wait
+    );
+}
+
+#[test]
+fn a_launch_fails_with_its_application_but_not_with_a_copy() {
+    let [exited, running] =
+        [State::Exited, State::Running].map(|state| application(tag(1, 7), state));
+    let both = listed(&[exited.clone(), running]);
+    assert!(matches!(follow(vec![(1, both)]), Step::Wait(_)));
+    let alone = listed(std::slice::from_ref(&exited));
+    assert_eq!(
+        follow(vec![(1, alone)]),
+        Step::Done(Err(LaunchError::Ended(exited)))
+    );
+}
+
+#[test]
+fn only_the_exit_of_every_application_with_the_tag_proves_a_death() {
+    let check = |states: &[State]| {
+        let all: Vec<_> = states
+            .iter()
+            .map(|state| application(tag(1, 7), *state))
+            .collect();
+        DeathCheck::new(Incarnation(7), false).next(Time::ZERO, listed(&all))
+    };
+    assert_eq!(check(&[State::Exited]), Step::Wait(Duration::from_secs(8)));
+    for states in [
+        &[][..],
+        &[State::Lost],
+        &[State::Exited, State::Lost],
+        &[State::Running],
+    ] {
+        assert_eq!(check(states), Step::Done(None), "{states:?}");
+    }
+}
+
+#[test]
+fn an_application_is_killed_after_two_rounds_in_a_row_that_show_it_abandoned() {
+    let [old, awaited] = [1, 2].map(|intent| application(tag(intent, intent), State::Running));
+    let mut reaper = Reaper::new(cluster());
+    let mut round = |owners: Response| {
+        reaper.next(Time::ZERO, listed(&[old.clone(), awaited.clone()]));
+        reaper.next(
+            Time::ZERO,
+            Reply::Response(ManagerResponse::Remains(Vec::new())),
+        );
+        reaper.next(Time::ZERO, owners)
+    };
+    let failed = Reply::Read(ReadOutcome::Failed {
+        reason: "unavailable".into(),
+    });
+    for owners in [awaiting(2), failed, awaiting(2)] {
+        assert_eq!(round(owners), Step::Done(true));
+    }
+    assert_eq!(
+        round(awaiting(2)),
+        Step::Request(ManagerRequest::Kill(old.clone()))
+    );
+    assert_eq!(
+        reaper.next(Time::ZERO, Reply::Response(ManagerResponse::KillSent)),
+        Step::Done(true)
+    );
+}

@@ -1,0 +1,120 @@
+//! Changes whose first commit has an unknown outcome while others change the same records.
+
+use super::*;
+use crate::identity::ClusterId;
+use crate::records::job::{BinaryRecord, BinaryType};
+use crate::store::model::StoreModel;
+use crate::store::transaction::ReadOutcome;
+
+fn layout() -> Layout {
+    Layout::new(&ClusterId::new("one"))
+}
+
+/// What happens to the first commit of a change, whose client then gets no response.
+type Doubt<'a> = &'a dyn Fn(&mut StoreModel, &Transaction);
+
+fn run(
+    store: &mut StoreModel,
+    edit: Edit,
+    mut doubt: Option<Doubt<'_>>,
+) -> Result<Changed, ChangeError> {
+    let mut change = Change::new(
+        layout(),
+        edit,
+        TransactionId("t".into()),
+        Duration::from_secs(1),
+    );
+    let mut reply = Reply::Resumed;
+    loop {
+        reply = match change.next(Time::ZERO, reply) {
+            Step::Wait(_) => Reply::Resumed,
+            Step::Read(query) => Reply::Read(ReadOutcome::Snapshot(store.read(&query, Stamp(1)))),
+            Step::Commit(transaction) => Reply::Committed(match doubt.take() {
+                Some(doubt) => {
+                    doubt(store, &transaction);
+                    CommitOutcome::Unknown
+                }
+                None => store.commit(&transaction, Stamp(1)).0,
+            }),
+            Step::Done(outcome) => return outcome,
+        };
+    }
+}
+
+fn upload(hash: &str) -> Edit {
+    let version = BinaryVersion {
+        hash: hash.into(),
+        binary_type: BinaryType::Jar,
+        uploaded: Stamp(0),
+        bytes: 1,
+    };
+    Edit::upload_binary("b".into(), version)
+}
+
+fn add(object: &str) -> Edit {
+    let file = DataRecord::new("f".into(), object.into(), 1, "u".into());
+    Edit::add_data_file(file, |time| format!("1970-01-01T00:00:00.{:03}Z", time.0))
+}
+
+fn data_files(store: &StoreModel) -> Vec<(Key, String)> {
+    let files = store
+        .records()
+        .filter(|(key, _)| key.is_in(&layout().data_files()));
+    files
+        .map(|(key, stored)| {
+            (
+                key.clone(),
+                stored.value.read::<DataRecord>().unwrap().object,
+            )
+        })
+        .collect()
+}
+
+#[test]
+fn an_upload_in_doubt_does_not_replace_a_later_one() {
+    let mut store = StoreModel::new();
+    let overtaken: Doubt<'_> = &|store, first| {
+        store.commit(first, Stamp(1));
+        run(store, upload("later"), None).unwrap();
+    };
+    run(&mut store, upload("first"), Some(overtaken)).unwrap();
+    let record: BinaryRecord = store
+        .get(&layout().binary("b"))
+        .unwrap()
+        .value
+        .read()
+        .unwrap();
+    let hashes: Vec<_> = record.versions.iter().map(|one| &one.hash).collect();
+    assert_eq!(hashes, ["later", "first"]);
+}
+
+#[test]
+fn a_data_file_in_doubt_is_recorded_once_beside_another_upload() {
+    for is_committed in [true, false] {
+        let mut store = StoreModel::new();
+        let beside: Doubt<'_> = &|store, first| {
+            if is_committed {
+                store.commit(first, Stamp(1));
+            }
+            run(store, add("other"), None).unwrap();
+        };
+        run(&mut store, add("own"), Some(beside)).unwrap();
+        assert_eq!(data_files(&store).len(), 2);
+    }
+}
+
+#[test]
+fn a_data_file_in_doubt_that_was_deleted_is_not_recorded_again() {
+    let mut store = StoreModel::new();
+    let deleted: Doubt<'_> = &|store, first| {
+        store.commit(first, Stamp(1));
+        let changed = run(store, Edit::delete_data_files(data_files(store)), None);
+        assert_eq!(changed.unwrap().released, ["own"]);
+    };
+    let outcome = run(&mut store, add("own"), Some(deleted));
+    assert!(
+        matches!(outcome, Err(ChangeError::Uncommitted(_))),
+        "{outcome:?}"
+    );
+    assert_eq!(data_files(&store), []);
+}
