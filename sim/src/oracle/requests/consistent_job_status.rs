@@ -6,13 +6,15 @@
 //! | a request after an answer with a terminal state gets no earlier state | nothing |
 //! | a request after an acknowledgement finds the job | the history has not expired |
 //! | a finished job has run, and no job has run more often than its `attempt` says | nothing |
+//! | at most one job runs for an idempotency key | the key has not expired |
 //!
-//! It needs only what clients asked and were told, and the runs of jobs. Rules B2, J2, J6.
+//! It needs only what clients asked and were told, and the runs of jobs. Rules B2, C5, J2, J6.
 
+use crate::backend::Ran;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
-use crate::oracle::support::report::ensure;
+use crate::oracle::support::report::{ensure, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::seen::{Deed, Seen};
@@ -21,7 +23,7 @@ use doyen_core::input::RequestId;
 use doyen_core::output::Answer;
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const NAME: &str = "consistent_job_status";
 
@@ -35,6 +37,8 @@ pub(crate) struct ConsistentJobStatus {
     /// The first terminal state that a client was told, and when.
     ends: BTreeMap<JobId, (Time, JobRecord)>,
     runs: BTreeMap<JobId, u32>,
+    /// The job ids of the submissions with each idempotency key.
+    keys: BTreeMap<String, BTreeSet<JobId>>,
 }
 
 impl Oracle for ConsistentJobStatus {
@@ -49,10 +53,20 @@ impl Oracle for ConsistentJobStatus {
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         match *seen {
             Seen::Asked {
-                request, what, job, ..
+                request,
+                what,
+                key,
+                job,
+                ..
             } => {
                 let read = job.filter(|_| matches!(what, Request::ReadJob { .. }));
                 self.requests.insert(request, (at, read.cloned()));
+                if let (Request::Submit { .. }, Some(key), Some(job)) = (what, key, job) {
+                    self.keys
+                        .entry(key.to_owned())
+                        .or_default()
+                        .insert(job.clone());
+                }
             }
             Seen::Answered {
                 request, answer, ..
@@ -83,16 +97,38 @@ impl Oracle for ConsistentJobStatus {
         }
         Ok(())
     }
+
+    /// Checked last, so that an oracle that sees the cause of a second job reports it first.
+    fn end(&mut self, at: Time, _: &Ran, facts: &Facts) -> Result<(), Violation> {
+        for (key, jobs) in &self.keys {
+            let has_run =
+                |job: &&JobId| self.runs.contains_key(job) && !facts.expired.contains(job);
+            let ran: Vec<_> = jobs.iter().filter(has_run).collect();
+            ensure!(
+                NAME,
+                at,
+                ran.len() <= 1,
+                "two jobs",
+                "several jobs ran for the idempotency key {key}: {}",
+                list(ran)
+            );
+        }
+        Ok(())
+    }
 }
 
 impl ConsistentJobStatus {
     fn told(&mut self, at: Time, request: RequestId, job: &JobRecord) -> Result<(), Violation> {
-        let sent = self
-            .requests
-            .remove(&request)
-            .map_or(Time::ZERO, |(sent, _)| sent);
+        let (sent, read) = self.requests.remove(&request).unwrap_or((Time::ZERO, None));
         let (id, state) = (&job.id, &job.state);
-        self.acknowledged.entry(id.clone()).or_insert(at);
+        // A read also shows a job that was not acknowledged, and may yet be refused (rule J3).
+        if read.is_none() || job.is_listed() {
+            self.acknowledged.entry(id.clone()).or_insert(at);
+        }
+        // Over HTTP an acknowledgement says `STARTED`, even of a job that has ended.
+        if read.is_none() && *state == JobState::Submitted {
+            return Ok(());
+        }
         if let Some((since, end)) = self.ends.get(id) {
             let is_same = (state, &job.error, &job.result) == (&end.state, &end.error, &end.result);
             ensure!(
@@ -139,5 +175,191 @@ impl ConsistentJobStatus {
             "job {job} was not found, though a client had been told of it before"
         );
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, driver, job_record};
+    use crate::schedule::model::At;
+    use crate::trace::seen::NodeId;
+    use doyen_core::records::job::{JobError, Payload};
+
+    fn history() -> History {
+        History::new(ConsistentJobStatus::default(), vec![])
+    }
+
+    fn send(history: &mut History, request: u64, what: &Request, key: Option<&str>, job: &str) {
+        history.wait(1).sees(&Seen::Asked {
+            node: NodeId(1),
+            request: RequestId(request),
+            what,
+            key,
+            job: Some(&JobId::new(job)),
+            deadline: Time::from_millis(99_000),
+        });
+    }
+
+    fn submit(history: &mut History, request: u64, key: Option<&str>, job: &str) {
+        let what = Request::Submit {
+            context: "c".into(),
+            job: "x".into(),
+            lasts: At(1),
+            sync: false,
+            fails: false,
+            invalid: false,
+            adhoc: false,
+        };
+        send(history, request, &what, key, job);
+    }
+
+    /// Sends a read of the job `j`.
+    fn read(history: &mut History, request: u64) {
+        send(
+            history,
+            request,
+            &Request::ReadJob { job: "x".into() },
+            None,
+            "j",
+        );
+    }
+
+    fn answer(history: &mut History, request: u64, answer: &Answer) {
+        history.wait(1).sees(&Seen::Answered {
+            node: NodeId(1),
+            request: RequestId(request),
+            answer: Some(answer),
+        });
+    }
+
+    fn job(state: JobState) -> JobRecord {
+        job_record("c", "j", state)
+    }
+
+    fn show(history: &mut History, request: u64, job: JobRecord) {
+        answer(history, request, &Answer::JobAccepted(Box::new(job)));
+    }
+
+    fn run(history: &mut History, job: &str) {
+        let (job, driver) = (JobId::new(job), driver(9).incarnation);
+        history.deed(109, &Deed::JobStarted { job, driver });
+    }
+
+    /// The rule that the history violates.
+    fn broken(history: &mut History) -> Option<String> {
+        let fingerprint = history.verdict().err()?.fingerprint;
+        Some(fingerprint.replace("consistent_job_status/", ""))
+    }
+
+    #[test]
+    fn even_concurrent_reads_show_the_same_end() {
+        let end = || job(JobState::Error);
+        let (error, result) = (
+            Some(JobError::new("", "no")),
+            Some(Payload::Inline("1".into())),
+        );
+        for (second, rule) in [
+            (end(), None),
+            (job(JobState::Killed), Some("changed")),
+            (JobRecord { error, ..end() }, Some("changed")),
+            (JobRecord { result, ..end() }, Some("changed")),
+        ] {
+            let mut history = history();
+            read(&mut history, 1);
+            read(&mut history, 2);
+            show(&mut history, 1, end());
+            show(&mut history, 2, second);
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn only_a_read_sent_before_the_end_was_shown_gets_an_earlier_state() {
+        for (request, rule) in [(2, None), (3, Some("changed"))] {
+            let mut history = history();
+            read(&mut history, 1);
+            read(&mut history, 2);
+            show(&mut history, 1, job(JobState::Killed));
+            read(&mut history, 3);
+            show(&mut history, request, job(JobState::Running));
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn started_after_the_end_is_right_only_as_an_acknowledgement() {
+        for (request, rule) in [(2, None), (3, Some("changed"))] {
+            let mut history = history();
+            read(&mut history, 1);
+            show(&mut history, 1, job(JobState::Killed));
+            submit(&mut history, 2, Some("k"), "repeat");
+            read(&mut history, 3);
+            show(&mut history, request, job(JobState::Submitted));
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn an_acknowledged_job_is_found_until_it_expires() {
+        for (request, expired, rule) in [
+            (2, false, None),
+            (3, true, None),
+            (3, false, Some("not found")),
+        ] {
+            let mut history = history();
+            submit(&mut history, 1, None, "j");
+            read(&mut history, 2);
+            show(&mut history, 1, job(JobState::Submitted));
+            history
+                .facts
+                .expired
+                .extend(expired.then(|| JobId::new("j")));
+            read(&mut history, 3);
+            answer(&mut history, request, &Answer::JobNotFound);
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn a_finished_job_has_run_but_no_more_often_than_its_attempts() {
+        for (state, runs, attempt, rule) in [
+            (JobState::Error, 0, None, None),
+            (JobState::Finished, 0, None, Some("never ran")),
+            (JobState::Finished, 1, None, None),
+            (JobState::Finished, 2, None, Some("attempts")),
+            (JobState::Finished, 2, Some(2), None),
+            (JobState::Killed, 3, Some(2), Some("attempts")),
+        ] {
+            let mut history = history();
+            (0..runs).for_each(|_| run(&mut history, "j"));
+            let mut job = job(state);
+            job.rest
+                .extend(attempt.map(|attempt: u32| ("attempt".to_owned(), attempt.into())));
+            read(&mut history, 1);
+            show(&mut history, 1, job);
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn one_job_runs_for_a_key() {
+        for (key, second_run, expired, rule) in [
+            ("k", "a", false, None),
+            ("l", "b", false, None),
+            ("k", "b", true, None),
+            ("k", "b", false, Some("two jobs")),
+        ] {
+            let mut history = history();
+            submit(&mut history, 1, Some("k"), "a");
+            run(&mut history, "a");
+            history
+                .facts
+                .expired
+                .extend(expired.then(|| JobId::new("a")));
+            submit(&mut history, 2, Some(key), "b");
+            run(&mut history, second_run);
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
     }
 }
