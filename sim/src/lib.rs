@@ -46,6 +46,7 @@ pub mod coverage;
 pub mod env;
 pub mod explain;
 mod fnv;
+mod history;
 pub mod judge;
 mod lab;
 pub mod oracle;

@@ -6,6 +6,7 @@ mod corpus;
 mod experiment;
 mod explain;
 mod explore;
+mod history;
 mod manuals;
 mod measured;
 mod merge;
@@ -56,12 +57,13 @@ const EXAMPLES: &str = "Examples:
   doyen-sim shrink out/failures/seed-4711.toml      find a minimal schedule with the same failure
   doyen-sim explain out/failures/seed-4711.toml     draw the run as an offline HTML page
   doyen-sim replay /srv/doyen/recordings            print what real servers decided, and check it
+  doyen-sim history history.jsonl                   check what real clients were told
 
 Exit codes:
   0  all schedules passed
   1  an oracle found a violation, required coverage was not reached, or a replay diverged
   2  undecided: a run ended before the cluster had to converge
-  3  an error in the command, a schedule, a recording or the simulator";
+  3  an error in the command, a schedule, a recording, a history or the simulator";
 
 #[derive(Subcommand, Debug)]
 enum Verb {
@@ -82,6 +84,11 @@ enum Verb {
     Compare(compare::Options),
     /// Run every network partition of a small cluster, for each strategy.
     Explore(explore::Options),
+    /// Check what the clients of real servers asked and were told.
+    ///
+    /// Uses the oracles that need only requests, answers and the runs of jobs: `idempotency`,
+    /// `truthful_answers` and `consistent_job_status`. `cargo xtask chaos` records such a history.
+    History(history::Options),
     /// Join the reports of shards into one.
     Merge(merge::Options),
     #[command(flatten)]
@@ -148,6 +155,7 @@ pub fn main() -> ExitCode {
         Verb::Explain(options) => explain::run(&options),
         Verb::Compare(options) => compare::run(&options),
         Verb::Explore(options) => explore::run(&options),
+        Verb::History(options) => history::run(&options),
         Verb::Merge(options) => merge::run(&options),
         Verb::Manuals(verb) => manuals::run(&verb),
         Verb::Corpus(verb) => corpus::run(&verb),

@@ -208,6 +208,15 @@ impl Oracles {
         self.runtime_contract.is_real = true;
     }
 
+    /// Those that need only what clients asked and were told, and the runs of jobs.
+    pub(crate) fn of_client_history(&mut self) -> [&mut dyn Oracle; 3] {
+        [
+            &mut self.idempotency,
+            &mut self.truthful_answers,
+            &mut self.consistent_job_status,
+        ]
+    }
+
     /// Checks one observation of this kind, which `facts` already include.
     ///
     /// # Errors
