@@ -1,5 +1,6 @@
 //! The workspace's programs other than `doyen`.
 
+use crate::Outcome;
 use crate::program::{find_doyen, root, target};
 use crate::running::run;
 use std::path::PathBuf;
@@ -16,10 +17,16 @@ pub fn built(name: &str) -> PathBuf {
     if std::env::var_os("DOYEN_BIN").is_some() && beside.is_file() {
         return beside;
     }
+    build_package(name).unwrap_or_else(|error| panic!("no {name} program: {error}"))
+}
+
+/// Builds the program of the package `name`, without optimisation.
+///
+/// # Errors
+/// Cargo fails.
+pub fn build_package(name: &str) -> Outcome<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet", "--package", name, "--target-dir"]);
-    if let Err(error) = run(cargo.arg(target()).current_dir(root())) {
-        panic!("no {name} program: {error}");
-    }
-    target().join("debug").join(name)
+    run(cargo.arg(target()).current_dir(root()))?;
+    Ok(target().join("debug").join(name))
 }

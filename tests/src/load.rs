@@ -3,10 +3,13 @@
 //! Deciding calls are sent in an open loop: a call that is held delays no other, as with many
 //! independent clients.
 
+mod auditor;
 mod figures;
+mod journal;
 mod orders;
 mod stream;
 
+pub use auditor::Auditor;
 pub use figures::{Summary, gap_ms, longest_silence_ms, millis, sum_up};
 pub use orders::{Account, ORDERS, ORDERS_SOURCE, Orders};
 pub use stream::Stream;

@@ -25,6 +25,7 @@ mod explain;
 mod failover;
 mod ha_document;
 mod hdfs;
+mod history;
 mod hocon;
 mod import;
 mod jvm;

@@ -2,11 +2,12 @@
 //!
 //! Each call reads or carries a key, so that the proxy may repeat it.
 
-use super::{Kind, Load, Sample, timed};
+use super::journal::Journal;
+use super::{Auditor, Kind, Load, Sample, timed};
 use crate::Outcome;
 use crate::api::{Api, path};
 use crate::fixtures::create_spark_context;
-use crate::http::{Call, Client, DEADLINE};
+use crate::http::{Call, Client, DEADLINE, Reply};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,7 +24,7 @@ pub const ORDERS_SOURCE: &str = "tests/jobs/Orders.scala";
 /// A driver's JVM starts on a busy machine.
 const SPARK_WITHIN: Duration = Duration::from_secs(360);
 /// The proxy sends a request with a key up to four times, and each waits for a restart.
-const RETRIED_WITHIN: Duration = Duration::from_secs(4 * 40);
+pub(super) const RETRIED_WITHIN: Duration = Duration::from_secs(4 * 40);
 /// The failure of a call that succeeded after an ordinary client's deadline.
 const LATE: &str = "succeeded only after";
 const KEY: &str = "idempotency-key";
@@ -76,15 +77,7 @@ impl Orders {
     /// # Errors
     /// The context or the binary is refused.
     pub async fn start(proxy: SocketAddr, folder: &Path, every: Duration) -> Outcome<Self> {
-        let api = Api::new(Client::new(proxy));
-        let ledger = folder.join("ledger");
-        let note = format!("echo \"$1 $DOYEN_JOB\" >>'{}'", ledger.display());
-        let job = format!("#!/bin/sh\n{note}\necho true >&3\n");
-        api.upload_executable(ORDERS, job).await?;
-        api.create_process_context(ORDERS).await?;
-        Ok(Self::give(api, ledger, every, |order| {
-            (order.to_owned(), String::new())
-        }))
+        Self::start_with(proxy, folder, every, None, None).await
     }
 
     /// The same with Scala jobs, in a Spark context with the servers' default settings. `jar` is
@@ -98,14 +91,56 @@ impl Orders {
         every: Duration,
         jar: Vec<u8>,
     ) -> Outcome<Self> {
+        Self::start_with(proxy, folder, every, Some(jar), None).await
+    }
+
+    /// Like [`Self::start`], or with a `jar` like [`Self::start_on_spark`], and records a history.
+    ///
+    /// # Errors
+    /// The binary is refused, or the context does not start.
+    pub async fn start_recorded(
+        proxy: SocketAddr,
+        folder: &Path,
+        every: Duration,
+        jar: Option<Vec<u8>>,
+    ) -> Outcome<(Self, Auditor)> {
+        let journal = Journal::new();
+        let orders = Self::start_with(proxy, folder, every, jar, Some(journal.clone())).await?;
+        let api = Api::new(Client::new(proxy));
+        let auditor = Auditor::start(api, journal, orders.ledger.clone(), every);
+        Ok((orders, auditor))
+    }
+
+    async fn start_with(
+        proxy: SocketAddr,
+        folder: &Path,
+        every: Duration,
+        jar: Option<Vec<u8>>,
+        journal: Option<Journal>,
+    ) -> Outcome<Self> {
         let api = Api::new(Client::new(proxy));
         let ledger = folder.join("ledger");
+        let Some(jar) = jar else {
+            let note = format!("echo \"$1 $DOYEN_JOB\" >>'{}'", ledger.display());
+            let job = format!("#!/bin/sh\n{note}\necho true >&3\n");
+            api.upload_executable(ORDERS, job).await?;
+            api.create_process_context(ORDERS).await?;
+            return Ok(Self::give(api, ledger, every, journal, |order| {
+                (order.to_owned(), String::new())
+            }));
+        };
         api.upload_jar(ORDERS, jar).await?;
         create_spark_context(&api, ORDERS, &[], SPARK_WITHIN).await?;
-        Ok(Self::give(api, ledger.clone(), every, move |order| {
-            let config = json!({"order": order, "ledger": ledger});
-            ("orders.Order".to_owned(), config.to_string())
-        }))
+        Ok(Self::give(
+            api,
+            ledger.clone(),
+            every,
+            journal,
+            move |order| {
+                let config = json!({"order": order, "ledger": ledger});
+                ("orders.Order".to_owned(), config.to_string())
+            },
+        ))
     }
 
     /// `job` gives the main class and the configuration of an order.
@@ -113,6 +148,7 @@ impl Orders {
         api: Api,
         ledger: PathBuf,
         every: Duration,
+        journal: Option<Journal>,
         job: impl Fn(&str) -> (String, String) + Send + 'static,
     ) -> Self {
         let mut load = Load::idle();
@@ -123,7 +159,13 @@ impl Orders {
             let (class, config) = job(&order);
             let query = [("cp", ORDERS), ("mainClass", &class), ("context", ORDERS)];
             let call = Call::post(path("/jobs", &query), config).header(KEY, &order);
-            send(&client, Kind::Submit, &[202], call)
+            let (api, journal) = (client.clone(), journal.clone());
+            sample(Kind::Submit, &[202], async move {
+                match journal {
+                    Some(journal) => journal.submit(api, order, call).await,
+                    None => api.client().call_within(call, RETRIED_WITHIN).await,
+                }
+            })
         });
         let client = api.clone();
         load.call_often(start + every / 3, every, move |number| {
@@ -189,13 +231,9 @@ async fn account(
             Err(error) => lost.push(error.to_string()),
         }
     }
-    let ledger = match fs::read_to_string(ledger) {
-        // No job has run yet.
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        read => read?,
-    };
+    let ledger = read_ledger(ledger)?;
     let mut runs: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (order, job) in ledger.lines().filter_map(|line| line.split_once(' ')) {
+    for (order, job) in runs_in(&ledger) {
         runs.entry(order).or_default().push(job);
     }
     let ran: BTreeSet<&str> = runs.values().flatten().copied().collect();
@@ -217,6 +255,19 @@ async fn account(
     })
 }
 
+pub(super) fn read_ledger(ledger: &Path) -> Outcome<String> {
+    match fs::read_to_string(ledger) {
+        // No job has run yet.
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        read => read,
+    }
+}
+
+/// The order and the job of each run in the text of a ledger.
+pub(super) fn runs_in(ledger: &str) -> impl Iterator<Item = (&str, &str)> {
+    ledger.lines().filter_map(|line| line.split_once(' '))
+}
+
 fn send(
     api: &Api,
     kind: Kind,
@@ -225,12 +276,18 @@ fn send(
 ) -> impl Future<Output = Sample> + Send + use<> {
     let api = api.clone();
     let reply = async move { api.client().call_within(call, RETRIED_WITHIN).await };
-    async move {
-        let mut sample = timed(kind, 0, expected, reply).await;
-        let late = (sample.took() > DEADLINE).then(|| format!("{LATE} {:?}", sample.took()));
-        sample.failure = sample.failure.or(late);
-        sample
-    }
+    sample(kind, expected, reply)
+}
+
+async fn sample(
+    kind: Kind,
+    expected: &[u16],
+    reply: impl Future<Output = Outcome<Reply>>,
+) -> Sample {
+    let mut sample = timed(kind, 0, expected, reply).await;
+    let late = (sample.took() > DEADLINE).then(|| format!("{LATE} {:?}", sample.took()));
+    sample.failure = sample.failure.or(late);
+    sample
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `chaos`: a whole site, one fault after the other, and a customer who notices or does not.
 
+mod history;
 mod plan;
 mod report;
 mod scene;
@@ -8,6 +9,7 @@ use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict, bench};
 use clap::Args;
 use doyen_tests::Outcome;
+use doyen_tests::built::build_package;
 use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
 use doyen_tests::program::{build_doyen, target};
 use doyen_tests::site::Past;
@@ -50,8 +52,9 @@ impl Options {
 /// # Errors
 /// The site does not come up, or does not come back after a fault.
 pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
-    let step = Step::begin("build doyen");
+    let step = Step::begin("build doyen and doyen-sim");
     let program = build_doyen(options.common.profile.into())?;
+    let simulator = build_package("doyen-sim")?;
     step.done("");
     let mut scene = Scene::start(&program, options.mode()).await?;
     let start = Instant::now();
@@ -77,7 +80,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         past.push(fault);
     }
     let restarts = scene.restarts();
-    let (site, account) = scene.finish().await?;
+    let (site, account, history) = scene.finish().await?;
     step.done(format!("{} faults", past.len()));
     let mut wrong = site.double_holders()?;
     let (mut result, doubles) = (lines(start, &past, &account), wrong.len());
@@ -86,12 +89,16 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     wrong.extend(stuck);
     wrong.extend(account.lost.iter().chain(&account.doubled).cloned());
     wrong.extend(failures(start, &account.samples));
-    for text in &wrong {
-        say::note(format!("!! {text}"));
-    }
 
     let folder = target().join(format!("chaos/seed-{}", options.seed));
     fs::create_dir_all(&folder)?;
+    let file = folder.join("history.jsonl");
+    fs::write(&file, history)?;
+    wrong.extend(history::check(&simulator, &file, &mut result));
+    for text in &wrong {
+        say::note(format!("!! {text}"));
+    }
+    say::note(format!("the clients' history: {}", file.display()));
     let page = folder.join("availability.html");
     fs::write(&page, report::html(start, &past, &account.samples))?;
     say::note(format!("availability over time: {}", page.display()));

@@ -6,7 +6,7 @@ use doyen_tests::api::Api;
 use doyen_tests::cluster::Options;
 use doyen_tests::http::Client;
 use doyen_tests::jvm::JobApi;
-use doyen_tests::load::{Account, ORDERS_SOURCE, Orders, Stream};
+use doyen_tests::load::{Account, Auditor, ORDERS_SOURCE, Orders, Stream};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::site::{Fault, Past, Site};
 use doyen_tests::{Outcome, wait};
@@ -34,6 +34,7 @@ const RESTART_POLICY: &str = "spark.context-settings.doyen.restart.max-restarts 
 /// What ends first stands first.
 pub(super) struct Scene {
     orders: Orders,
+    auditor: Auditor,
     stream: Option<Stream>,
     /// The times in which no server ran, so that calls had to fail.
     outages: Vec<Range<Instant>>,
@@ -63,25 +64,21 @@ impl Scene {
         let site = say::step("start the site", site).await?;
         let proxy = site.proxy().await?;
         let (address, folder) = (proxy.address(), site.cluster.path());
-        let (orders, stream) = match jar {
-            None if mode == Mode::Hosts => (Orders::start(address, folder, EVERY).await?, None),
-            None => {
-                let orders = Orders::start(address, folder, EVERY).await?;
-                let stream = Stream::start_executable(&site.cluster.api(0), folder).await?;
-                (orders, Some(stream))
-            }
-            Some(jar) => {
-                let orders = Orders::start_on_spark(address, folder, EVERY_ON_SPARK, jar);
-                let orders = say::step("start a context on a worker", orders).await?;
-                let stream = Stream::start(&site.cluster.api(0), folder).await?;
-                (orders, Some(stream))
-            }
+        let every = if jar.is_some() { EVERY_ON_SPARK } else { EVERY };
+        let orders = Orders::start_recorded(address, folder, every, jar);
+        let (orders, auditor) = say::step("start a context", orders).await?;
+        let server = site.cluster.api(0);
+        let stream = match mode {
+            Mode::Hosts => None,
+            Mode::Containers => Some(Stream::start_executable(&server, folder).await?),
+            Mode::Cluster => Some(Stream::start(&server, folder).await?),
         };
         if let Some(stream) = &stream {
             stream.next_batch(RESTARTED_WITHIN).await?;
         }
         Ok(Self {
             orders,
+            auditor,
             stream,
             outages: Vec::new(),
             restarts: Vec::new(),
@@ -119,10 +116,11 @@ impl Scene {
         drivers.count().saturating_sub(1)
     }
 
-    /// Accounts for all jobs.
-    pub(super) async fn finish(self) -> Outcome<(Site, Account)> {
+    /// Accounts for all jobs. The text is the history of the clients.
+    pub(super) async fn finish(self) -> Outcome<(Site, Account, String)> {
         let server = self.site.cluster.api(0);
         let mut account = self.orders.finish(&server, DONE_WITHIN).await?;
+        let history = self.auditor.finish(&server).await?;
         for time in &self.outages {
             account.excuse_outage(time);
         }
@@ -131,6 +129,6 @@ impl Scene {
         }
         let overlaps = self.stream.iter().flat_map(Stream::overlaps);
         account.doubled.extend(overlaps);
-        Ok((self.site, account))
+        Ok((self.site, account, history))
     }
 }
