@@ -11,7 +11,6 @@ pub mod callback;
 pub mod catalog;
 mod contacts;
 pub mod driver;
-pub mod executors;
 mod gateway;
 #[doc(hidden)]
 pub mod proof;
@@ -24,5 +23,7 @@ mod supervisor;
 #[doc(hidden)]
 pub mod task;
 
+#[doc(hidden)]
+pub use application::executors;
 #[cfg(test)]
 pub(crate) use contacts::DRIVERS_MAX;

@@ -2,7 +2,7 @@
 
 use super::Tag;
 use crate::identity::Incarnation;
-use crate::jobs::executors::Executors;
+use crate::jobs::application::executors::Executors;
 use crate::planted::planted;
 
 /// An application as its manager lists it.

@@ -5,6 +5,7 @@
 //! abandoned. Any server may therefore kill it, without a fence and however late.
 
 mod death;
+pub mod executors;
 mod launch;
 mod manager;
 mod reaper;

@@ -4,7 +4,7 @@
 
 use super::{Application, ManagerRequest, ManagerResponse, Standing, Tag};
 use crate::identity::ClusterId;
-use crate::jobs::executors::Executors;
+use crate::jobs::application::executors::Executors;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
 use crate::records::layout::Layout;

@@ -169,6 +169,12 @@ impl Decide for Deletion {
             return Ok(Decision::ReadMore);
         }
         if !search.users.is_empty() {
+            // A refusal would say that nothing is deleted.
+            if self.is_in_doubt {
+                return Err(ChangeError::Uncommitted(
+                    "a job uses it after a try in doubt".to_owned(),
+                ));
+            }
             search.users.sort();
             return Err(ChangeError::InUse(search.users));
         }

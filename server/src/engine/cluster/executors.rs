@@ -6,7 +6,7 @@
 
 use super::manager::{Manager, Tag, Target};
 use super::managers;
-use doyen_core::jobs::executors::{Clearance, Earlier, Step};
+use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
 use doyen_core::time::Time;
 use futures_util::{StreamExt, stream};
 use std::time::Duration;

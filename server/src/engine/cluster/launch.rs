@@ -19,10 +19,10 @@ use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};
 use crate::task_runner::run_task;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
+use doyen_core::jobs::application::executors::Earlier;
 use doyen_core::jobs::application::{
     Launch as LaunchTask, LaunchError, ManagerRequest, ManagerResponse,
 };
-use doyen_core::jobs::executors::Earlier;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::records::job::JobError;
 use std::collections::BTreeMap;

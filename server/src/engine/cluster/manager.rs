@@ -4,8 +4,8 @@
 //! server can continue what another one began.
 
 use async_trait::async_trait;
+use doyen_core::jobs::application::executors::{Earlier, Executors};
 pub(crate) use doyen_core::jobs::application::{Application, State, SubmitError, Tag};
-use doyen_core::jobs::executors::{Earlier, Executors};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::placed;
 use crate::engine::base::EngineBase;
 use crate::engine::cluster::Target;
 use crate::engine::cluster::executors::{end_executors, unconfirmed};
-use doyen_core::jobs::executors::Earlier;
+use doyen_core::jobs::application::executors::Earlier;
 
 const PROVIDER: &str = "spark.master-provider";
 

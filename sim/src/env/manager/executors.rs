@@ -7,7 +7,7 @@ use crate::env::hosts::{AttemptId, HostId};
 use crate::schedule::model::ManagerFault;
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::jobs::application::Tag;
-use doyen_core::jobs::executors::{Earlier, ExecutorState, Executors};
+use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use doyen_core::time::Time;
 
 #[derive(Debug)]

@@ -17,8 +17,8 @@ use super::random::Random;
 use crate::schedule::model::ManagerFault;
 use crate::trace::seen::Sink;
 use applications::ManagedApplication;
+use doyen_core::jobs::application::executors::Executors;
 use doyen_core::jobs::application::{Application, Tag};
-use doyen_core::jobs::executors::Executors;
 use doyen_core::time::Time;
 use executors::ManagedExecutors;
 

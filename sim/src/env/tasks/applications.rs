@@ -11,10 +11,10 @@ use crate::env::outputs::Response;
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
+use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
 use doyen_core::jobs::application::{
     DeathCheck, Launch, LaunchError, ManagerRequest, ManagerResponse, Reaper, Tag,
 };
-use doyen_core::jobs::executors::{Clearance, Earlier, Step};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::JobError;
 use std::time::Duration;
@@ -259,7 +259,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         launch: PendingLaunch,
         outcome: Result<(), LaunchError>,
     ) {
-        let (context, intent) = (launch.submission.context.id.clone(), launch.submission.intent);
+        let (context, intent) = (
+            launch.submission.context.id.clone(),
+            launch.submission.intent,
+        );
         self.tasks(life).launches.remove(&(context.clone(), intent));
         if outcome.is_err() {
             let seen = TaskSeen::LaunchFailed {

@@ -10,7 +10,7 @@ use crate::engine::cluster::manager::{
 };
 use async_trait::async_trait;
 use client::{ApiClient, ApiError, SUBMISSION};
-use doyen_core::jobs::executors::{Earlier, ExecutorState, Executors};
+use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use reqwest::{Method, StatusCode};
 use secrets::Secrets;
 use serde_json::{Value, json};

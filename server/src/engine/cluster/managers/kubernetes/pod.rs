@@ -1,7 +1,7 @@
 //! What a pod's status says about the driver or executor in it.
 
 use crate::engine::cluster::manager::{BOOTSTRAP_CLASS, State};
-use doyen_core::jobs::executors::ExecutorState;
+use doyen_core::jobs::application::executors::ExecutorState;
 use serde_json::Value;
 
 /// The driver's state, and the detail for messages.

@@ -10,7 +10,7 @@ use crate::engine::cluster::manager::{
 };
 use crate::engine::cluster::root_cause;
 use async_trait::async_trait;
-use doyen_core::jobs::executors::{Earlier, Executors};
+use doyen_core::jobs::application::executors::{Earlier, Executors};
 use executors::App;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use reqwest::{Client, RequestBuilder, StatusCode};

@@ -2,7 +2,7 @@
 
 use super::{Yarn, report};
 use crate::engine::cluster::manager::{Application, Manager, State};
-use doyen_core::jobs::executors::{Earlier, ExecutorState, Executors};
+use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 
 impl Yarn {
     pub(super) async fn executors_of(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {

@@ -14,7 +14,7 @@ use crate::engine::cluster::manager::{
 };
 use crate::engine::cluster::root_cause;
 use async_trait::async_trait;
-use doyen_core::jobs::executors::{Earlier, Executors};
+use doyen_core::jobs::application::executors::{Earlier, Executors};
 use futures_util::future::join_all;
 use report::{Container, Report, Verdict};
 use reqwest::{Client, Method, RequestBuilder, redirect};
