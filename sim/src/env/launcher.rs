@@ -256,7 +256,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         response: Response,
     ) {
         let driver = owner.map(|owner| owner.driver);
-        let mut launches = self.tasks(life).launches.keys();
+        let mut launches = self.tasks(life).launches.iter();
         let verdict = match owner.is_none() && launches.any(|(launched, _)| *launched == context) {
             true => Verdict::Alive,
             false => self

@@ -151,9 +151,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             application.submission.clone(),
         );
         // M5: the package is served once, and only while the launch lasts.
-        let key = (submission.context.id.clone(), submission.intent);
-        let is_served = self.is_living(submission.by)
-            && self.tasks(submission.by).launches.get(&key) == Some(&Some(tag));
+        let is_served =
+            self.is_living(submission.by) && self.tasks(submission.by).offers.contains(&tag);
         if is_copy || !is_served {
             return self.plan_manager((5, 300), ManagerEvent::JvmExits(index));
         }

@@ -87,8 +87,8 @@ impl Manager {
 
     /// Whether its lists show what has this tag, and has been known to it since `listed_from`.
     fn shows(&self, tag: Tag, listed_from: Time, now: Time) -> bool {
-        listed_from <= now
-            && !(self.has(ManagerFault::FilteredLists) && !tag.driver().0.is_multiple_of(3))
+        let is_hidden = self.has(ManagerFault::FilteredLists) && !tag.driver().0.is_multiple_of(3);
+        listed_from <= now && !is_hidden
     }
 }
 

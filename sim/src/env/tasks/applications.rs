@@ -33,6 +33,8 @@ pub(super) enum ApplicationTask {
 #[derive(Debug)]
 pub(super) struct PendingLaunch {
     submission: Submission,
+    /// Its last submission.
+    offer: Option<Tag>,
     response: Response,
 }
 
@@ -62,7 +64,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(in crate::env) fn submit_driver(&mut self, submission: Submission, response: Response) {
         let (life, context) = (submission.by, &submission.context);
         let key = (context.id.clone(), submission.intent);
-        self.tasks(life).launches.insert(key, None);
+        self.tasks(life).launches.insert(key);
         let tag = Tag::new(
             &submission.cluster,
             &context.id,
@@ -72,6 +74,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let earlier = Earlier::before(tag, context);
         let launch = PendingLaunch {
             submission,
+            offer: None,
             response,
         };
         let timeout = self.nodes[life.node].config.times().driver_take;
@@ -170,13 +173,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         result: StepResult,
     ) {
         let task = match task {
-            ApplicationTask::Launch(mut machine, launch) => {
+            ApplicationTask::Launch(mut machine, mut launch) => {
                 match self.advance_task(life, &mut machine, result) {
                     Progress::Waits => {}
                     Progress::Requests(request) => {
-                        self.request_of_manager(life, request, Some(&launch.submission));
+                        self.request_of_manager(life, request, Some(&mut launch));
                     }
-                    Progress::Done(outcome) => return self.launch_ended(life, launch, outcome),
+                    Progress::Done(outcome) => return self.launch_ended(life, &launch, outcome),
                 }
                 ApplicationTask::Launch(machine, launch)
             }
@@ -224,15 +227,29 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.request_of_manager(life, request, None);
     }
 
-    fn request_of_manager(&mut self, life: Life, request: ManagerRequest, of: Option<&Submission>) {
+    fn request_of_manager(
+        &mut self,
+        life: Life,
+        request: ManagerRequest,
+        of: Option<&mut PendingLaunch>,
+    ) {
         let response = match (request, of) {
-            (ManagerRequest::Submit, Some(submission)) => {
+            (
+                ManagerRequest::Submit,
+                Some(PendingLaunch {
+                    submission, offer, ..
+                }),
+            ) => {
                 let driver = Incarnation(self.nodes[life.node].random.identity.next());
-                let (context, intent) = (submission.context.id.clone(), submission.intent);
-                let tag = Tag::new(&submission.cluster, &context, intent, driver);
-                self.tasks(life)
-                    .launches
-                    .insert((context, intent), Some(tag));
+                let tag = Tag::new(
+                    &submission.cluster,
+                    &submission.context.id,
+                    submission.intent,
+                    driver,
+                );
+                let (offers, replaced) = (&mut self.tasks(life).offers, offer.replace(tag));
+                offers.retain(|tag| Some(*tag) != replaced);
+                offers.insert(tag);
                 ManagerResponse::Submitted(tag, self.submit_application(tag, submission))
             }
             (ManagerRequest::ListApplications, _) => {
@@ -256,7 +273,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn launch_ended(
         &mut self,
         life: Life,
-        launch: PendingLaunch,
+        launch: &PendingLaunch,
         outcome: Result<(), LaunchError>,
     ) {
         let (context, intent) = (
@@ -264,6 +281,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
             launch.submission.intent,
         );
         self.tasks(life).launches.remove(&(context.clone(), intent));
+        self.tasks(life)
+            .offers
+            .retain(|tag| Some(*tag) != launch.offer);
         if outcome.is_err() {
             let seen = TaskSeen::LaunchFailed {
                 context: &context,

@@ -43,8 +43,10 @@ pub(crate) struct Tasks {
     /// By the number of the step that each waits for.
     waiting: BTreeMap<u64, Box<Running>>,
     steps: u64,
-    /// The launches under way, each with the submission whose package is served.
-    pub(super) launches: BTreeMap<(ContextId, IntentNumber), Option<Tag>>,
+    /// The contexts with a launch under way.
+    pub(super) launches: BTreeSet<(ContextId, IntentNumber)>,
+    /// The submissions whose packages are served.
+    pub(super) offers: BTreeSet<Tag>,
     /// The drivers that the manager is asked about, and whether with a kill.
     checks: BTreeSet<(Incarnation, bool)>,
 }

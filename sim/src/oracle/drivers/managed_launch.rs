@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | a launch that waits for its driver has an application (M1) | its server runs; no fault of the manager within [`SOON`] |
-//! | a launch does not fail while its last application is alive (M1) | the manager lost no worker |
+//! | a launch does not fail while its last application is alive (M1) | the manager lost no worker; a holder that took over again did not repeat the launch |
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::ensure;
@@ -36,6 +36,7 @@ struct Launch {
     application: Option<Incarnation>,
     /// Since when it has had none.
     since: Time,
+    is_repeated: bool,
 }
 
 impl Oracle for ManagedLaunch {
@@ -53,12 +54,14 @@ impl Oracle for ManagedLaunch {
                 (output, facts.at_node(*node))
                 && is_cluster_mode(&context.settings)
             {
+                let key = (context.id.clone(), *intent);
                 let launch = Launch {
+                    is_repeated: self.launches.contains_key(&key),
                     server: server.identity.incarnation,
                     application: None,
                     since: at,
                 };
-                self.launches.insert((context.id.clone(), *intent), launch);
+                self.launches.insert(key, launch);
             }
             return Ok(());
         }
@@ -107,7 +110,7 @@ impl Oracle for ManagedLaunch {
                 ensure!(
                     NAME,
                     at,
-                    launch.is_none_or(|launch| launch.application.is_none())
+                    launch.is_none_or(|launch| launch.application.is_none() || launch.is_repeated)
                         || facts.faults.iter().any(loses_worker),
                     "failed",
                     "the launch for context {context} failed while its application is alive"

@@ -6,7 +6,9 @@ use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::fairness::FIRST_CLEANUP;
 use crate::schedule::model::ManagerFault;
-use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target};
+use crate::schedule::model::{
+    Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
+};
 use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, SETTINGS, SHARES_DATA};
 
 const MANAGER: &str = "manager";
@@ -93,16 +95,33 @@ fn add_manager(schedule: &mut Schedule, stream: &mut Stream) {
         let how = stream.pick(&ManagerFault::ALL).copied();
         let fault = how.map(|how| Fault::new(at, FaultKind::Manager { how }).until(until));
         schedule.faults.extend(fault);
+        // The servers mostly lose the driver on such a worker too.
+        if how == Some(ManagerFault::WorkerUnreachable)
+            && let Some(driver) = some_driver(schedule, stream).filter(|_| stream.percent(70))
+        {
+            let topology = Topology::Isolate(vec![driver]);
+            let cut = FaultKind::Cut {
+                topology,
+                refuses: true,
+            };
+            schedule.faults.push(Fault::new(at, cut).until(until));
+        }
     }
-    // Restarts need the death of a driver.
-    let contexts = schedule.workload.iter().filter_map(|ask| match &ask.what {
-        Request::CreateContext { context } => Some(context.clone()),
+    crash_a_driver(schedule, stream);
+}
+
+fn some_driver(schedule: &Schedule, stream: &mut Stream) -> Option<Target> {
+    let drivers = schedule.workload.iter().filter_map(|ask| match &ask.what {
+        Request::CreateContext { context } => Some(Target::DriverOf(context.clone())),
         _ => None,
     });
-    let contexts: Vec<String> = contexts.collect();
-    if let Some(context) = stream.pick(&contexts).filter(|_| stream.percent(50)) {
-        let at = stream.time(FORMED, At(heal.0 - 1_000));
-        let target = Target::DriverOf(context.clone());
+    stream.pick(&drivers.collect::<Vec<_>>()).cloned()
+}
+
+/// Proofs of death and restarts need that.
+fn crash_a_driver(schedule: &mut Schedule, stream: &mut Stream) {
+    if let Some(target) = some_driver(schedule, stream).filter(|_| stream.percent(60)) {
+        let at = stream.time(FORMED, At(schedule.phases.heal.0 - 1_000));
         schedule
             .faults
             .push(Fault::new(at, FaultKind::Crash { target }));
@@ -120,6 +139,7 @@ fn add_containers(schedule: &mut Schedule, stream: &mut Stream) {
             }
         }
     }
+    crash_a_driver(schedule, stream);
 }
 
 /// Uploads come early, so that their objects are old when jobs use them. Other changes come in bursts
