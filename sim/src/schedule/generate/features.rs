@@ -20,6 +20,8 @@ const DAYS: &str = "days";
 pub(super) const FEATURES: [&str; 4] = [MANAGER, CONTAINERS, STORAGE, DAYS];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
+const OWN_BINARY: &str = "b4";
+const FILE: &str = "f1";
 
 /// `loses_soon`: a driver without proof of death is declared lost soon. Otherwise runs with a manager
 /// or containers are long, and so rare.
@@ -160,47 +162,98 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
         }
     }
     uses.extend(schedule.faults.iter().map(|fault| (fault.at, BINARIES[0])));
-    let servers: Vec<Target> = (schedule.servers.iter())
-        .map(|one| Target::Named(one.name.clone()))
-        .collect();
-    let mut ask = |at: At, what: Request, stream: &mut Stream| {
-        let of = stream.pick(&servers).cloned().unwrap_or(Target::FirstSeed);
-        schedule.workload.push(Ask::new(at, of, what));
-    };
     for (content, binary) in (1..).zip(BINARIES) {
-        let binary = binary.to_owned();
-        let at = stream.time(At::from_millis(500), FORMED);
-        ask(at, Request::UploadBinary { binary, content }, stream);
+        upload_early(schedule, binary, content, stream);
     }
     for _ in 0..stream.between(2, 8) {
         let (near, binary) = stream.pick(&uses).copied().unwrap_or((FORMED, BINARIES[0]));
         let mut at = around(At(near.0 + 300_000), At::from_millis(300), heal, stream);
         let is_data = stream.percent(30);
         for _ in 0..stream.between(1, 4) {
-            ask(at, change(binary, is_data, stream), stream);
+            ask(schedule, at, change(binary, is_data, stream), stream);
             let gap = if stream.percent(60) {
                 At::from_millis(2)
             } else {
                 At::from_secs(5)
             };
-            at = At(at.0 + stream.time(At(0), gap).0).min(heal);
+            at = At(at.0 + stream.time(At(0), gap).0);
         }
     }
+    delete_under_a_long_job(schedule, stream);
     if stream.percent(40) {
         let (near, _) = stream.pick(&uses).copied().unwrap_or((FORMED, BINARIES[0]));
-        let at = around(near, At::from_secs(1), heal, stream);
-        let kind = FaultKind::AnswersLost {
-            targets: Vec::new(),
-            permille: 400,
-        };
-        schedule
-            .faults
-            .push(Fault::new(at, kind).until(At(at.0 + 5_000_000).min(heal)));
+        lose_responses(
+            schedule,
+            around(near, At::from_secs(1), heal, stream),
+            stream,
+        );
+    }
+}
+
+fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
+    let server = stream.pick(&schedule.servers);
+    let of = server.map_or(Target::FirstSeed, |server| {
+        Target::Named(server.name.clone())
+    });
+    (schedule.workload).push(Ask::new(at.min(schedule.phases.heal), of, what));
+}
+
+fn upload_early(schedule: &mut Schedule, binary: &str, content: u32, stream: &mut Stream) {
+    let (at, binary) = (stream.time(At::from_millis(500), FORMED), binary.to_owned());
+    ask(
+        schedule,
+        at,
+        Request::UploadBinary { binary, content },
+        stream,
+    );
+}
+
+/// The longest job gets a binary of its own, which is deleted while the job is being submitted.
+fn delete_under_a_long_job(schedule: &mut Schedule, stream: &mut Stream) {
+    let jobs = schedule.workload.iter().filter_map(|ask| match &ask.what {
+        Request::Submit { job, lasts, .. } => Some((*lasts, ask.at, job.clone())),
+        _ => None,
+    });
+    let Some((_, at, name)) = jobs.max() else {
+        return;
+    };
+    for ask in &mut schedule.workload {
+        if matches!(&ask.what, Request::Submit { job, .. } if *job == name) {
+            ask.rest.insert(BINARY.to_owned(), OWN_BINARY.into());
+        }
+    }
+    upload_early(schedule, OWN_BINARY, 9, stream);
+    let binary = OWN_BINARY.to_owned();
+    ask(
+        schedule,
+        At(at.0 + 1),
+        Request::DeleteBinary { binary },
+        stream,
+    );
+}
+
+/// Commits lose their responses for five seconds, in which data files come and go.
+fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Stream) {
+    let until = At(from.0 + 5_000_000).min(schedule.phases.heal);
+    let kind = FaultKind::AnswersLost {
+        targets: Vec::new(),
+        permille: 400,
+    };
+    schedule.faults.push(Fault::new(from, kind).until(until));
+    for _ in 0..2 {
+        let (at, file) = (stream.time(from, until), || FILE.to_owned());
+        ask(schedule, at, Request::UploadData { file: file() }, stream);
+        ask(
+            schedule,
+            At(at.0 + 100_000),
+            Request::DeleteData { file: file() },
+            stream,
+        );
     }
 }
 
 fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
-    let (binary, file) = (binary.to_owned(), "f1".to_owned());
+    let (binary, file) = (binary.to_owned(), FILE.to_owned());
     match (is_data, stream.percent(55)) {
         (true, true) => Request::UploadData { file },
         (true, false) => Request::DeleteData { file },
