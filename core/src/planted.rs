@@ -337,6 +337,46 @@ mod catalogue {
         /// A callback is deleted before its job could be written (K1).
         CallbackDroppedEarly "callback-dropped-early" ["callback_delivery"],
 
+        // Ends of contexts, successors, leases and rare writes
+        /// The holder reports a deletion to the context's jobs as an unexpected termination (J5).
+        StopReportedAsCrash "stop-reported-as-crash" ["truthful_endings"],
+        /// A driver reports its engine's death to its jobs as a deletion.
+        CrashReportedAsStop "crash-reported-as-stop" ["harmless_expiry"],
+        /// The holder records that a running job of a dead driver never ran (J5).
+        RunningJobNeverRan "running-job-never-ran" ["truthful_endings"],
+        /// The singleton is handed to the youngest candidate (S3).
+        HandsOverToYoungest "hands-over-to-youngest" ["sound_handover"],
+        /// The singleton is handed to a server that is known to leave (S3).
+        HandsOverToLeaving "hands-over-to-leaving" ["sound_handover"],
+        /// A member without the store is a candidate (S8).
+        CandidateWithoutStore "candidate-without-store" ["sound_handover"],
+        /// A lease counts from the response to its renewal (E7).
+        LeaseFromResponse "lease-from-response" ["bounded_lease"],
+        /// After a take with an unknown outcome, the lease counts from the read that shows it (E7).
+        LeaseFromRead "lease-from-read" ["bounded_lease"],
+        /// A write with an unknown outcome renews the lease (E7, W4).
+        UnknownRenewsLease "unknown-renews-lease" ["bounded_lease"],
+        /// A job does not restart the idle timeout (E11).
+        IdleTimerKept "idle-timer-kept" ["timely_expiry"],
+        /// No timer wakes a driver for its context's time limit (E11).
+        ExpiryWithoutTimer "expiry-without-timer" ["timely_expiry"],
+        /// A context that reaches a time limit is recorded as failed (E11).
+        ExpiryIsFailure "expiry-is-failure" ["truthful_endings"],
+        /// A deleted context whose driver had to be killed ends as `KILLED` (E5).
+        DeletedEndsKilled "deleted-ends-killed" ["truthful_endings"],
+        /// A bootstrap with an unknown outcome counts as refused (F2, W4).
+        BootstrapUnknownFails "bootstrap-unknown-fails" ["no_resurrection"],
+        /// A bootstrap with an unknown outcome is awaited forever (W4).
+        BootstrapUnknownAwaited "bootstrap-unknown-awaited" ["convergence", "join_liveness"],
+        /// A claim with an unknown outcome is awaited forever (W4).
+        ClaimUnknownAwaited "claim-unknown-awaited" ["timely_failover"],
+        /// A claim with an unknown outcome counts as won (W4).
+        ClaimUnknownWon "claim-unknown-won" ["view_agreement"],
+        /// A new holder waits for its live predecessor's launch until the context times out (E2).
+        InheritedLaunchAwaited "inherited-launch-awaited" ["launch_recovery"],
+        /// A heartbeat counts for whichever incarnation is connected at its address (R3).
+        HeartbeatByAddress "heartbeat-by-address" ["failure_detection"],
+
         // Cluster mode, executors and containers
         /// An application that its manager has only lost counts as exited (M3).
         LostIsDead "lost-is-dead" ["no_stale_effect"],

@@ -244,6 +244,7 @@ impl Join {
     }
 
     pub(crate) fn committed(&mut self, state: &mut State, op: JoinOp, outcome: &CommitOutcome) {
+        planted!(BootstrapUnknownAwaited if *outcome == CommitOutcome::Unknown => return);
         self.committing = false;
         if matches!(outcome, CommitOutcome::Committed { .. }) {
             let event = match op {
@@ -258,6 +259,7 @@ impl Join {
         } else {
             if *outcome == CommitOutcome::Unknown {
                 self.in_doubt = self.in_doubt.or(Some(state.generation().next()));
+                planted!(BootstrapUnknownFails => self.in_doubt = None);
             }
             self.retry_at = Some(state.now.after(REPEAT));
         }

@@ -61,6 +61,7 @@ impl Leave {
             .offered
             .get(successor)
             .is_some_and(|first| *first != epoch);
+        planted!(HandsOverToLeaving => return !came_back);
         membership.status(successor) != Some(Status::Leaving) && !came_back
     }
 

@@ -13,6 +13,7 @@ use crate::config::ValidConfig;
 use crate::identity::Identity;
 use crate::input::{Command, Input, LinkEvent, Ticket};
 use crate::output::{ClusterEvent, Output, StopReason, TakenBy};
+use crate::planted::planted;
 use crate::store::transaction::{CommitOutcome, ReadOutcome};
 use crate::time::{SLEPT, Time};
 use crate::view::ClusterView;
@@ -235,6 +236,10 @@ impl<S: Service> Node<S> {
         let Protocol {
             follower, state, ..
         } = &mut self.protocol;
+        planted!(ClaimUnknownWon if matches!(
+            (&pending.tag, outcome),
+            (Purpose::Singleton(super::state::SingletonOp::Claim(_)), CommitOutcome::Unknown)
+        ) => let outcome = &CommitOutcome::Committed { stamp: crate::time::Stamp(0) });
         if let CommitOutcome::Committed { stamp } = outcome {
             let changes = follower.absorb(state, transaction, *stamp);
             self.apply(changes, pending.tag.takes_by().unwrap_or(TakenBy::Grant));

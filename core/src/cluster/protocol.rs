@@ -85,6 +85,11 @@ impl Protocol {
     }
 
     pub(super) fn heartbeat(&mut self, beat: Beat) {
+        planted!(HeartbeatByAddress => let beat = {
+            let mut peers = self.links.connected().iter();
+            let peer = peers.find(|peer| peer.address == beat.from.address);
+            Beat { from: peer.unwrap_or(&beat.from).clone(), ..beat }
+        });
         let (from, vacant) = (beat.from.clone(), beat.vacant);
         if self.membership.status(&from).is_none() {
             self.check_duplicate(&from);
@@ -243,6 +248,8 @@ impl Protocol {
         let epoch = self.state.epoch();
         let may = |member: &&Identity| self.leave.may_hand_over(epoch, &self.membership, member);
         let successor = candidates(&self.state, self.peers()).find(may).cloned();
+        planted!(HandsOverToYoungest =>
+            let successor = candidates(&self.state, self.peers()).filter(may).last().cloned());
         let (state, membership) = (&mut self.state, &mut self.membership);
         let departure = self
             .leave

@@ -4,6 +4,7 @@ use crate::cluster::reachability::connectivity::Peers;
 use crate::cluster::state::State;
 use crate::gossip::Status;
 use crate::identity::Identity;
+use crate::planted::planted;
 use std::time::Duration;
 
 /// The candidates, oldest first: listed, alive, with the store. Who leaves is one only while nobody
@@ -30,6 +31,7 @@ pub(crate) fn candidates<'a>(
 pub(crate) fn is_alive(state: &State, peers: Peers<'_>, one: &Identity) -> bool {
     let times = state.times();
     let fresh = times.vacant_after.saturating_add(times.slow_beat);
+    planted!(CandidateWithoutStore => let fresh = Duration::MAX);
     if *one == state.me {
         return true;
     }

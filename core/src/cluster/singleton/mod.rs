@@ -174,6 +174,8 @@ impl Singleton {
         sent: Time,
         outcome: &CommitOutcome,
     ) {
+        planted!(ClaimUnknownAwaited
+            if matches!((op, outcome), (SingletonOp::Claim(_), CommitOutcome::Unknown)) => return);
         let done = matches!(outcome, CommitOutcome::Committed { .. });
         if !done {
             self.retry_at = Some(state.now.after(RETRY));

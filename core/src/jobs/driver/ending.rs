@@ -35,6 +35,8 @@ impl Reason {
                 Some(cut(error.clone()))
             }
         };
+        planted!(ExpiryIsFailure if *self == Self::Expired =>
+            let error = Some(JobError::new("", "Context expired")));
         DriverPhase::Ended {
             orderly: error.is_none(),
             error,
@@ -52,6 +54,7 @@ impl Reason {
 
     /// The error of a job that ran.
     pub(super) fn job_error(&self, env: &Env) -> JobError {
+        planted!(CrashReportedAsStop if !self.is_meant() => return Self::Asked.job_error(env));
         match self {
             Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => {
                 let name = env.context_name();

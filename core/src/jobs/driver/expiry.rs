@@ -6,6 +6,7 @@
 
 use super::env::Env;
 use crate::jobs::settings::ContextSettings;
+use crate::planted::planted;
 use crate::time::Time;
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ impl Expiry {
         }
     }
 
-    pub(super) const fn due(&self) -> Option<Time> {
+    pub(super) fn due(&self) -> Option<Time> {
+        planted!(ExpiryWithoutTimer => return None);
         self.due
     }
 
@@ -57,6 +59,7 @@ impl Expiry {
         env: &mut Env,
     ) -> bool {
         if !is_idle {
+            planted!(IdleTimerKept => return false);
             (self.due, self.listing) = (None, None);
             return false;
         }

@@ -166,6 +166,7 @@ impl Life {
                 }
             }
             CommitOutcome::Unknown => {
+                planted!(UnknownRenewsLease if self.lease.is_some() => self.stamped = write.sent);
                 self.doubt = Some(write);
                 self.await_read = Some(env.records.mark());
             }
@@ -205,6 +206,7 @@ impl Life {
 
     fn adopt(&mut self, write: Write, version: Version, env: &Env) -> Written {
         self.stamped = self.stamped.max(write.sent);
+        planted!(LeaseFromResponse if self.lease.is_some() => self.stamped = env.now);
         let next = write.sent.after(write_interval(env));
         planted!(StampNotRearmed => let next = self.stamp_at);
         self.stamp_at = next;

@@ -97,18 +97,14 @@ fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decisi
         let state = context.value.state.name();
         return Ok(Decision::Lost(format!("`{key}` is {state} already")));
     }
-    let standing = match standing(launch, &keys.owner, found)? {
-        Standing::Lost(why) => return Ok(Decision::Lost(why)),
-        other @ (Standing::Mine(_) | Standing::Free(_)) => other,
-    };
-    let key = &keys.life;
-    let Some(life) = look::<LifeRecord>(found, key, "a driver's status")? else {
-        return Ok(Decision::Lost(format!("`{key}` is not there")));
-    };
-    Ok(match standing {
-        Standing::Lost(why) => Decision::Lost(why),
-        Standing::Mine(fence) => Decision::Mine(fence, Box::new(life)),
-        Standing::Free(owner) => Decision::Take {
+    let standing = standing(launch, &keys.owner, found)?;
+    let life = look::<LifeRecord>(found, &keys.life, "a driver's status");
+    Ok(match (standing, life) {
+        (Standing::Lost(why), _) => Decision::Lost(why),
+        (_, Err(error)) => return Err(error),
+        (_, Ok(None)) => Decision::Lost(format!("`{}` is not there", keys.life)),
+        (Standing::Mine(fence), Ok(Some(life))) => Decision::Mine(fence, Box::new(life)),
+        (Standing::Free(owner), Ok(Some(life))) => Decision::Take {
             context: context.version,
             owner,
             life: Box::new(life),
@@ -157,6 +153,7 @@ impl Taking {
             Ok(Decision::Mine(fence, life)) => {
                 // Any of the tries may be the one that was committed (E7).
                 let first = self.first_sent.filter(|_| env.policy.is_some());
+                planted!(LeaseFromRead => let first = first.map(|_| env.now));
                 let life = Life::taken(life.value, life.version, first.unwrap_or(self.sent), env);
                 Taken::Mine(fence, Box::new(life))
             }

@@ -265,6 +265,7 @@ impl Supervisor {
             DriverPhase::Ready { .. } | DriverPhase::Starting | DriverPhase::Silent => {}
         }
         if let Some(error) = local.over {
+            planted!(DeletedEndsKilled => let stopping = false);
             let (state, error) = ended_as(&records.context.value, stopping, Some(error));
             self.end_attempt(node, id, records, state, error);
             return;

@@ -360,8 +360,10 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
     } else {
         JobRefusal::ContextGone
     };
+    planted!(StopReportedAsCrash => let why = JobRefusal::ContextGone);
     let cause = context.error.as_ref();
     record.never_ran = record.state == JobState::Submitted;
+    planted!(RunningJobNeverRan => record.never_ran = true);
     record.state = JobState::Error;
     record.error = Some(JobError {
         stack: cause.map(|cause| cause.stack.clone()).unwrap_or_default(),

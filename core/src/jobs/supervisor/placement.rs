@@ -118,6 +118,8 @@ impl Supervisor {
         let now = node.now();
         let local = self.local(&context.id);
         let limit = local.since.after(super::VERIFY_EVERY);
+        planted!(InheritedLaunchAwaited if local.placed != Some(intent) =>
+            let limit = local.since.after(node.times().driver_take));
         let until = match local.delegation.filter(|known| known.intent == intent) {
             Some(known) => known.until,
             None if local.placed == Some(intent) => {
