@@ -1,6 +1,7 @@
 //! Oracles for drivers: launch, fencing and loss.
 
 pub(super) mod abandoned_applications;
+pub(super) mod bounded_lease;
 pub(super) mod driver_self_fencing;
 mod executors;
 pub(super) mod fenced_drivers_exit;
@@ -13,3 +14,5 @@ pub(super) mod no_double_run;
 pub(super) mod no_stale_effect;
 pub(super) mod policy_compliance;
 pub(super) mod sound_placement;
+pub(super) mod timely_expiry;
+pub(super) mod truthful_endings;

@@ -3,4 +3,5 @@
 pub(super) mod fast_takeover;
 pub(super) mod justified_takeover;
 pub(super) mod single_effective_singleton;
+pub(super) mod sound_handover;
 pub(super) mod timely_failover;

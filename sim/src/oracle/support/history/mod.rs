@@ -13,7 +13,7 @@ use crate::schedule::model::FaultKind;
 use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
 use doyen_core::config::Config;
 use doyen_core::identity::{ContextId, Identity, Role};
-use doyen_core::input::{Input, Ticket};
+use doyen_core::input::{EffectReport, Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::key;
@@ -106,6 +106,15 @@ impl History {
             identity: &identity,
             role: Role::Driver,
         });
+    }
+
+    /// Tells a driver that its engine is ready.
+    pub(crate) fn engine_is_ready(&mut self, number: u16) {
+        let report = EffectReport::EngineReady {
+            application_id: None,
+            url: None,
+        };
+        self.input(100 + number, &Input::EffectReport(report));
     }
 
     pub(crate) fn dies(&mut self, identity: &Identity) -> &mut Self {

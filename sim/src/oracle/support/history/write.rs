@@ -166,6 +166,19 @@ impl History {
         self.writes(&by, &transaction)
     }
 
+    /// A driver records its own end.
+    pub(crate) fn driver_ends(&mut self, number: u16, context: &str, orderly: bool) {
+        let phase = DriverPhase::Ended {
+            orderly,
+            error: None,
+        };
+        let key = layout().life(&ContextId::new(context));
+        let transaction = self
+            .transaction()
+            .put_any(key, life(Some(number), phase, 2));
+        self.writes(&driver(number), &transaction);
+    }
+
     /// A server writes a job.
     pub(crate) fn creates_job(&mut self, by: &Identity, context: &str, job: &str) -> &mut Self {
         let id = ContextId::new(context);
