@@ -73,8 +73,8 @@ fn draw_pins(workload: &mut [Ask], seed: u64) {
     }
 }
 
-/// In half of the runs, drivers are placed and some contexts get a time limit. The other runs are as with
-/// gateways of release 0.1.
+/// In half of the runs, drivers are placed and some contexts get a time limit or end with a job's error.
+/// The other runs are as with gateways of release 0.1.
 fn draw_settings(workload: &mut [Ask], seed: u64) {
     if !Stream::of(seed, "placement").percent(50) {
         return;
@@ -98,6 +98,9 @@ fn draw_settings(workload: &mut [Ask], seed: u64) {
                 let seconds = stream.between_u32(1, 15);
                 settings.insert(limit.to_owned(), format!("{seconds}s").into());
             }
+        }
+        if stream.percent(10) {
+            settings.insert("stop-context-on-job-error".to_owned(), true.into());
         }
         ask.rest.insert(SETTINGS.to_owned(), settings.into());
     }

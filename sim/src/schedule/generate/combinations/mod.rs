@@ -4,13 +4,14 @@
 mod commits;
 mod requests;
 mod restarts;
+mod succession;
 
 use super::faults::Draw;
 use super::topology;
 use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, LaunchFault, Target, Topology};
 
 /// Every combination, with its weight in a run that has them all.
-pub(super) const COMBOS: [(&str, u32); 22] = [
+pub(super) const COMBOS: [(&str, u32); 27] = [
     ("leave-and-accident", 12),
     ("holder-paused-and-cut", 10),
     ("take-over-and-accident", 14),
@@ -33,6 +34,11 @@ pub(super) const COMBOS: [(&str, u32); 22] = [
     ("write-and-accident", 18),
     ("end-not-stored", 12),
     ("join-without-store", 10),
+    ("successor-unfit", 6),
+    ("claim-outcome-unknown", 6),
+    ("bootstrap-outcome-unknown", 4),
+    ("launch-outlives-holder", 6),
+    ("restart-unnoticed", 6),
 ];
 
 /// Combinations that come only where a suite names them: the runs that they need are too long for all.
@@ -71,6 +77,11 @@ impl Draw<'_> {
             "write-and-accident" => self.write_and_accident(at),
             "end-not-stored" => self.end_not_stored(at),
             "join-without-store" => self.join_without_store(at),
+            "successor-unfit" => self.successor_unfit(at),
+            "claim-outcome-unknown" => self.claim_outcome_unknown(at),
+            "bootstrap-outcome-unknown" => self.bootstrap_outcome_unknown(),
+            "launch-outlives-holder" => self.launch_outlives_holder(at),
+            "restart-unnoticed" => self.restart_unnoticed(at),
             "hours-later" => self.hours_later(at),
             "store-lost-at-a-launch" => self.store_lost_at_a_launch(at),
             RESTARTS => self.driver_fails_repeatedly(at),
@@ -329,6 +340,11 @@ impl Draw<'_> {
             };
             let later = self.near(at, MOMENT, SHORT);
             faults.push(self.fault(later, kind, BLINK, WHILE));
+        }
+        // The chosen server may begin to leave before the holder's request arrives.
+        if self.stream.percent(20) {
+            let (later, target) = (self.near(at, MOMENT, BLINK), self.named_server());
+            faults.push(self.fault(later, FaultKind::Leave { target }, WHILE, LONG));
         }
         // Another holder may launch again before the first driver comes.
         if self.stream.percent(40) {
