@@ -172,6 +172,9 @@ impl Sink for Judge<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.task_seen(at, seen);
         }
+        if let TaskSeen::ChangeRequested { .. } = seen {
+            self.facts.asked = at;
+        }
         self.tracker.task_seen(seen);
         if self.violation.is_none() {
             let found = (self.oracles.each_mut())

@@ -23,12 +23,6 @@ impl ContextSettings {
         self.get(path)?.as_str()
     }
 
-    /// The objects of the uploaded jars in the context's class path.
-    pub(crate) fn class_path_hashes(&self) -> impl Iterator<Item = &str> {
-        let entries = self.get("doyen.class-path").and_then(Value::as_array);
-        (entries.into_iter().flatten()).filter_map(|entry| entry.get("hash")?.as_str())
-    }
-
     /// A duration such as `30 s`; a bare number is milliseconds.
     pub(crate) fn duration(&self, path: &str) -> Option<Duration> {
         match self.get(path)? {

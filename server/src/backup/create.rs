@@ -12,6 +12,7 @@ use super::{Result, Site};
 use crate::binaries::checked::hex;
 use crate::observe::log::LogRecord;
 use doyen_core::identity::{ContextId, JobId};
+use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BinaryRecord, JobRecord, Payload};
@@ -267,6 +268,7 @@ fn objects_of(record: &SavedRecord) -> Vec<String> {
             let versions = binary.versions.into_iter();
             versions.map(|version| version.hash).collect()
         }),
+        ("context", _) => value.read().map(|context| class_path_objects(&context)),
         ("data", _) => value.read::<DataRecord>().map(|file| vec![file.object]),
         ("job" | "done", _) => value.read::<JobRecord>().map(|job| {
             let payloads = [Some(job.config), job.result].into_iter().flatten();

@@ -39,6 +39,9 @@ pub(crate) async fn change(
 ) -> Result<Result<Changed, FailedChange>, Failure> {
     let mut change = Change::new(app.layout()?, edit, transaction_id(app), timeout);
     let outcome = run_task(&mut change, app, ready).await;
+    if let Err(ChangeError::Damaged(error)) = &outcome {
+        tracing::error!(error, "a record cannot be read");
+    }
     let is_in_doubt = change.is_in_doubt();
     Ok(outcome.map_err(|error| FailedChange { error, is_in_doubt }))
 }

@@ -16,20 +16,23 @@ pub(super) struct Sweeper {
 /// Sweeps whenever this server holds the singleton.
 pub(super) async fn sweep(sweeper: Sweeper, handle: HostHandle) {
     let mut views = handle.watch_view();
-    let cluster = views.wait_for(|view| view.cluster.is_some()).await;
-    let Some(layout) = cluster
-        .ok()
-        .and_then(|view| view.cluster.as_ref().map(Layout::new))
-    else {
-        return;
-    };
-    let mut sweep = Sweep::new(layout, SweepPolicy::default());
-    let is_holder = || layout_if_holder(&handle).is_some();
     loop {
-        match sweeper.round(&mut sweep, &is_holder).await {
-            Ok(0) => {}
-            Ok(deleted) => tracing::info!(deleted, "deleted unreferenced objects"),
-            Err(reason) => tracing::warn!("cleanup of unreferenced objects is postponed: {reason}"),
+        let known = views.wait_for(|view| view.cluster.is_some()).await;
+        let Some(cluster) = known.ok().and_then(|view| view.cluster.clone()) else {
+            return;
+        };
+        // A server that has not joined yet may get another cluster, whose records lie elsewhere.
+        let is_current = || handle.view().cluster.as_ref() == Some(&cluster);
+        let is_holder = || is_current() && layout_if_holder(&handle).is_some();
+        let mut sweep = Sweep::new(Layout::new(&cluster), SweepPolicy::default());
+        while is_current() {
+            match sweeper.round(&mut sweep, &is_holder).await {
+                Ok(0) => {}
+                Ok(deleted) => tracing::info!(deleted, "deleted unreferenced objects"),
+                Err(reason) => {
+                    tracing::warn!("cleanup of unreferenced objects is postponed: {reason}")
+                }
+            }
         }
     }
 }

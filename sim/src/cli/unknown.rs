@@ -3,7 +3,7 @@
 
 use crate::env::random::PURPOSES;
 use crate::schedule::measures::{BASELINE, MEASURES};
-use crate::schedule::model::{Rest, Schedule};
+use crate::schedule::model::{FaultKind, Rest, Schedule};
 use crate::schedule::options::SERVER_OPTIONS;
 
 /// The keys that have no effect, as `faults[3].untill`.
@@ -29,6 +29,13 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
     for (index, fault) in schedule.faults.iter().enumerate() {
         look(format!("faults[{index}]."), &fault.rest);
     }
+    let faults = schedule.faults.iter().enumerate();
+    let idle = faults.filter(|(_, fault)| {
+        matches!(fault.kind, FaultKind::Manager { .. }) && !schedule.uses_manager()
+    });
+    found.extend(
+        idle.map(|(index, _)| format!("faults[{index}].how (no context has a `spark.master`)")),
+    );
     let is_purpose = |name: &String| PURPOSES.iter().any(|one| one.name() == name);
     let purposes = schedule.seeds.keys().filter(|name| !is_purpose(name));
     found.extend(purposes.map(|name| format!("seeds.{name}")));

@@ -266,7 +266,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let attempt = driver.and_then(|driver| self.hosts.of_driver(driver));
         let is_managed = attempt.is_some_and(|id| self.hosts[id].application.is_some());
         if let (Some(driver), Verdict::Unknown, true) = (driver, verdict, is_managed)
-            && self.ask_manager(life, context.clone(), (driver, kills), response)
+            && [kills, false]
+                .into_iter()
+                .any(|kills| self.ask_manager(life, context.clone(), (driver, kills), response))
         {
             return;
         }

@@ -185,6 +185,7 @@ struct Names<'a> {
     servers: BTreeSet<&'a str>,
     contexts: BTreeSet<&'a str>,
     jobs: BTreeSet<&'a str>,
+    binaries: BTreeSet<&'a str>,
 }
 
 impl<'a> Names<'a> {
@@ -193,6 +194,7 @@ impl<'a> Names<'a> {
             servers: schedule.servers.iter().map(|s| s.name.as_str()).collect(),
             contexts: BTreeSet::new(),
             jobs: BTreeSet::new(),
+            binaries: BTreeSet::new(),
         };
         for ask in &schedule.workload {
             match &ask.what {
@@ -201,6 +203,9 @@ impl<'a> Names<'a> {
                 }
                 Request::Submit { job, .. } => {
                     names.jobs.insert(job);
+                }
+                Request::UploadBinary { binary, .. } => {
+                    names.binaries.insert(binary);
                 }
                 _ => {}
             }
@@ -266,6 +271,14 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
     let at = |key: &str| Path::element("workload", index, key);
     if let Err((option, expected)) = ask.check_options() {
         return wrong(at(option), expected);
+    }
+    if let Ok(Some(binary)) = ask.binary()
+        && !names.binaries.contains(binary.as_str())
+    {
+        return wrong(
+            at("binary"),
+            format!("`{binary}`: nothing in the workload uploads it"),
+        );
     }
     if ask.at > end {
         return wrong(

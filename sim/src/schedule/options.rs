@@ -75,7 +75,9 @@ impl Schedule {
 /// Whether a context with these settings (JSON) gets executors from the cluster manager.
 pub(crate) fn has_executors(settings: &str) -> bool {
     let parsed: Value = settings.parse().unwrap_or_default();
-    let master = parsed.get("spark.master").or(parsed.pointer("/spark/master"));
+    let master = parsed
+        .get("spark.master")
+        .or(parsed.pointer("/spark/master"));
     master.is_some() || is_cluster_mode(settings)
 }
 

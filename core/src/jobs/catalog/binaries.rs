@@ -85,6 +85,8 @@ pub(super) struct Deletion {
     name: String,
     /// The search for jobs that use it, once the binary was found.
     search: Option<UserSearch>,
+    /// When the record that it tries to delete was created.
+    created: Stamp,
     is_in_doubt: bool,
 }
 
@@ -101,6 +103,7 @@ impl Deletion {
         Self {
             name,
             search: None,
+            created: Stamp(0),
             is_in_doubt: false,
         }
     }
@@ -150,17 +153,26 @@ impl Decide for Deletion {
         transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
         let key = layout.binary(&self.name);
+        if let (Some(stored), false) = (found.records.get(&key), self.is_in_doubt) {
+            self.created = stored.created;
+        }
         let mut search = match (self.search.take(), found.records.get(&key)) {
             (Some(mut search), _) => {
                 search.see(layout, &self.name, found);
                 search
+            }
+            // A record that was created since is a new upload, which stays.
+            (None, stored)
+                if self.is_in_doubt
+                    && stored.is_none_or(|stored| stored.created != self.created) =>
+            {
+                return Ok(Decision::Done(Changed::default()));
             }
             (None, Some(stored)) => UserSearch {
                 binary: stored.version,
                 reads: vec![Query::default().with_page(layout.contexts(), CONTEXTS_PER_READ)],
                 users: Vec::new(),
             },
-            (None, None) if self.is_in_doubt => return Ok(Decision::Done(Changed::default())),
             (None, None) => return Err(ChangeError::NotFound),
         };
         planted!(DeletesBinaryInUse => search.users.clear());

@@ -118,3 +118,23 @@ fn a_data_file_in_doubt_that_was_deleted_is_not_recorded_again() {
     );
     assert_eq!(data_files(&store), []);
 }
+
+#[test]
+fn a_deletion_in_doubt_leaves_the_next_upload() {
+    let mut store = StoreModel::new();
+    run(&mut store, upload("old"), None).unwrap();
+    let uploaded_again: Doubt<'_> = &|store, first| {
+        store.commit(first, Stamp(2));
+        let record = crate::store::encode(&BinaryRecord::default());
+        let create =
+            Transaction::new(TransactionId("u".into())).create(layout().binary("b"), record);
+        store.commit(&create, Stamp(3));
+    };
+    run(
+        &mut store,
+        Edit::delete_binary("b".into()),
+        Some(uploaded_again),
+    )
+    .unwrap();
+    assert!(store.get(&layout().binary("b")).is_some());
+}

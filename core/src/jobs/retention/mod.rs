@@ -8,6 +8,7 @@ mod references;
 mod reports;
 mod sweep;
 
+pub use references::class_path_objects;
 pub use reports::ReportCleanup;
 pub use sweep::{Sweep, SweepPolicy};
 

@@ -11,6 +11,7 @@ use crate::records::reports::{LogSegments, Segment};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 use crate::store::{RecordError, decode};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The objects that no record has named so far, and the reads that are left.
@@ -35,6 +36,15 @@ enum Source {
     LiveContexts,
     LiveJobs(ContextId),
     Binaries,
+}
+
+/// The uploaded jars in a context's class path. Its next restart needs them again.
+#[must_use]
+pub fn class_path_objects(context: &ContextRecord) -> Vec<String> {
+    let settings = ContextSettings::parse(&context.settings);
+    let entries = settings.get("doyen.class-path").and_then(Value::as_array);
+    let hashes = (entries.into_iter().flatten()).filter_map(|entry| entry.get("hash")?.as_str());
+    hashes.map(str::to_owned).collect()
 }
 
 impl ReferenceSearch {
@@ -146,15 +156,15 @@ impl ReferenceSearch {
         Ok(())
     }
 
-    /// A context's restart needs the jars of its class path again.
     fn strike_contexts(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
         for (key, stored) in found.in_folder(folder) {
             let context = decode::<ContextRecord>(key, "a context", stored)?.value;
             let jobs = Query::default().with_page(self.layout.jobs(&context.id), self.page_records);
-            self.reads.push_front((Source::LiveJobs(context.id), jobs));
+            self.reads
+                .push_front((Source::LiveJobs(context.id.clone()), jobs));
             planted!(SweepIgnoresContexts => continue);
-            for hash in ContextSettings::parse(&context.settings).class_path_hashes() {
-                self.others.keep_binary(hash);
+            for hash in class_path_objects(&context) {
+                self.others.keep_binary(&hash);
             }
         }
         Ok(())

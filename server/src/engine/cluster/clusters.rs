@@ -3,6 +3,7 @@
 use super::manager::{Application, Manager, Target};
 use super::managers;
 use crate::engine::held;
+use doyen_core::identity::ClusterId;
 use doyen_core::jobs::application::{ManagerRequest, ManagerResponse, Reaper};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,8 @@ type Listing = Result<Vec<Application>, String>;
 /// One Spark cluster.
 pub(super) struct Cluster {
     pub(super) manager: Arc<dyn Manager>,
-    pub(super) reaper: tokio::sync::Mutex<Option<Reaper>>,
+    /// With the Doyen cluster that it is for.
+    pub(super) reaper: tokio::sync::Mutex<Option<(ClusterId, Reaper)>>,
     listed: tokio::sync::Mutex<Option<(Instant, Listing)>>,
     used: Mutex<Instant>,
 }

@@ -32,6 +32,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OnceCell, mpsc, watch};
 
+/// How long a proof of death waits for the manager to say how the driver ended.
+const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a REST request waits for the cluster manager's word on a launch.
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -211,20 +213,26 @@ impl ClusterMode {
         let cluster = self
             .cluster_of(&cluster_settings(&record.settings)?)
             .await?;
-        if !held(&self.checks).insert((driver, kill)) {
-            return None;
-        }
+        // A kill that is slow does not hold up the proof.
+        let is_new = |kills: &bool| held(&self.checks).insert((driver, *kills));
+        let kills = [kill, false].into_iter().find(is_new)?;
         let perform = |request| cluster.perform(request, "its driver did not stop");
-        let exited = run_task(
-            &mut DeathCheck::new(driver, kill),
-            &self.setup.metadata,
-            perform,
-        )
-        .await;
-        held(&self.checks).remove(&(driver, kill));
-        let application = exited?;
-        let how = cluster.manager.diagnostics(&application).await;
-        Some(format!("{}: {how}", application.id))
+        let mut check = DeathCheck::new(driver, kills);
+        let mut how = None;
+        if let Some(application) = run_task(&mut check, &self.setup.metadata, perform).await {
+            let told = tokio::time::timeout(
+                DIAGNOSTICS_TIMEOUT,
+                cluster.manager.diagnostics(&application),
+            )
+            .await;
+            how = Some(format!(
+                "{}: {}",
+                application.id,
+                told.unwrap_or(application.detail)
+            ));
+        }
+        held(&self.checks).remove(&(driver, kills));
+        how
     }
 }
 

@@ -28,7 +28,8 @@ impl ClusterMode {
 
     async fn reap(&self, id: &ClusterId, cluster: &Cluster) {
         let mut reaper = cluster.reaper.lock().await;
-        let reaper = reaper.get_or_insert_with(|| Reaper::new(id.clone()));
+        reaper.take_if(|(of, _)| of != id);
+        let (_, reaper) = reaper.get_or_insert_with(|| (id.clone(), Reaper::new(id.clone())));
         let perform = |request| cluster.perform(request, "no context wants its driver");
         if run_task(reaper, &self.setup.metadata, perform).await {
             cluster.touch();

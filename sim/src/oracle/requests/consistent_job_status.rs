@@ -136,9 +136,12 @@ impl ConsistentJobStatus {
                 at,
                 is_same || (!state.is_final() && sent <= *since),
                 "changed",
-                "a client was told at {since} that job {id} had ended as {:?}, and now another end or \
-                 state: {state:?}",
-                end.state
+                "a client was told at {since} that job {id} had ended as {:?}, and now {}",
+                end.state,
+                match *state == end.state {
+                    true => "another result or error".to_owned(),
+                    false => format!("that it is {state:?}"),
+                }
             );
         } else if state.is_final() {
             let runs = self.runs.get(id).copied().unwrap_or_default();

@@ -3,6 +3,7 @@
 //! - A successful, open or accepted operation keeps its key. A refusal or an expiry frees it.
 //! - The key that created an ad-hoc context is freed with that context.
 //! - The same key on the same route names the same object, at any server.
+//! - Two keys never give the same job.
 //! - A different request with a key in use gets no object.
 //!
 //! Assumes nothing. Rule C5.
@@ -10,7 +11,7 @@
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::Change;
-use crate::oracle::support::report::ensure;
+use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
@@ -81,6 +82,16 @@ impl Idempotency {
         object: String,
     ) -> Result<(), Violation> {
         let Some((first, known)) = self.given.get(&slot) else {
+            let other = self.given.iter().find(|(_, (_, known))| *known == object);
+            let other = other.filter(|_| object.starts_with("job "));
+            ensure!(
+                NAME,
+                at,
+                other.is_none(),
+                "two keys",
+                "the idempotency keys {slot} and {} both gave {object}",
+                or_none(other.map(|(slot, _)| slot))
+            );
             self.given.insert(slot, (what, object));
             return Ok(());
         };

@@ -32,7 +32,8 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
         let percent = profile.weights.get(feature).copied().unwrap_or(default);
         Stream::of(seed, feature).percent(u64::from(percent))
     };
-    if has(MANAGER, if loses_soon { 40 } else { 4 }) {
+    let has_contexts = schedule.workload.iter().any(|ask| creates(ask).is_some());
+    if has_contexts && has(MANAGER, if loses_soon { 40 } else { 4 }) {
         add_manager(schedule, &mut Stream::of(seed, "manager faults"));
     }
     if has(CONTAINERS, if loses_soon { 25 } else { 4 }) {

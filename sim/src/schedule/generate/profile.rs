@@ -1,6 +1,7 @@
 //! What a suite may say about the schedules that are drawn for it: who takes part, which settings
 //! are fixed, how often each kind of fault comes, how long runs are.
 
+use super::features::FEATURES;
 use super::{strategies, swarm};
 use crate::schedule::check::{FAULTS_MAX, NAME_MAX, SERVERS_MAX, TIME_MAX};
 use crate::schedule::model::{At, Setting, StoreProfile, Target};
@@ -210,11 +211,12 @@ impl Profile {
                 );
                 return Err(wrong(&key, what));
             }
-            if *weight > WEIGHT_MAX {
-                return Err(wrong(
-                    &key,
-                    format!("`{weight}`: the limit is {WEIGHT_MAX}"),
-                ));
+            let is_percentage = FEATURES
+                .iter()
+                .any(|feature| key == format!("weights.{feature}"));
+            let limit = if is_percentage { 100 } else { WEIGHT_MAX };
+            if *weight > limit {
+                return Err(wrong(&key, format!("`{weight}`: the limit is {limit}")));
             }
         }
         Ok(())
