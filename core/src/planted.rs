@@ -336,8 +336,6 @@ mod catalogue {
         CallbackNotRetried "callback-not-retried" ["callback_delivery"],
         /// A callback is deleted before its job could be written (K1).
         CallbackDroppedEarly "callback-dropped-early" ["callback_delivery"],
-        /// An ad-hoc job whose write is in doubt is "not found" once its key is free again (W4).
-        NotFoundInDoubt "not-found-in-doubt" ["no_lost_request", "truthful_answers"],
 
         // Ends of contexts, successors, leases and rare writes
         /// The holder reports a deletion to the context's jobs as an unexpected termination (J5).

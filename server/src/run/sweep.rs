@@ -30,7 +30,7 @@ pub(super) async fn sweep(sweeper: Sweeper, handle: HostHandle) {
                 Ok(0) => {}
                 Ok(deleted) => tracing::info!(deleted, "deleted unreferenced objects"),
                 Err(reason) => {
-                    tracing::warn!("cleanup of unreferenced objects is postponed: {reason}")
+                    tracing::warn!("cleanup of unreferenced objects is postponed: {reason}");
                 }
             }
         }

@@ -226,7 +226,6 @@ impl JobRequest {
         let deadline = self.deadline;
         let creation = self.creation.as_mut();
         if creation.is_some_and(|creation| !creation.start_over(deadline)) {
-            planted!(NotFoundInDoubt => return Next::Answer(Answer::JobNotFound));
             // The client repeats it, with ids that are not used up. A write in doubt may still arrive
             // now that the key is free (W4).
             return Next::Answer(if self.in_doubt {

@@ -19,7 +19,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Phase, Seen};
 use doyen_core::identity::{ContextId, Identity, JobId, Role};
 use doyen_core::input::{Command, EffectReport, Input};
-use doyen_core::output::Answer;
+use doyen_core::output::{Answer, Effect, Output};
 use doyen_core::records::context::{DriverPhase, LifeRecord};
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::records::transaction::Stored;
@@ -41,6 +41,8 @@ pub(crate) struct NoLostJob {
     withdrawn: BTreeSet<(ContextId, JobId)>,
     /// Drivers whose engine has ended, or that were asked to stop.
     ending: BTreeSet<NodeId>,
+    /// Drivers that are stopping their engine, and cannot tell a job's own failure from the stop (J6).
+    stopping: BTreeSet<NodeId>,
     /// A job that a recently started server could only read as stale in the final check.
     unsure: Option<JobId>,
 }
@@ -63,7 +65,7 @@ impl Oracle for NoLostJob {
     }
 
     fn listens(&self) -> u32 {
-        kinds::CLIENT | kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::VIEWS
+        kinds::EFFECT | kinds::CLIENT | kinds::STORE | kinds::REPORT | kinds::COMMAND | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -78,6 +80,13 @@ impl Oracle for NoLostJob {
                 ..
             } => {
                 self.reported(at, *node, report, facts);
+                Ok(())
+            }
+            Seen::Output {
+                node,
+                output: Output::Effect(Effect::StopEngine),
+            } => {
+                self.stopping.insert(*node);
                 Ok(())
             }
             Seen::Input {
@@ -260,7 +269,9 @@ impl NoLostJob {
         };
         let running = !self.ending.contains(&node);
         let is_interrupted = match report {
-            EffectReport::JobFailed { error, .. } => error.error_class == "doyen.EngineEnded",
+            EffectReport::JobFailed { error, .. } => {
+                error.error_class == "doyen.EngineEnded" || self.stopping.contains(&node)
+            }
             other => matches!(other, EffectReport::JobKilled { .. }),
         };
         let record = facts.records.jobs.get(job).map(|job| &job.value);

@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | an object that no record needs is deleted | the faults end |
-//! | jobs, contexts and context operations leave the history after `cleanup-after`, or after a day if they have an idempotency key | the faults end before the first clean-up of the history; the next one is an hour later |
+//! | jobs, contexts and context operations leave the history after `cleanup-after`, or after a day if they have an idempotency key | accurate clocks; the faults end before the first clean-up of the history; the next one is an hour later |
 //! | the log of a job goes after the job | the faults end |
 //!
 //! It checks only runs that use the binary store.
@@ -88,7 +88,7 @@ impl Oracle for EventualDeletion {
 
 impl EventualDeletion {
     fn expired_history(&self, facts: &Facts) -> Option<String> {
-        if facts.mixed || self.healed?.since(Time::ZERO) >= FIRST_CLEANUP {
+        if !facts.true_times() || self.healed?.since(Time::ZERO) >= FIRST_CLEANUP {
             return None;
         }
         let kept = facts.times.cleanup_after.max(DAY).saturating_add(HOUR);
