@@ -288,6 +288,23 @@ fn c5_who_made_the_context_of_anothers_job_that_was_refused_is_not_told_that_the
     assert_eq!(world.answer_to(1), Some(&Answer::JobNotFound));
 }
 
+/// W4: the same, but its own write is in doubt, and can arrive now that the key is free.
+#[test]
+fn w4_a_job_in_doubt_is_not_refused_when_the_other_job_of_its_key_is_gone() {
+    let mut world = World::about_to_write();
+    let (_, late) = world.held.front().unwrap().clone();
+    world.repeats(2);
+    world.let_go(Say::Unknown);
+    world.pass(ms(100));
+    let (job, place) = (job_in(1, 2), layout().job_context(&job_id(2)));
+    let key = layout().idempotency("ab1");
+    world.other(|one| one.delete_any(job).delete_any(place).delete_any(key));
+    world.pass(secs(1));
+    assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
+    world.comes_late(&late);
+    assert!(world.job_in(1, 1).is_some());
+}
+
 /// The driver does not take a second job: it stops after the refused one.
 #[test]
 fn c5_a_job_that_came_too_late_for_anothers_context_gets_one_of_its_own() {
