@@ -45,11 +45,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "10cf48f03bf0a747",
-            "c0f4e298826bafe6",
-            "9bc1a513463295ba",
-            "bf484fadad46022e",
-            "282a8ab480bf1cab"
+            "7f71933586ab0f84",
+            "a918f207179d97aa",
+            "d5869387cf0bf0e4",
+            "d1e9da30e27bd3fd",
+            "07dbd4c87cd8d7e8"
         ]
     );
 }
