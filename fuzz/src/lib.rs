@@ -21,9 +21,9 @@ pub use doyen::fuzzing::{
 };
 pub use doyen_runtime::transport::fuzzing::handshake;
 
-use doyen::binaries::hdfs::HdfsOptions;
 use doyen::config::settings::inspect;
 use doyen::engine::keeper::protocol::{Command, Report};
+use doyen::storage::binaries::hdfs::HdfsOptions;
 use doyen_core::records::{call, cluster as roster, context, job, long_lived, singleton};
 use doyen_core::wire::codec::{decode_beat, decode_message, encode_beat, encode_message};
 use doyen_sim::schedule::format;

@@ -1,12 +1,14 @@
 //! Entry points for the fuzz targets of private parsers. Not a stable API.
 
-pub use crate::backup::fuzzing::backup;
-pub use crate::import::fuzzing::{import_java, import_rest, import_zookeeper};
-pub use crate::login::fuzzing::{shiro_ini, token_file};
+pub use crate::admin::backup::fuzzing::backup;
+pub use crate::admin::import::fuzzing::{import_java, import_rest, import_zookeeper};
+pub use crate::auth::fuzzing::{shiro_ini, token_file};
 
-use crate::config::{Encoding, body_to_json, parse_untrusted};
-use crate::http::request::{Params, check_escapes, segments};
-use crate::store::embedded::frame::{self, Answer, Request};
+use crate::api::request::{Params, check_escapes, segments};
+use crate::config::{body_to_json, parse_untrusted};
+use crate::storage::metadata::embedded::frame;
+use crate::storage::metadata::embedded::frame::{Answer, Request};
+use crate::support::encoding::Encoding;
 use axum::http::Uri;
 use bytes::BytesMut;
 use serde::Serialize;

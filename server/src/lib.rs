@@ -1,36 +1,55 @@
-//! The parts of the `doyen` program: configuration, command line, stores, engines and the REST layer.
+//! The `doyen` program, and the metadata stores for users of the cluster library.
 //!
-//! Without the default feature `server`, only the metadata stores of [`store`] are built.
+//! [`store`] is the only module that is meant for other programs. Without the default feature
+//! `server`, it is all that is built.
+
+// The layers, from the lowest: each imports only those before it.
+#[doc(hidden)]
+pub mod support;
+
+mod net;
+
+#[doc(hidden)]
+pub mod storage;
 
 #[cfg(feature = "server")]
-mod backup;
+mod auth;
+
 #[cfg(feature = "server")]
-pub mod binaries;
-#[cfg(feature = "server")]
-pub mod cli;
-#[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod config;
+
 #[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod engine;
+
 #[cfg(feature = "server")]
-pub mod exit;
+mod tasks;
+
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod api;
+
+#[cfg(feature = "server")]
+mod client;
+
+#[cfg(feature = "server")]
+mod admin;
+
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod app;
+
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod cli;
+
+mod compat;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-#[cfg(feature = "server")]
-pub mod http;
-#[cfg(feature = "server")]
-mod import;
-#[cfg(feature = "server")]
-mod login;
-mod named_file;
-#[cfg(feature = "server")]
-mod observe;
-pub mod rotated;
-#[cfg(feature = "server")]
-pub mod run;
-#[cfg(feature = "server")]
-mod spark_settings;
-pub mod store;
-mod task_runner;
-mod tls;
+
+#[doc(hidden)]
+pub use compat::modules::*;
+#[doc(inline)]
+pub use storage::metadata as store;

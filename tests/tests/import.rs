@@ -156,7 +156,7 @@ fn jar(bytes: usize) -> Vec<u8> {
 async fn assert_stored(cluster: &Cluster, content: &[u8]) {
     use doyen_runtime::store::BinaryDao;
     use futures_util::TryStreamExt;
-    let store = doyen::binaries::files::FileBinaries::open(&cluster.data_dir()).unwrap();
+    let store = doyen::storage::binaries::files::FileBinaries::open(&cluster.data_dir()).unwrap();
     let pieces = store.get(&hex(&Sha256::digest(content))).await.unwrap();
     let pieces: Vec<bytes::Bytes> = pieces.try_collect().await.unwrap();
     assert!(pieces.concat() == content);

@@ -1,13 +1,13 @@
 //! The command line, as clap reads it.
 
-use super::client::{ClientVerb, ConnectionArgs};
+use super::client::ClientVerb;
 use super::logging::LogFormat;
+use crate::app::{DriverArgs, KeeperArgs, StoreArgs};
+use crate::client::connection::ConnectionArgs;
+use crate::config::ConfigArgs;
 use crate::config::features::recorder;
 use clap::{Args, Parser, Subcommand};
-use doyen_core::identity::{Address, Incarnation};
-use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -172,8 +172,8 @@ pub(crate) enum Verb {
     #[command(subcommand, after_help = CONFIG_EXAMPLES)]
     Config(ConfigVerb),
     /// Check this host, its stores and its peers, before or after the start
-    #[command(after_help = super::doctor::EXAMPLES)]
-    Doctor(super::doctor::DoctorArgs),
+    #[command(after_help = crate::admin::doctor::EXAMPLES)]
+    Doctor(crate::admin::doctor::DoctorArgs),
     #[command(flatten)]
     Backup(super::backup::BackupVerb),
     /// Copy the binaries and the job history of a spark-jobserver site
@@ -201,17 +201,6 @@ pub(crate) enum ConfigVerb {
     /// List every key with its default and meaning
     #[command(after_help = KEYS_EXAMPLES)]
     Keys(JsonArgs),
-}
-
-/// Where the configuration is.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
-pub struct ConfigArgs {
-    /// Configuration file (HOCON); without it the defaults apply
-    #[arg(long, short, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// Override one key; may be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
-    pub set: Vec<String>,
 }
 
 /// Arguments of `server`.
@@ -267,69 +256,6 @@ pub(crate) struct AskArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
-}
-
-/// Arguments of `driver`; see `doyen_core::driver::DriverLaunch`.
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
-pub struct DriverArgs {
-    /// Where the configuration is.
-    #[command(flatten)]
-    pub config: ConfigArgs,
-    /// Data directory of the host
-    #[arg(long, value_name = "DIR")]
-    pub data_dir: PathBuf,
-    /// Id of the context
-    #[arg(long, value_name = "ID")]
-    pub context: String,
-    /// Number of the intent that launched it
-    #[arg(long, value_name = "NUMBER")]
-    pub intent: u64,
-    /// Id of the cluster
-    #[arg(long, value_name = "ID")]
-    pub cluster: String,
-    /// Incarnation of the driver, 16 hexadecimal digits
-    #[arg(long, value_name = "HEX", value_parser = incarnation)]
-    pub incarnation: Incarnation,
-    /// Server to connect to first; may be repeated
-    #[arg(long = "server", value_name = "HOST:PORT", required = true)]
-    pub servers: Vec<Address>,
-}
-
-/// Arguments of `keeper`, which the engine reads itself.
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
-pub struct KeeperArgs {
-    /// Passed on as they are.
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub rest: Vec<OsString>,
-}
-
-/// Arguments of `store`.
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
-pub struct StoreArgs {
-    /// Data directory to serve
-    #[arg(long, value_name = "DIR")]
-    pub data_dir: PathBuf,
-    /// Exit after this long without a client
-    #[arg(long = "idle-timeout", visible_alias = "idle-exit")]
-    #[arg(value_name = "DURATION", default_value = "30s", value_parser = time)]
-    pub idle_exit: Duration,
-}
-
-fn assignment(text: &str) -> Result<String, String> {
-    match text.split_once('=') {
-        Some((key, _)) if !key.trim().is_empty() => Ok(text.to_owned()),
-        _ => Err("expected KEY=VALUE, e.g. spark.jobserver.port=8091".to_owned()),
-    }
-}
-
-fn incarnation(text: &str) -> Result<Incarnation, String> {
-    Incarnation::try_from(text.to_owned()).map_err(|_| "expected 16 hexadecimal digits".to_owned())
-}
-
-fn time(text: &str) -> Result<Duration, String> {
-    crate::config::duration(text)
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "expected a duration above 0, e.g. 30s".to_owned())
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use super::*;
 use clap::CommandFactory;
+use doyen_core::identity::{Address, Incarnation};
+use std::time::Duration;
 
 #[test]
 fn the_command_line_is_well_formed() {

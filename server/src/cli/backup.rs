@@ -1,10 +1,12 @@
 //! `doyen backup` and `doyen restore`: their arguments, and their reports.
 
-use super::args::ConfigArgs;
-use super::{text, with_settings};
-use crate::backup::{RestoreOptions, Restored, Summary};
-use crate::exit;
-use crate::run::backup::{self, STANDARD_STREAM, Tokens};
+use super::with_settings;
+use crate::admin::backup::{RestoreOptions, Restored, Summary};
+use crate::app::backup;
+use crate::app::backup::{STANDARD_STREAM, Tokens};
+use crate::config::ConfigArgs;
+use crate::support::exit;
+use crate::support::text;
 use clap::{Args, Subcommand, ValueEnum};
 use doyen_core::records::restore::{Callbacks, StartContexts};
 use indicatif::HumanBytes;

@@ -1,9 +1,13 @@
 //! `doyen members` and `doyen leave`: questions to a running server.
 
 use super::args::AskArgs;
-use super::client::{Client, Error, Request, output, with_client};
-use super::text::{fail, line, rendered, table, width};
-use crate::exit;
+use super::client::output;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::client::with_client;
+use crate::support::exit;
+use crate::support::text::{fail, line, rendered, table, width};
 use doyen_core::identity::Role;
 use doyen_core::process::{ClusterView, MemberView};
 use doyen_core::records::singleton::Epoch;

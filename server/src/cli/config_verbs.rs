@@ -1,13 +1,14 @@
 //! `doyen config check` and `doyen config keys`.
 
 use super::args::{CheckArgs, JsonArgs};
-use super::text::{cut, keyed_table, line, rendered, width, wrapped};
-use crate::binaries::hdfs::{self, HdfsOptions};
+use crate::admin::preflight;
 use crate::config::effective::effective;
 use crate::config::report::Report;
 use crate::config::{BinaryKind, Configuration, Effect, Input, KeyDoc, Scope, Source, key_table};
-use crate::exit;
-use crate::run::preflight;
+use crate::storage::binaries::hdfs;
+use crate::storage::binaries::hdfs::HdfsOptions;
+use crate::support::exit;
+use crate::support::text::{cut, keyed_table, line, rendered, width, wrapped};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,7 +1,8 @@
 //! `doyen data-file`: what a job runs to get a data file.
 
-use super::text;
-use crate::{exit, run};
+use crate::engine::files::data_files;
+use crate::support::exit;
+use crate::support::text;
 use clap::Args;
 use std::io::Read;
 use std::process::ExitCode;
@@ -33,7 +34,7 @@ pub(super) fn run(args: DataFileArgs) -> ExitCode {
         _ => Ok(args.name),
     };
     let name = name.map_err(|error| format!("cannot read the name: {error}"));
-    match name.and_then(|name| run::data_file(name.trim_end_matches(['\r', '\n']))) {
+    match name.and_then(|name| data_files::request(name.trim_end_matches(['\r', '\n']))) {
         Ok(path) => {
             text::line(&path.to_string_lossy());
             ExitCode::SUCCESS

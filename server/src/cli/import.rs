@@ -1,11 +1,12 @@
 //! `doyen import`: its arguments, and its report.
 
-use super::args::ConfigArgs;
-use super::text::{fail, line, rendered, table, width};
+use crate::admin::import::{JobRules, Report, Request, RestSource};
+use crate::app;
+use crate::config::ConfigArgs;
 use crate::config::Settings;
 use crate::config::predecessor::{MetadataSource, Predecessor};
-use crate::import::{JobRules, Report, Request, RestSource};
-use crate::{exit, run};
+use crate::support::exit;
+use crate::support::text::{fail, line, rendered, table, width};
 use clap::{ArgGroup, Args};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -72,7 +73,7 @@ pub(crate) struct ImportArgs {
 pub(super) fn run(args: &ImportArgs, settings: &Settings) -> ExitCode {
     match request(args, settings) {
         Err(message) => fail(exit::USAGE, &message),
-        Ok(request) => run::import(settings, request, |report| {
+        Ok(request) => app::import(settings, request, |report| {
             line(&match args.json {
                 true => serde_json::json!(report).to_string(),
                 false => for_people(report),

@@ -1,10 +1,11 @@
 //! `doyen jvm`: the part of Doyen that runs inside Spark's JVM.
 
-use super::{ConfigArgs, text};
+use crate::config::ConfigArgs;
 use crate::config::Settings;
 use crate::engine::spark::{Installation, JvmFolders, fetch_libraries};
 use crate::engine::{environment, settings};
-use crate::exit;
+use crate::support::exit;
+use crate::support::text;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! `doyen completions` and `doyen man-pages`, generated from the command line's definition.
 
 use super::args::Cli;
-use super::text;
-use crate::exit;
+use crate::support::exit;
+use crate::support::text;
 use clap::{Command, CommandFactory};
 use clap_complete::Shell;
 use clap_mangen::Man;

@@ -6,20 +6,22 @@ mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod data_file;
-mod doctor;
 mod import;
 mod jvm_verbs;
 pub mod logging;
 mod manuals;
-pub mod text;
 mod token_verbs;
 
-pub use args::{ConfigArgs, DriverArgs, KeeperArgs, StoreArgs};
+#[doc(hidden)]
+pub use crate::compat::cli::*;
 
+use crate::admin::doctor;
+use crate::app;
 use crate::config::{Configuration, Input, Scope, Settings, Snapshot};
 use crate::engine::variables;
-use crate::rotated::RotatedLog;
-use crate::{exit, run};
+use crate::support::exit;
+use crate::support::rotated::RotatedLog;
+use crate::support::text::{error, fail};
 use args::{Cli, ConfigVerb, JsonArgs, Verb};
 use clap::Parser;
 use rustix::process::{DumpableBehavior, Resource, getrlimit, set_dumpable_behavior, setrlimit};
@@ -33,7 +35,7 @@ pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let _log = match logging::start(cli.log_format, log_of(&cli.verb)) {
         Ok(log) => log,
-        Err(error) => return text::fail(exit::USAGE, &error),
+        Err(error) => return fail(exit::USAGE, &error),
     };
     if matches!(cli.verb, Verb::Server(_) | Verb::Store(_)) {
         allow_connections();
@@ -54,21 +56,21 @@ pub fn main() -> ExitCode {
                 &config.set,
                 BTreeMap::new(),
                 Scope::Server,
-                run::server_of,
+                app::server_of,
             )
         }
         Verb::Driver(args) => driver(args).unwrap_or_else(|error| {
             let message = format!("cannot read the variables passed by the server: {error}");
-            text::fail(exit::FAILED, &message)
+            fail(exit::FAILED, &message)
         }),
-        Verb::Keeper(args) => run::keeper(args),
-        Verb::Sidecar(args) => run::sidecar(args),
+        Verb::Keeper(args) => app::keeper(args),
+        Verb::Sidecar(args) => app::sidecar(args),
         Verb::StandIn {
             socket,
             address_file,
-        } => run::stand_in(&socket, &address_file),
+        } => app::stand_in(&socket, &address_file),
         Verb::DataFile(args) => data_file::run(args),
-        Verb::Store(args) => run::store(args),
+        Verb::Store(args) => app::store(args),
         Verb::Client(verb) => client::run(&verb),
         Verb::Members(args) => cluster_verbs::members(&args),
         Verb::Leave(args) => cluster_verbs::leave(&args),
@@ -120,7 +122,7 @@ fn driver(args: DriverArgs) -> io::Result<ExitCode> {
         Some(snapshot) => Input::Snapshot(snapshot),
         None => Input::File(config.config.as_deref()),
     };
-    let go = |configuration| run::driver_of(configuration, args);
+    let go = |configuration| app::driver_of(configuration, args);
     Ok(load(input, &config.set, given, Scope::Stores, go))
 }
 
@@ -145,7 +147,7 @@ fn load(
     scope: Scope,
     go: impl FnOnce(Configuration) -> ExitCode,
 ) -> ExitCode {
-    crate::binaries::environment::extend_environment(&given);
+    crate::storage::binaries::environment::extend_environment(&given);
     match Configuration::inspect(input, overrides, given, scope) {
         (Some(configuration), report) if report.errors.is_empty() => {
             for warning in report.warnings() {
@@ -155,9 +157,9 @@ fn load(
         }
         (read, report) => {
             for problem in &report.errors {
-                text::error(&format!("doyen: {problem}"));
+                error(&format!("doyen: {problem}"));
             }
-            text::error("doyen: `doyen config check` shows the whole configuration");
+            error("doyen: `doyen config check` shows the whole configuration");
             let waits = scope == Scope::Server && read.is_some_and(|it| it.waits_for_host(&report));
             ExitCode::from(if waits { exit::FAILED } else { exit::USAGE })
         }

@@ -1,10 +1,12 @@
 //! `doyen token`: creates, lists and revokes the tokens of a token file.
 
-use super::{ConfigArgs, text};
+use crate::auth::tokens;
+use crate::auth::tokens::Entry;
+use crate::auth::{Permissions, check_name};
+use crate::config::ConfigArgs;
 use crate::config::Settings;
-use crate::exit;
-use crate::login::tokens::{self, Entry};
-use crate::login::{Permissions, check_name};
+use crate::support::exit;
+use crate::support::text;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};

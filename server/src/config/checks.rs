@@ -74,7 +74,7 @@ pub(super) fn shared_file(context: &mut Context<'_>, key: &str) -> Option<PathBu
 pub(super) fn readable_file(context: &mut Context<'_>, key: &str) -> Option<PathBuf> {
     let file = shared_file(context, key)?;
     // Opening a pipe would use it up.
-    if !crate::named_file::is_pipe(&file)
+    if !crate::support::named_file::is_pipe(&file)
         && let Err(error) = std::fs::File::open(&file)
     {
         context.refuse_on_host(key, format!("cannot read {}: {error}", file.display()));

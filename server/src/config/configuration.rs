@@ -8,7 +8,7 @@ use super::report::{ConfigErrors, Report};
 use super::settings::{self, BinaryKind, Settings, problem};
 use super::values::{Source, Values};
 use super::{defaults, hdfs, keys, protection, spray, stores};
-use crate::named_file;
+use crate::support::named_file;
 use std::collections::BTreeMap;
 use std::path::Path;
 

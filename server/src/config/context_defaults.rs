@@ -1,7 +1,7 @@
 //! What the server's configuration gives to every context.
 
+use super::spark_settings::DEFAULTED;
 use super::values::{Source, Values};
-use crate::spark_settings::DEFAULTED;
 use serde_json::{Map, Value, json};
 
 pub(super) const PYTHON: &str = "spark.context-settings.python.executable";

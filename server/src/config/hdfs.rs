@@ -1,7 +1,7 @@
 //! How HDFS is reached, as the predecessor's keys and ours say it.
 
 use super::checks::{Context, readable_file};
-use crate::binaries::hdfs::HdfsOptions;
+use crate::storage::binaries::hdfs::HdfsOptions;
 
 pub(super) const DIR: &str = "spark.jobserver.binarydao.dir";
 const PRINCIPAL: &str = "doyen.hdfs.kerberos-principal";

@@ -4,6 +4,7 @@
 //! [`keys`] says which keys exist and reads them. [`settings`] is what the program uses, and
 //! [`report`] is what operators see.
 
+mod args;
 mod checks;
 mod configuration;
 mod context_defaults;
@@ -20,6 +21,7 @@ mod mutation_tests;
 mod postgres;
 pub(crate) mod predecessor;
 mod protection;
+pub(crate) mod spark_settings;
 mod spray;
 mod stores;
 mod times;
@@ -32,11 +34,12 @@ pub mod keys;
 pub mod report;
 pub mod settings;
 
+pub use args::ConfigArgs;
 pub(crate) use checks::is_loopback;
 pub(crate) use configuration::{Configuration, Scope};
 pub use fault::{BodyError, Fault, Origin, Sources};
 pub use hocon::{BODY_MAX, DEPTH_MAX, Document, parse_file, parse_untrusted};
-pub(crate) use hocon::{Encoding, Input, NOT_UTF_8, Snapshot, UNDECODABLE, body_to_json};
+pub(crate) use hocon::{Input, Snapshot, body_to_json};
 pub use key::{Effect, KeyDoc, Kind, Typed};
 pub use keys::key_table;
 #[cfg(feature = "fuzzing")]

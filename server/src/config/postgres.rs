@@ -4,7 +4,7 @@ use super::checks::{self, Context};
 use super::features::object_stores::{JDBC_PASSWORD, JDBC_URL, JDBC_USER};
 use super::jdbc::{self, Database, PostgresUrl};
 use super::values::Values;
-use crate::store::postgres::{PostgresOptions, tls};
+use crate::storage::metadata::postgres::{PostgresOptions, tls};
 use tokio_postgres::Config;
 
 pub(super) const URL: &str = "doyen.postgres.url";

@@ -12,10 +12,10 @@ use super::settings::problem;
 use super::stores::{BinaryClass, METADATA, SQL_CLASS, ZOOKEEPER_CLASS, binary_class};
 use super::values::Values;
 use super::{defaults, hdfs, postgres, zookeeper};
-use crate::binaries::hdfs::{HdfsConfigError, HdfsOptions};
-use crate::binaries::s3::{Location, S3Options};
-use crate::store::postgres::PostgresOptions;
-use crate::store::zookeeper::ZooKeeperOptions;
+use crate::storage::binaries::hdfs::{HdfsConfigError, HdfsOptions};
+use crate::storage::binaries::s3::{Location, S3Options};
+use crate::storage::metadata::postgres::PostgresOptions;
+use crate::storage::metadata::zookeeper::ZooKeeperOptions;
 use std::path::{Path, PathBuf};
 
 const CACHE_DIR_DEFAULT: &str = "/tmp/jobserver-dao";

@@ -5,7 +5,7 @@ use super::features::object_stores::{self, BINARY_STORE, JDBC_URL, S3_URL};
 use super::jdbc::Database;
 use super::settings::{BinaryKind, Cluster, StoreKind};
 use super::{hdfs, postgres, zookeeper};
-use crate::binaries::s3::Location;
+use crate::storage::binaries::s3::Location;
 use std::collections::BTreeSet;
 
 pub(super) const METADATA: &str = "spark.jobserver.metadatadao.class";

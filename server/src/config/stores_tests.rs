@@ -1,9 +1,9 @@
 //! Which stores a configuration means, and what cannot reach them.
 
 use super::*;
-use crate::binaries::hdfs::HdfsOptions;
 use crate::config::BinaryKind;
-use crate::store::zookeeper::{Login, Scheme};
+use crate::storage::binaries::hdfs::HdfsOptions;
+use crate::storage::metadata::zookeeper::{Login, Scheme};
 
 #[test]
 fn zookeeper_is_reached_as_the_keys_say_and_secrets_are_not_shown() {

@@ -2,7 +2,7 @@
 
 use super::checks::{Context, shared_file as file};
 use super::units::show_duration;
-use crate::store::zookeeper::{
+use crate::storage::metadata::zookeeper::{
     Login, RECONNECT_MAX, Scheme, Tls, ZooKeeperError, ZooKeeperOptions,
 };
 use std::time::Duration;

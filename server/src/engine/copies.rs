@@ -4,9 +4,10 @@
 //! and while it is the version of its binary that was asked for last. The name of one that went is not used
 //! again: Spark knows it as long as the context lives.
 
-use super::paths::{named, plain_name};
-use super::user::{Access, share};
-use crate::binaries::checked::hex;
+use super::paths::plain_name;
+use crate::auth::engine_user::{Access, share};
+use crate::storage::binaries::checked::hex;
+use crate::support::errors::named;
 use doyen_core::records::job::{ClassPathEntry, JobError};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

@@ -22,7 +22,7 @@ use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::SparkEngine;
 use super::{environment, held};
-use crate::observe::status::Inspection;
+use crate::storage::logs::status::Inspection;
 use async_trait::async_trait;
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;

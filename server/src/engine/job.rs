@@ -3,8 +3,10 @@
 use super::driver_setup::{BinaryFetcher, NotFetched};
 use super::keeper::protocol::{Exit, Rung};
 use super::keeper_client::{ChildEvent, ChildHandle};
-use super::paths::{DriverFolder, make_private, named, plain_name};
-use super::user::{self, Access, share};
+use super::paths::{DriverFolder, make_private, plain_name};
+use crate::auth::engine_user;
+use crate::auth::engine_user::{Access, share};
+use crate::support::errors::named;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::fs;
 use std::io;
@@ -110,7 +112,7 @@ impl JobFiles {
             Payload::Inline(text) => write_private(&files.config, text.as_bytes())?,
             Payload::Object(name) => fs::rename(binaries.object(name).await?, &files.config)?,
         }
-        if user::current().is_some() {
+        if engine_user::current().is_some() {
             // The engine's account cannot create files in this folder.
             write_private(&files.result, b"")?;
             share(&files.result, Access::Use)?;
@@ -139,7 +141,7 @@ pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
     ] {
         make_private(&inner)?;
     }
-    match user::current() {
+    match engine_user::current() {
         Some(_) => share_folders(folder),
         None => Ok(()),
     }

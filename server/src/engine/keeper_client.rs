@@ -81,7 +81,9 @@ impl Keeper {
             .stdout(Stdio::from(lock.share()?))
             .process_group(0)
             .spawn()
-            .map_err(|e| super::paths::named(&e, "cannot start the keeper", &command.program))?;
+            .map_err(|e| {
+                crate::support::errors::named(&e, "cannot start the keeper", &command.program)
+            })?;
         let (read, write) = UnixStream::from_std(ours)?.into_split();
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (tell_gone, gone) = watch::channel(false);

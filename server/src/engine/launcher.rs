@@ -4,7 +4,7 @@ use super::attempt;
 use super::environment;
 use super::paths::DriverFolder;
 use super::variables;
-use crate::rotated::append;
+use crate::support::rotated::append;
 use async_trait::async_trait;
 use doyen_core::identity::{Address, ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
@@ -137,7 +137,8 @@ impl ServerLauncher {
         let folder = DriverFolder::new(&self.data_dir, context)?;
         folder.make()?;
         let log = folder.driver_log();
-        let log = append(&log).map_err(|e| super::paths::named(&e, "cannot write", &log))?;
+        let log =
+            append(&log).map_err(|e| crate::support::errors::named(&e, "cannot write", &log))?;
         let mut child = tokio::process::Command::new(&self.program)
             .args(command.arguments())
             .env_clear()
@@ -148,7 +149,7 @@ impl ServerLauncher {
             .current_dir(folder.path())
             .kill_on_drop(false)
             .spawn()
-            .map_err(|e| super::paths::named(&e, "cannot start", &self.program))?;
+            .map_err(|e| crate::support::errors::named(&e, "cannot start", &self.program))?;
         // Only to reap it, should it end before this server does.
         tokio::spawn(async move { child.wait().await });
         Ok(())

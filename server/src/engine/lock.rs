@@ -47,7 +47,7 @@ impl DriverLock {
             .read(true)
             .write(true)
             .open(path)
-            .map_err(|e| super::paths::named(&e, "cannot open the lock", path))?;
+            .map_err(|e| crate::support::errors::named(&e, "cannot open the lock", path))?;
         let deadline = Instant::now() + TAKE_WITHIN;
         loop {
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -64,7 +64,11 @@ impl DriverLock {
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, what));
                 }
                 Err(e) => {
-                    return Err(super::paths::named(&e.into(), "cannot lock", path));
+                    return Err(crate::support::errors::named(
+                        &e.into(),
+                        "cannot lock",
+                        path,
+                    ));
                 }
             }
         }

@@ -19,6 +19,7 @@ mod copies;
 pub mod driver_launcher;
 mod driver_setup;
 pub mod environment;
+pub(crate) mod files;
 mod job;
 mod job_defaults;
 pub mod keeper;
@@ -34,7 +35,6 @@ mod result;
 pub mod settings;
 pub(crate) mod shutdown;
 pub(crate) mod spark;
-pub(crate) mod user;
 pub mod variables;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,7 @@
 //! Where a driver's files lie under the data directory.
 
+#[doc(hidden)]
+pub use crate::support::errors::named;
 use doyen_core::identity::ContextId;
 use std::fs;
 use std::io;
@@ -103,7 +105,7 @@ impl DriverFolder {
 pub fn make_private(folder: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     // With an engine's account, running engines may be using a folder that is shared already.
-    if super::user::current().is_some() && folder.is_dir() {
+    if crate::auth::engine_user::current().is_some() && folder.is_dir() {
         return Ok(());
     }
     fs::create_dir_all(folder)
@@ -127,12 +129,6 @@ pub fn plain_name(text: &str) -> io::Result<&str> {
             format!("`{text}` is not an id: expected letters, digits, `-`, `_` and `.`"),
         ))
     }
-}
-
-/// An error of a file together with what was done to which path.
-#[must_use]
-pub fn named(error: &io::Error, what: &str, path: &Path) -> io::Error {
-    io::Error::new(error.kind(), format!("{what} {}: {error}", path.display()))
 }
 
 /// The last `bytes_max` bytes of a file as text; empty when it cannot be read.

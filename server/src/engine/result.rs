@@ -2,7 +2,7 @@
 
 use super::driver_setup::ResultStore;
 use super::job::{JobControl, raised};
-use crate::binaries::checked::name_of;
+use crate::storage::binaries::checked::name_of;
 use bytes::Bytes;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{INLINE_BYTES_MAX, Payload};

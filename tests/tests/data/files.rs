@@ -69,7 +69,7 @@ async fn a_file_outlives_its_server_and_reaches_other_servers_and_jobs() {
     api.upload_executable("reader", READER).await.unwrap();
     api.create_process_context(CONTEXT).await.unwrap();
     let read = async || api.run_job(CONTEXT, "reader", &name, &Value::Null).await;
-    let checksum = doyen::binaries::checked::name_of("", &content);
+    let checksum = doyen::storage::binaries::checked::name_of("", &content);
     for result in join_all([read(), read(), read()]).await {
         assert_eq!(result.unwrap(), checksum[..64]);
     }

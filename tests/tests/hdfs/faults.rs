@@ -5,8 +5,8 @@ use super::support::{
     CALL, absent, bytes, content, ends, fails, halves, is_whole, keep, kept, options, servers,
     store,
 };
-use doyen::binaries::cache::BinaryCache;
-use doyen::binaries::hdfs::{HdfsBinaries, HdfsOptions, ask};
+use doyen::storage::binaries::cache::BinaryCache;
+use doyen::storage::binaries::hdfs::{HdfsBinaries, HdfsOptions, ask};
 use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use doyen_tests::running::Fault;
 use doyen_tests::services::hdfs::{Hdfs, Node};

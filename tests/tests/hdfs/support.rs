@@ -1,7 +1,7 @@
 //! Servers, stores and content of these tests.
 
 use bytes::Bytes;
-use doyen::binaries::hdfs::{HdfsBinaries, HdfsOptions};
+use doyen::storage::binaries::hdfs::{HdfsBinaries, HdfsOptions};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content};
 use doyen_tests::services::hdfs;
 use futures_util::{StreamExt, stream};

@@ -5,8 +5,8 @@ use super::{
     selected,
 };
 use bytes::Bytes;
-use doyen::binaries::postgres::PostgresBinaries;
 use doyen::config::BinaryKind;
+use doyen::storage::binaries::postgres::PostgresBinaries;
 use doyen_runtime::store::conformance::check_binaries;
 use doyen_runtime::store::{BinaryDao, BinaryError, Content};
 use doyen_tests::cluster::Options;

@@ -4,8 +4,8 @@ use super::{
     check_a_put_outlives_a_concurrent_sweep, check_an_outage_is_reported, content, read, run_a_job,
     selected,
 };
-use doyen::binaries::s3::S3Binaries;
 use doyen::config::BinaryKind;
+use doyen::storage::binaries::s3::S3Binaries;
 use doyen_runtime::store::conformance::check_binaries;
 use doyen_runtime::store::{BinaryDao, BinaryError};
 use doyen_tests::cluster::Options;

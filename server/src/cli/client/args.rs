@@ -1,7 +1,7 @@
 //! The commands that call servers, as clap reads them.
 
-use super::connection::{ConnectionArgs, duration};
 use super::settings::Setting;
+use crate::client::connection::{ConnectionArgs, duration};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! `doyen upload` and `doyen binaries`.
 
 use super::args::{BinariesVerb, BinaryKind, UploadArgs, name};
-use super::error::Error;
-use super::http::Client;
-use super::message::{Body, Request};
 use super::output;
-use crate::cli::text;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::{Body, Request};
+use crate::support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

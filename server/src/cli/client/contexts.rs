@@ -1,12 +1,12 @@
 //! `doyen contexts`.
 
 use super::args::{ContextsVerb, CreateContextArgs};
-use super::error::Error;
-use super::http::Client;
-use super::message::Request;
 use super::output::{self, cell, time};
 use super::settings;
-use crate::cli::text;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! `doyen jobs` and `doyen kill`.
 
 use super::args::{JobsArgs, KillArgs};
-use super::error::Error;
-use super::http::Client;
-use super::message::Request;
 use super::output::{self, cell, time};
-use crate::cli::text;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::support::text;
 use ::time::OffsetDateTime;
 use ::time::format_description::well_known::Rfc3339;
 use reqwest::{Method, StatusCode};

@@ -1,11 +1,11 @@
 //! `doyen logs`. Offsets are the same at every server, so a broken stream resumes anywhere.
 
 use super::args::LogsArgs;
-use super::error::Error;
-use super::failover::{Failure, Retries, Verdict, verdict};
-use super::http::Client;
-use super::message::Request;
 use super::output;
+use crate::client::error::Error;
+use crate::client::failover::{Failure, Retries, Verdict, verdict};
+use crate::client::http::Client;
+use crate::client::message::Request;
 use std::time::{Duration, Instant};
 
 /// Between two requests of a follower whose stream has ended without news.

@@ -1,31 +1,18 @@
-//! The commands that call running servers, and the client that they share.
-//!
-//! The client tries several servers in turn and repeats a request until one takes it. Requests
-//! that create something carry an idempotency key, so a repeat never creates it twice.
+//! The commands that call running servers.
 
 mod args;
 mod binaries;
-mod connection;
 mod contexts;
-mod error;
-mod failover;
-mod http;
 mod jobs;
 mod logs;
-mod message;
 pub(super) mod output;
-mod progress;
 mod settings;
 mod submit;
 
 pub(super) use args::ClientVerb;
-pub(super) use connection::{ConnectionArgs, is_exposed};
-pub(super) use error::Error;
-pub(super) use failover::cause;
-pub(super) use http::Client;
-pub(super) use message::Request;
 
-use super::text;
+use crate::client::{error::Error, http::Client, with_client};
+use crate::support::text;
 use args::{BinariesVerb, ContextsVerb, Remote};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -70,22 +57,4 @@ fn exit_code(done: Result<(), Error>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => text::fail(error.exit_code(), &error),
     }
-}
-
-/// Runs `work` with a client that retries for this long, unless the user has chosen a time.
-pub(super) fn with_client(
-    connection: &ConnectionArgs,
-    retry_for: Duration,
-    work: impl AsyncFnOnce(&Client) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let client = Client::new(connection, retry_for)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Error::Failed(format!("cannot start: {error}")))?;
-    let done = runtime.block_on(work(&client));
-    client.progress.clear();
-    // A name lookup that hangs must not keep the command from ending.
-    runtime.shutdown_background();
-    done
 }

@@ -1,7 +1,7 @@
 //! Standard output: tables for people, unchanged bytes for programs.
 
-use super::error::Error;
-use crate::cli::text;
+use crate::client::error::Error;
+use crate::support::text;
 use comfy_table::ColumnConstraint;
 use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal, Write};

@@ -1,8 +1,8 @@
 //! `--config` and `--set`: the configuration that goes with a job or a context.
 
-use super::connection::read_bounded;
-use super::error::Error;
-use super::message::Body;
+use crate::client::connection::read_bounded;
+use crate::client::error::Error;
+use crate::client::message::Body;
 use crate::config::body_to_json;
 use serde::de::IgnoredAny;
 use serde_json::Value;

@@ -1,12 +1,12 @@
 //! `doyen submit` and `doyen wait`.
 
 use super::args::{SubmitArgs, WaitArgs};
-use super::error::Error;
-use super::http::Client;
 use super::jobs::{Job, progress};
-use super::message::Request;
 use super::{output, settings};
-use crate::cli::text;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::support::text;
 use reqwest::Method;
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,10 @@
 //! Callbacks: keys and settings.
 
 use super::data::texts;
+use crate::auth::signature::Signer;
 use crate::config::checks::{Context, path};
 use crate::config::key::{KeyDoc, Kind};
 use crate::config::keys::key;
-use crate::http::callbacks::signature::Signer;
 use doyen_core::jobs::callback::RetryPolicy;
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -6,13 +6,14 @@ use crate::config::key::{KeyDoc, Kind};
 use crate::config::keys::key;
 use crate::config::settings::Settings;
 use crate::config::{BodyError, Located, Tree};
-use crate::tls::pem::authorities;
+use crate::net::client::CA_FILE;
+use crate::net::tls::pem::authorities;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 const ROOTS: &str = "doyen.job-config-roots";
-pub(crate) const CA_FILE: &str = "doyen.http-client.ca-file";
+
 /// Blocks that hold the server's own secrets. Keys below them may be listed.
 const PRIVATE: [&str; 6] = [
     "doyen",

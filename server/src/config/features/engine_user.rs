@@ -1,10 +1,10 @@
 //! The account that engines run under: its key.
 
+use crate::auth::engine_user::EngineUser;
 use crate::config::checks::Context;
 use crate::config::key::KeyDoc;
 use crate::config::key::Kind::Name;
 use crate::config::keys::key;
-use crate::engine::user::EngineUser;
 
 pub(crate) const KEY: &str = "doyen.engine-user";
 

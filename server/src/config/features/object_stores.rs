@@ -1,10 +1,10 @@
 //! Binaries in S3 and PostgreSQL: their keys, and the options of S3.
 
-use crate::binaries::s3::{Credentials, Location, S3Options};
 use crate::config::checks::{Context, is_loopback, shared_file};
 use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Choice, Name, Path, Text};
 use crate::config::keys::key;
+use crate::storage::binaries::s3::{Credentials, Location, S3Options};
 use url::Url;
 
 pub(in crate::config) const BINARY_STORE: &str = "doyen.binary-store";

@@ -5,9 +5,9 @@ use crate::config::key::Effect::None as NoEffect;
 use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Choice, Path, Switch, Text};
 use crate::config::keys::{key, other};
-use crate::tls::cluster::ClusterTlsSettings;
-use crate::tls::https::{Https, HttpsSettings};
-use crate::tls::source::{Identity, Keystore, Trust};
+use crate::net::tls::cluster::ClusterTlsSettings;
+use crate::net::tls::https::{Https, HttpsSettings};
+use crate::net::tls::source::{Identity, Keystore, Trust};
 
 const CERTIFICATE: &str = "doyen.tls.certificate-file";
 const KEY: &str = "doyen.tls.key-file";

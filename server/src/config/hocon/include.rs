@@ -1,13 +1,13 @@
 //! Reads configuration files and finds the files that `include` names.
 
 use super::Input;
-use super::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
 use super::limits::{FILE_MAX, INCLUDE_DEPTH_MAX, INCLUDES_MAX};
 use super::parser::Loader;
 use super::snapshot::Snapshot;
 use super::tree::{Definition, Fields, Key, Node, assign};
 use crate::config::fault::{Fault, Origin, Sources};
-use crate::named_file;
+use crate::support::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
+use crate::support::named_file;
 use hocon::HoconValue;
 use std::collections::BTreeMap;
 use std::fs::File;

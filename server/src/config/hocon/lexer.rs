@@ -1,7 +1,7 @@
 //! Splits a text into tokens, one at a time.
 
-use super::encoding::{NOT_UTF_8, UNDECODABLE};
 use crate::config::fault::{Fault, Origin};
+use crate::support::encoding::{NOT_UTF_8, UNDECODABLE};
 use hocon::ScalarType;
 use std::borrow::Cow;
 

@@ -8,7 +8,6 @@
 //! `}`, and its resolver has no bound on work, overflows the stack on some cycles and forgets where a
 //! value was written.
 
-mod encoding;
 mod include;
 mod json;
 mod lexer;
@@ -20,7 +19,6 @@ mod snapshot;
 mod tests;
 mod tree;
 
-pub(crate) use encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
 pub use limits::{BODY_MAX, DEPTH_MAX};
 pub(crate) use snapshot::Snapshot;
 pub(super) use tree::{Assigned, Assignment};

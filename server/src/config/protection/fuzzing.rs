@@ -1,6 +1,7 @@
 //! The fuzz target of access settings.
 
-use crate::config::{Configuration, Encoding, Input, Scope, Snapshot};
+use crate::config::{Configuration, Input, Scope, Snapshot};
+use crate::support::encoding::Encoding;
 use std::collections::BTreeMap;
 
 type IsOn = fn(&Configuration) -> bool;

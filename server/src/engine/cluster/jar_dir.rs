@@ -6,7 +6,7 @@
 use super::manager::Tag;
 use super::package::sha256_of;
 use super::tag_jar;
-use crate::engine::paths::named;
+use crate::support::errors::named;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;

@@ -16,7 +16,7 @@ use crate::engine::held;
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;
 use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};
-use crate::task_runner::run_task;
+use crate::support::task_runner::run_task;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::jobs::application::executors::Earlier;

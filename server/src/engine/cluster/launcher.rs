@@ -13,7 +13,7 @@ use crate::engine::launcher::Surroundings;
 use crate::engine::settings::Settings;
 use crate::engine::spark::{Installation, JvmFolders, placed};
 use crate::engine::{environment, held};
-use crate::task_runner::run_task;
+use crate::support::task_runner::run_task;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};

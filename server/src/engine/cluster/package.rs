@@ -4,8 +4,8 @@
 //! the JVM's environment, so neither it nor the staging port alone reveals anything (rule M5).
 //! The encryption also authenticates it, and with it the checksums of the libraries.
 
-use crate::binaries::checked::hex;
-use crate::engine::paths::named;
+use crate::storage::binaries::checked::hex;
+use crate::support::errors::named;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::digest;
 use base64::Engine;

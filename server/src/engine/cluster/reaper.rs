@@ -2,7 +2,7 @@
 
 use super::clusters::Cluster;
 use super::launcher::ClusterMode;
-use crate::task_runner::run_task;
+use crate::support::task_runner::run_task;
 use doyen_core::identity::ClusterId;
 use doyen_core::jobs::application::Reaper;
 use doyen_runtime::host::HostHandle;

@@ -149,7 +149,7 @@ impl Children {
             .env(CHILD, &spec.child)
             .current_dir(&spec.directory)
             .process_group(0);
-        crate::engine::user::switch(&mut command)?;
+        crate::auth::engine_user::switch(&mut command)?;
         command.stdout(match spec.output {
             ChildOutput::Both => Stdio::from(output_end.try_clone().map_err(say("no pipe"))?),
             ChildOutput::ErrorOnly => Stdio::null(),
@@ -165,7 +165,7 @@ impl Children {
                 child_fd: LOCK_FD,
             });
         }
-        crate::engine::user::hide_inherited(&mut mappings).map_err(say("open files"))?;
+        crate::auth::engine_user::hide_inherited(&mut mappings).map_err(say("open files"))?;
         command
             .fd_mappings(mappings)
             .map_err(|_| "two uses of one descriptor".to_owned())?;
@@ -303,7 +303,7 @@ fn make_private_file(path: &Path) -> io::Result<File> {
         .truncate(true)
         .mode(0o600)
         .open(path)
-        .map_err(|e| crate::engine::paths::named(&e, "cannot write", path))
+        .map_err(|e| crate::support::errors::named(&e, "cannot write", path))
 }
 
 fn signal_group(pid: i32, signal: Signal) {

@@ -64,7 +64,7 @@ impl BoundedLog {
             let _ = std::fs::remove_file(path_of(path, part));
         }
         let file = File::create(path)
-            .map_err(|e| crate::engine::paths::named(&e, "cannot write the log", path))?;
+            .map_err(|e| crate::support::errors::named(&e, "cannot write the log", path))?;
         Ok(Self {
             path: path.to_owned(),
             file: Some(file),

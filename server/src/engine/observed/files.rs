@@ -2,7 +2,7 @@
 
 use crate::engine::keeper::log::open_at;
 use crate::engine::paths::DriverFolder;
-use crate::observe::log::{SEGMENT_BYTES, note};
+use crate::storage::logs::log::{SEGMENT_BYTES, note};
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;

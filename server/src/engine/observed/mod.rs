@@ -1,4 +1,4 @@
-//! A driver's launcher that also publishes logs, progress and named objects ([`crate::observe`]).
+//! A driver's launcher that also publishes logs, progress and named objects ([`crate::storage::logs`]).
 //!
 //! The report of a job's end is held back until its log and objects are stored, so a client that
 //! sees the end finds both. A slow store delays the report by [`HOLD_MAX`] at most.
@@ -10,8 +10,8 @@ mod shipper;
 use super::driver_launcher::DriverLauncher;
 use super::held;
 use super::paths::{DriverFolder, plain_name};
-use crate::observe::SharedStores;
-use crate::observe::log_writer::LogWriter;
+use crate::storage::logs::SharedStores;
+use crate::storage::logs::log_writer::LogWriter;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::EffectReport;

@@ -2,10 +2,10 @@
 
 use crate::engine::driver_launcher::DriverLauncher;
 use crate::engine::held;
-use crate::observe::status::{
+use crate::storage::logs::status::{
     ObjectList, ObjectsRecord, Progress, ProgressRecord, objects_key, progress_key,
 };
-use crate::observe::{SharedStores, StoreResult};
+use crate::storage::logs::{SharedStores, StoreResult};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::IntentNumber;
 use std::collections::{BTreeMap, BTreeSet};

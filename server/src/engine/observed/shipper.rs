@@ -1,7 +1,7 @@
 //! A task that copies one log to the shared stores.
 
 use super::files::Source;
-use crate::observe::log_writer::LogWriter;
+use crate::storage::logs::log_writer::LogWriter;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

@@ -1,8 +1,8 @@
 //! The Spark configuration of a context: what its settings say, and Doyen's defaults below that.
 
 use super::secrets::{exposure, variable_exposure};
+use crate::config::spark_settings::{DEFAULTED, SparkKey, spark_key};
 use crate::engine::settings::Settings;
-use crate::spark_settings::{DEFAULTED, SparkKey, spark_key};
 use std::collections::BTreeMap;
 
 /// A value that somebody set.

@@ -1,13 +1,13 @@
 //! The driver's connection to the JVM of its context (`doyen.host.Main`): JSON lines over loopback.
 
-use crate::binaries::checked::hex;
+use crate::auth::engine_user::{Access, share};
 use crate::engine::keeper::log::{LAST_BYTES, newest_of};
 use crate::engine::keeper::protocol::{Exit, LINE_BYTES_MAX};
 use crate::engine::keeper_client::ChildHandle;
 use crate::engine::paths::{DriverFolder, tail_of};
-use crate::engine::user::{Access, share};
 use crate::engine::{held, job};
-use crate::observe::status::Inspection;
+use crate::storage::binaries::checked::hex;
+use crate::storage::logs::status::Inspection;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobError, JobRefusal};
 use futures_util::stream::FuturesUnordered;

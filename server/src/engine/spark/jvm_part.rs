@@ -5,9 +5,9 @@
 //! Without them the host alone is built, which runs Python jobs.
 
 use super::installation::Installation;
-use crate::binaries::checked::hex;
-use crate::engine::paths::named;
 use crate::engine::settings::Settings;
+use crate::storage::binaries::checked::hex;
+use crate::support::errors::named;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,7 +1,7 @@
 //! How each Spark setting that holds a secret reaches Spark, off command lines and out of the
 //! objects that a cluster manager shows.
 
-use crate::spark_settings::{holds_secret, is_secret};
+use crate::config::spark_settings::{holds_secret, is_secret};
 use std::collections::BTreeMap;
 
 /// Makes Spark's UI and event log mask what Doyen masks. Spark's default knows four words.

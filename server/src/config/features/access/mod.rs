@@ -6,11 +6,11 @@ mod keys;
 
 pub(super) use keys::KEYS;
 
+use crate::auth::settings::{Grants, KeycloakSettings, LoginSettings, OidcSettings, Secret};
+use crate::auth::{Logins, Permissions, is_confidential};
 use crate::config::checks::{self, Context};
 use crate::config::report::Problem;
 use crate::config::values::Source;
-use crate::login::settings::{Grants, KeycloakSettings, LoginSettings, OidcSettings, Secret};
-use crate::login::{Logins, Permissions, is_confidential};
 use ipnet::IpNet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;

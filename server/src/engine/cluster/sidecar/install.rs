@@ -1,14 +1,15 @@
 //! Fetches a launch from its server, unpacks it on the worker and starts its driver.
 
 use super::SidecarArgs;
-use crate::binaries::s3;
 use crate::engine::cluster::package::{Checksums, LaunchSecret, Package, sha256_of, write_private};
 use crate::engine::cluster::root_cause;
 use crate::engine::cluster::staging::{FAILURE, PACKAGE};
 use crate::engine::launcher::DriverCommand;
-use crate::engine::paths::{DriverFolder, make_private, named, plain_name, tail_of};
+use crate::engine::paths::{DriverFolder, make_private, plain_name, tail_of};
 use crate::engine::spark::placed::{PLACED, Placed};
 use crate::engine::{environment, variables};
+use crate::storage::binaries::s3;
+use crate::support::errors::named;
 use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -163,7 +164,8 @@ fn spawn(package: &Package, root: &Path, placed_file: &Path) -> io::Result<(Chil
     let folder = DriverFolder::new(&command.data_dir, &package.context)?;
     folder.make()?;
     let log = folder.driver_log();
-    let output = crate::rotated::append(&log).map_err(|e| named(&e, "cannot write", &log))?;
+    let output =
+        crate::support::rotated::append(&log).map_err(|e| named(&e, "cannot write", &log))?;
     let mut environment = environment::of_attempt(&package.context, package.driver);
     if !package.hadoop.is_empty() {
         let hadoop = root.join("hadoop");

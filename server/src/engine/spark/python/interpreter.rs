@@ -1,10 +1,10 @@
 //! Which Python a context uses, on the driver and on executors.
 
 use super::package;
+use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::spark::host::Ready;
 use crate::engine::spark::installation::Installation;
-use crate::spark_settings::DEFAULTED;
 use std::collections::BTreeMap;
 
 const EXECUTABLE: &str = "python.executable";

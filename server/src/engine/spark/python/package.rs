@@ -1,7 +1,8 @@
 //! The `sparkjobserver` package, carried in this program and unpacked for Python.
 
-use crate::engine::paths::{make_private, named};
-use crate::engine::user::{Access, share};
+use crate::auth::engine_user::{Access, share};
+use crate::engine::paths::make_private;
+use crate::support::errors::named;
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;

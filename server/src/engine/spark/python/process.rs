@@ -1,13 +1,13 @@
 //! The process of one Python job. It is not the keeper's own child, so its pipes are named ones.
 
 use super::fork_server::{ForkServer, Forked, Launch};
+use crate::auth::engine_user::{Access, share};
 use crate::engine::environment::CHILD;
 use crate::engine::job::JobProcess;
 use crate::engine::keeper::log::BoundedLog;
 use crate::engine::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::engine::keeper_client::ChildEvent;
 use crate::engine::spark::host::Host;
-use crate::engine::user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use rustix::fs::{CWD, Mode, mkfifoat};

@@ -1,7 +1,7 @@
 //! Finds the web addresses of the ResourceManagers in Hadoop's configuration.
 
-use crate::binaries::hdfs::yarn_properties;
 use crate::engine::cluster::manager::Target;
+use crate::storage::binaries::hdfs::yarn_properties;
 use std::collections::BTreeMap;
 use std::path::Path;
 

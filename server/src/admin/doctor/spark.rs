@@ -1,0 +1,115 @@
+//! Checks Spark, Java and Python, as the driver of a context with default settings finds them.
+
+use super::finding::{Finding, Verdict};
+use crate::config::Settings;
+use crate::engine::spark::{Installation, JvmFolders};
+use crate::engine::{environment, settings};
+use crate::support::text::cut;
+use std::path::Path;
+use std::process::Stdio;
+use tokio::process::Command;
+
+const PYTHON_KEY: &str = "spark.context-settings.python.executable";
+const PYTHON_VERSION: &str = "import sys\n\
+                              print('Python', sys.version.split()[0])\n\
+                              sys.exit(sys.version_info < (3, 8))";
+
+pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
+    // With another default engine, only contexts that ask for Spark need it.
+    let verdict = if server.engine == "spark" {
+        Verdict::Fail
+    } else {
+        Verdict::Warn
+    };
+    let context = match settings::Settings::parse(&server.context_defaults.to_string()) {
+        Ok(context) => context,
+        Err(why) => {
+            return vec![Finding::failed(
+                "spark",
+                why,
+                "correct spark.context-settings",
+            )];
+        }
+    };
+    let environment = environment::allowed();
+    let spark = match Installation::find(&context, &interpreter(server), &environment).await {
+        Ok(spark) => spark,
+        Err(why) => {
+            let default = (
+                &*why,
+                "set SPARK_HOME to an installation of Spark 3.5 or later",
+            );
+            let (evidence, remedy) = why.split_once(". ").unwrap_or(default);
+            return vec![Finding::new(verdict, "spark", evidence, remedy)];
+        }
+    };
+    let (version, scala, home) = (&spark.version, &spark.scala, spark.home.display());
+    let evidence = format!("Spark {version} for Scala {scala} in {home}");
+    let mut findings = vec![Finding::ok("spark", evidence)];
+    for warning in spark.warnings() {
+        let remedy = "use Spark 3.5 or 4.1 with Java 17";
+        findings.push(Finding::warning("spark", warning, remedy));
+    }
+    findings.push(match first_line(&spark.java, &["-version"]).await {
+        Ok(version) => Finding::ok("java", version),
+        Err(why) => Finding::new(verdict, "java", why, "install Java 17 and set JAVA_HOME"),
+    });
+    let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
+    findings.push(if folders.has_libraries() {
+        Finding::ok(
+            "job-api",
+            "the libraries of Scala and Java jobs are installed",
+        )
+    } else {
+        let evidence =
+            "the API of Scala and Java jobs is not installed; Python jobs do not need it";
+        Finding::warning(
+            "job-api",
+            evidence,
+            "run `doyen jvm install` with this --config",
+        )
+    });
+    findings
+}
+
+pub(super) async fn python(server: &Settings) -> Vec<Finding> {
+    let python = interpreter(server);
+    vec![
+        match first_line(Path::new(&python), &["-c", PYTHON_VERSION]).await {
+            Ok(version) => Finding::ok("python", version),
+            Err(why) => {
+                let remedy = format!("for Python jobs, set {PYTHON_KEY} to Python 3.8 or later");
+                Finding::warning("python", why, &remedy)
+            }
+        },
+    ]
+}
+
+fn interpreter(server: &Settings) -> String {
+    let of_environment = std::env::var("PYSPARK_PYTHON").ok();
+    let of_environment = of_environment.filter(|_| !server.is_set(PYTHON_KEY));
+    of_environment.unwrap_or_else(|| server.python.clone())
+}
+
+/// Runs a program in a driver's environment, and returns its name with the first line it prints.
+async fn first_line(program: &Path, arguments: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env_clear()
+        .envs(environment::allowed());
+    let output = command
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await;
+    let name = program.display();
+    let output = output.map_err(|error| format!("cannot run {name}: {error}"))?;
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    let line = cut(printed.lines().next().unwrap_or_default(), 200);
+    match output.status.success() {
+        true => Ok(format!("{name}: {line}")),
+        false => Err(format!("{name}: {line} ({})", output.status)),
+    }
+}

@@ -1,0 +1,7 @@
+//! An operator's tools, which work on a site's stores and hosts directly.
+
+pub(crate) mod backup;
+pub(crate) mod doctor;
+pub(crate) mod import;
+pub(crate) mod ownership;
+pub(crate) mod preflight;

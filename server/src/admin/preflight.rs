@@ -1,0 +1,203 @@
+//! What a starting server needs of its host, checked without changing anything.
+//!
+//! The start, `doyen config check` and `doyen doctor` all run these checks. The files that a server
+//! only reads are checked with the configuration.
+
+use super::ownership;
+use crate::auth::engine_user::EngineUser;
+use crate::config::features::engine_user;
+use crate::config::{BinaryKind, Configuration, Problem, Settings, StoreKind};
+use crate::storage::binaries::cache;
+use crate::storage::metadata::embedded;
+use crate::support::exit;
+use crate::support::exit::Failure;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use std::io::ErrorKind;
+use std::net::{IpAddr, UdpSocket};
+use std::path::Path;
+
+const DATA_DIR: &str = "doyen.data-dir";
+const CACHE: &str = "spark.jobserver.daorootdir";
+const BINARIES_DIR: &str = "doyen.binaries-dir";
+const AUDIT_LOG: &str = "doyen.access.audit-log";
+
+/// Something on this host that keeps a server from starting.
+pub(crate) struct Obstacle {
+    /// The name of the check in `doyen doctor`.
+    pub(crate) check: &'static str,
+    pub(crate) problem: Problem,
+    exit_code: u8,
+}
+
+/// The first obstacle of each check.
+pub(crate) fn obstacles(configuration: &Configuration) -> Vec<Obstacle> {
+    let Configuration { settings, features } = configuration;
+    let (access, data) = (&features.access, &settings.data_dir);
+    let audit_log = access.audit_log_in(data);
+    let audit_log = audit_log.map_or(Ok(()), |file| appendable(&file, data));
+    let account = access.engine_user.as_deref();
+    let account = account.map_or(Ok(()), |name| may_enter(name, data));
+    let checks = [
+        ("data-dir", DATA_DIR, data_dir(settings)),
+        ("store", DATA_DIR, embedded_store(settings)),
+        ("cache", CACHE, cache_dir(&settings.cache_dir)),
+        ("binaries", BINARIES_DIR, binaries(settings)),
+        ("audit-log", AUDIT_LOG, audit_log),
+        ("engine-user", engine_user::KEY, account),
+    ];
+    let obstacle = |(check, key, result): (_, &str, Result<(), Failure>)| {
+        let Failure { code, message } = result.err()?;
+        let place = settings.sources.get(key).and_then(|source| source.place());
+        let problem = Problem {
+            place: place.map(str::to_owned),
+            key: Some(key.to_owned()),
+            message,
+        };
+        Some(Obstacle {
+            check,
+            problem,
+            exit_code: code,
+        })
+    };
+    checks.into_iter().filter_map(obstacle).collect()
+}
+
+/// Stops a start at the first obstacle, before it has created anything.
+pub(crate) fn require(configuration: &Configuration) -> Result<(), Failure> {
+    match obstacles(configuration).first() {
+        Some(obstacle) => Err(Failure {
+            code: obstacle.exit_code,
+            message: obstacle.problem.to_string(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// A warning for each IP address to listen on that this host does not have now. No name is resolved.
+pub(crate) fn foreign_addresses(settings: &Settings) -> Vec<String> {
+    let addresses = [
+        ("spark.jobserver.bind-address", settings.http.bind.as_str()),
+        (
+            "akka.remote.netty.tcp.hostname",
+            settings.cluster.address.host(),
+        ),
+    ];
+    let warning = |(key, host): (&str, &str)| {
+        let error = UdpSocket::bind((host.parse::<IpAddr>().ok()?, 0)).err()?;
+        Some(format!(
+            "{key}: a server does not start on this host until it has the address {host}: {error}"
+        ))
+    };
+    addresses.into_iter().filter_map(warning).collect()
+}
+
+/// A folder that hosts share is never created: if its mount is missing, it would be this host's alone.
+pub(crate) fn shared_folder(settings: &Settings) -> Result<(), String> {
+    let folder = &settings.binaries_dir;
+    if folder.starts_with(&settings.data_dir) || folder.is_dir() {
+        return Ok(());
+    }
+    Err(format!(
+        "the shared folder {} does not exist: mount it, or create it for the server's user",
+        folder.display()
+    ))
+}
+
+fn data_dir(settings: &Settings) -> Result<(), Failure> {
+    ownership::check_server(settings)?;
+    let folder = &settings.data_dir;
+    let has_store = settings.store == StoreKind::Embedded;
+    let below = ["spool", "drivers"].into_iter();
+    let mut below = below.chain(has_store.then_some("store"));
+    below.try_for_each(|name| creatable(&folder.join(name)))
+}
+
+fn embedded_store(settings: &Settings) -> Result<(), Failure> {
+    if settings.store != StoreKind::Embedded {
+        return Ok(());
+    }
+    embedded::refuse_network_file_system(nearest_existing(&settings.data_dir))
+        .map_err(Failure::usage)
+}
+
+fn cache_dir(folder: &Path) -> Result<(), Failure> {
+    creatable(folder)?;
+    cache::inspect(folder).map_err(|error| Failure {
+        code: match error.kind() {
+            ErrorKind::InvalidInput => exit::USAGE,
+            _ => exit::FAILED,
+        },
+        message: format!("{}: {error}", folder.display()),
+    })
+}
+
+fn binaries(settings: &Settings) -> Result<(), Failure> {
+    if settings.binaries != BinaryKind::Files {
+        return Ok(());
+    }
+    shared_folder(settings).map_err(Failure::failed)?;
+    creatable(&settings.binaries_dir.join("binaries"))
+}
+
+/// Whether the audit log can be opened once the data directory is there. Its folder is not created.
+fn appendable(file: &Path, data_dir: &Path) -> Result<(), Failure> {
+    let folder = file.parent().unwrap_or(file);
+    let reason = if file.is_dir() || file.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        "it is a folder: name a file".to_owned()
+    } else if file.exists() {
+        return permitted(file, Access::WRITE_OK);
+    } else if let Ok(target) = file.read_link()
+        && let Some(folder) = folder.join(target).parent().filter(|it| !it.is_dir())
+    {
+        format!("it links into {}, which does not exist", folder.display())
+    } else if folder.exists() || data_dir.starts_with(folder) {
+        return creatable(folder);
+    } else {
+        let folder = folder.display();
+        format!("{folder} does not exist: create it for the server's user")
+    };
+    let file = file.display();
+    Err(Failure::failed(format!(
+        "cannot open the audit log {file}: {reason}"
+    )))
+}
+
+/// An account that cannot be used would fail every context, so it stops the server.
+fn may_enter(name: &str, data_dir: &Path) -> Result<(), Failure> {
+    let user = EngineUser::find(name).map_err(Failure::usage)?;
+    let inside = user.open(&data_dir.join("absent"));
+    if inside.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        let folder = data_dir.display();
+        return Err(Failure::usage(format!(
+            "{name} cannot enter {folder}; allow it with `chmod o+x` on that folder and those above it"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether this user can write in a folder, or create it.
+fn creatable(folder: &Path) -> Result<(), Failure> {
+    let existing = nearest_existing(folder);
+    if !existing.is_dir() {
+        let shown = existing.display();
+        let message = format!("{shown} is not a folder: move it away, or name another folder");
+        return Err(Failure::failed(message));
+    }
+    permitted(existing, Access::WRITE_OK | Access::EXEC_OK)
+}
+
+fn permitted(path: &Path, access: Access) -> Result<(), Failure> {
+    accessat(CWD, path, access, AtFlags::EACCESS).map_err(|error| {
+        Failure::failed(format!(
+            "this user cannot write to {}: {error}; give it to the server's user, and run this \
+             command as that user",
+            path.display()
+        ))
+    })
+}
+
+/// A link to nothing counts as existing: no folder can be created in its place.
+pub(crate) fn nearest_existing(path: &Path) -> &Path {
+    let exists = |path: &&Path| path.symlink_metadata().is_ok();
+    path.ancestors().find(exists).unwrap_or(path)
+}

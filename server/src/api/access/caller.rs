@@ -1,0 +1,140 @@
+//! Who sent a request, and whose objects they may use.
+
+use crate::auth::{ANONYMOUS, Identity, Permission, UserName};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The sender of a request. Cheap to clone. The default is the caller of a server without authentication.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caller {
+    pub(super) identity: Option<Arc<Identity>>,
+    /// `use-as-proxy-user`: contexts run as their creator, and each user has a namespace of contexts.
+    pub(super) is_proxied: bool,
+}
+
+impl Caller {
+    #[cfg(test)]
+    pub(crate) fn with(name: &str, permissions: crate::auth::Permissions) -> Self {
+        let identity = Identity {
+            name: UserName::exact(name),
+            permissions,
+            method: String::new(),
+        };
+        Self {
+            identity: Some(Arc::new(identity)),
+            is_proxied: false,
+        }
+    }
+
+    /// The user's name; `None` on a server without authentication.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.user().map(UserName::as_str)
+    }
+
+    fn user(&self) -> Option<&UserName> {
+        self.identity.as_ref().map(|identity| &identity.name)
+    }
+
+    /// Whether a recorded owner is this caller. Without authentication, all callers are one.
+    pub(crate) fn is(&self, owner: &str) -> bool {
+        self.user()
+            .map_or(owner == ANONYMOUS, |user| user.matches(owner))
+    }
+
+    /// Whether this caller may read the secrets in the configuration of this owner's job.
+    pub(crate) fn sees_secrets_of(&self, owner: &str) -> bool {
+        self.identity.is_none() || self.is(owner)
+    }
+
+    /// The name that idempotency keys belong to. It is spelled as in release 0.2, so that a retry
+    /// finds its job during an upgrade.
+    pub(crate) fn key_owner(&self) -> &str {
+        self.user().map_or(ANONYMOUS, UserName::as_typed)
+    }
+
+    /// The name to record as the owner of what this caller creates.
+    pub(crate) fn owner(&self) -> &str {
+        self.name().unwrap_or(ANONYMOUS)
+    }
+
+    pub(crate) fn has(&self, permission: Permission) -> bool {
+        let identity = self.identity.as_ref();
+        identity.is_none_or(|identity| identity.permissions.has(permission))
+    }
+
+    /// Whether this caller may see and change an object that has this owner.
+    ///
+    /// What was created without a login is shared. With proxy users it is not: a job in such a
+    /// context would run as the server's user.
+    pub(crate) fn may_access(&self, owner: &str) -> bool {
+        self.has(Permission::AllUsers) || self.is(owner) || (owner == ANONYMOUS && !self.is_proxied)
+    }
+
+    /// The user that this caller's contexts must run as.
+    pub(crate) fn proxy_user(&self) -> Option<&str> {
+        self.name().filter(|_| self.is_proxied)
+    }
+
+    /// What the stored names of this caller's contexts begin with. Doubling `~` keeps the
+    /// namespaces of `a` and `a~b` apart.
+    pub(crate) fn context_prefix(&self) -> Option<String> {
+        self.proxy_user().map(prefix_of)
+    }
+
+    /// Whether contexts of this caller may be stored under another spelling of the prefix.
+    pub(super) fn has_several_prefixes(&self) -> bool {
+        self.is_proxied && self.user().is_some_and(UserName::ignores_case)
+    }
+
+    /// The stored name under the spelling that the caller typed, if that is another.
+    pub(super) fn typed_stored_name(&self, name: &str) -> Option<String> {
+        let typed = self.user()?.as_typed();
+        (typed != self.proxy_user()?).then(|| prefix_of(typed) + name)
+    }
+
+    /// The rest of a stored name that is in this caller's namespace.
+    pub(crate) fn own_name<'a>(&self, stored: &'a str) -> Option<&'a str> {
+        let prefix = self.context_prefix()?;
+        let (end, _) = stored.char_indices().nth(prefix.chars().count())?;
+        let (found, rest) = stored.split_at(end);
+        let user = found.strip_suffix('~')?.replace("~~", "~");
+        (self.is(&user) && !rest.starts_with('~')).then_some(rest)
+    }
+
+    /// The stored name of a context that this caller creates.
+    pub(crate) fn stored_name(&self, name: &str) -> String {
+        self.context_prefix().unwrap_or_default() + name
+    }
+
+    /// The name under which this caller sees a context, if at all.
+    pub(crate) fn visible_name<'a>(&self, stored: &'a str, owner: &str) -> Option<&'a str> {
+        if !self.may_access(owner) {
+            return None;
+        }
+        if !self.is_proxied {
+            return Some(stored);
+        }
+        let own = self.own_name(stored);
+        own.or(self.has(Permission::AllUsers).then_some(stored))
+    }
+
+    /// The key under which a response to this caller may be cached.
+    pub(crate) fn cache_key<'a>(&self, resource: &'a str) -> Cow<'a, str> {
+        let Some(user) = self.user() else {
+            return resource.into();
+        };
+        let all_users = if self.has(Permission::AllUsers) {
+            "*"
+        } else {
+            ""
+        };
+        let any_case = if user.ignores_case() { "~" } else { "" };
+        [user.as_typed(), "\n", all_users, any_case, resource]
+            .concat()
+            .into()
+    }
+}
+
+fn prefix_of(user: &str) -> String {
+    user.replace('~', "~~") + "~"
+}

@@ -1,0 +1,110 @@
+//! The binaries page, with forms to upload a binary and to submit a job.
+
+use super::contexts::{self, Listed};
+use super::widgets::{self, card, table, text, time, url};
+use crate::api::App;
+use crate::api::access::Caller;
+use crate::api::reader::records;
+use crate::api::reply::Failure;
+use crate::auth::Permission;
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::BinaryRecord;
+use doyen_core::records::transaction::Query;
+use indicatif::HumanBytes;
+use maud::{Markup, html};
+
+/// The label, the media type, and the file extension that selects it.
+const TYPES: [(&str, &str, &str); 6] = [
+    ("Executable", "application/x-executable", ""),
+    ("Jar", "application/java-archive", "jar"),
+    ("Wheel", "application/python-wheel", "whl"),
+    ("Egg", "application/python-egg", "egg"),
+    ("Zip of Python modules", "application/zip", "zip"),
+    ("Python file", "text/x-python", "py"),
+];
+
+pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Failure> {
+    let folder = app.layout()?.binaries();
+    let query = Query::default().with_folder(folder.clone());
+    let snapshot = app.read_within(query, app.settings.short_timeout).await?;
+    let contexts = contexts::live(app, caller).await?;
+    let mut binaries: Vec<BinaryRecord> = records(&snapshot, &folder, "a binary");
+    binaries.sort_by(|a, b| a.name.cmp(&b.name));
+    let rows = binaries.iter().filter_map(|binary| {
+        let newest = binary.versions.first()?;
+        Some([
+            html! { strong { (binary.name) } },
+            text(&format!("{:?}", newest.binary_type)),
+            text(&HumanBytes(newest.bytes).to_string()),
+            time(newest.uploaded),
+            actions(&binary.name, caller),
+        ])
+    });
+    let columns = ["Name", "Type", "Size", "Uploaded", ""];
+    let rows = table(columns, rows, "No binary has been uploaded.");
+    Ok(html! {
+        h1 { "Binaries" }
+        div id="binaries" data-live { section class="card" { (rows) } }
+        div class="columns" {
+            @if caller.has(Permission::BinariesUpload) { (card("Upload a binary", &upload_form())) }
+            @if caller.has(Permission::JobsStart) { (card("Submit a job", &submit_form(&contexts))) }
+        }
+    })
+}
+
+fn actions(name: &str, caller: &Caller) -> Markup {
+    let question = format!("Delete all versions of the binary {name}?");
+    html! {
+        div class="actions" {
+            @if caller.has(Permission::JobsStart) { button type="button" data-run=(name) { "Run" } }
+            @if caller.has(Permission::BinariesDelete) {
+                (widgets::delete_button("Delete", &url("/binaries/", name), &question))
+            }
+        }
+    }
+}
+
+// A form with the method `dialog` sends nothing by itself: the script calls the API.
+fn upload_form() -> Markup {
+    html! {
+        form id="upload" class="fields" method="dialog" {
+            label class="wide" { "File" input name="file" type="file" required; }
+            label { "Name" input name="binary" required; }
+            label {
+                "Type"
+                select name="media" {
+                    @for (label, media, extension) in TYPES {
+                        option value=(media) data-extension=(extension) { (label) }
+                    }
+                }
+            }
+            progress class="wide" hidden {}
+            div class="wide" { button class="primary" { "Upload" } }
+        }
+    }
+}
+
+fn submit_form(contexts: &[Listed]) -> Markup {
+    html! {
+        form id="submit" class="fields" method="dialog" {
+            label { "Binary" input name="appName" required; }
+            label { "Main class" input name="classPath" required; }
+            label class="wide" {
+                "Context"
+                input name="context" list="context-names" placeholder="Empty for an ad-hoc context";
+                datalist id="context-names" data-live {
+                    @for context in contexts {
+                        @if context.record.state == ContextState::Running && !context.record.adhoc {
+                            option value=(context.name) {}
+                        }
+                    }
+                }
+            }
+            label class="wide" {
+                "Configuration (HOCON or JSON)"
+                textarea name="config" rows="4" spellcheck="false" {}
+            }
+            div class="wide" { button class="primary" { "Submit" } }
+        }
+    }
+}

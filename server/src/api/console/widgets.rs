@@ -1,0 +1,160 @@
+//! Pieces that several pages use. Maud escapes every value that is spliced into them.
+
+use crate::api::format::instant;
+use axum::response::Response;
+use doyen_core::records::job::JobError;
+use doyen_core::time::Stamp;
+use maud::{Markup, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// The console embeds only responses of a bounded size; this is a safety net.
+const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// `prefix` and a name, as one segment of a path or one value of a query.
+pub(super) fn url(prefix: &str, name: &str) -> String {
+    format!("{prefix}{}", utf8_percent_encode(name, RESERVED))
+}
+
+/// Takes the body out of a response of the API.
+pub(super) async fn body_of(response: &mut Response) -> String {
+    let body = std::mem::take(response.body_mut());
+    match axum::body::to_bytes(body, BODY_BYTES_MAX).await {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) => format!("the response cannot be shown: {error}"),
+    }
+}
+
+pub(super) fn now() -> Stamp {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Stamp(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+}
+
+pub(super) fn time(stamp: Stamp) -> Markup {
+    iso_time(&instant(stamp))
+}
+
+/// A time of the API, to the second.
+pub(super) fn iso_time(iso: &str) -> Markup {
+    let shown = iso.get(..19).unwrap_or(iso).replace('T', " ");
+    html! { time datetime=(iso) title=(iso) { (shown) } }
+}
+
+pub(super) fn duration(millis: u64) -> String {
+    let seconds = millis / 1_000;
+    match seconds {
+        0 => format!("{millis} ms"),
+        1..60 => format!("{seconds}.{} s", millis % 1_000 / 100),
+        60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        _ => format!("{} h {} min", seconds / 3_600, seconds % 3_600 / 60),
+    }
+}
+
+/// The state of a job, context or member.
+pub(super) fn badge(state: &str) -> Markup {
+    let tone = match state {
+        "FINISHED" | "Up" | "reachable" => "good",
+        "RUNNING" | "singleton" => "busy",
+        "ERROR" | "Down" | "unreachable" | "absent" => "bad",
+        "KILLED" | "RESTARTING" | "STOPPING" | "Leaving" | "Exiting" => "warn",
+        _ => "",
+    };
+    html! { span class={ "badge " (tone) } { (state) } }
+}
+
+/// A table, or the text `empty` if it has no rows. Narrow screens show each row as a list.
+pub(super) fn table<const N: usize>(
+    columns: [&str; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+    empty: &str,
+) -> Markup {
+    let rows: Vec<_> = rows.into_iter().collect();
+    if rows.is_empty() {
+        return html! { p class="empty" { (empty) } };
+    }
+    html! {
+        table {
+            thead { tr { @for column in columns { th scope="col" { (column) } } } }
+            tbody {
+                @for row in &rows {
+                    tr {
+                        @for (column, cell) in columns.iter().zip(row) {
+                            td data-label=(column) { (cell) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn text(value: &str) -> Markup {
+    html! { (value) }
+}
+
+pub(super) fn code(value: &str) -> Markup {
+    html! { @if !value.is_empty() { code { (value) } } }
+}
+
+pub(super) fn card(title: &str, content: &Markup) -> Markup {
+    html! { section class="card" { h2 { (title) } (content) } }
+}
+
+/// Labelled values; empty ones are left out.
+pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
+    html! {
+        dl class="card facts" {
+            @for (label, value) in facts {
+                @if !value.0.is_empty() { div { dt { (label) } dd { (value) } } }
+            }
+        }
+    }
+}
+
+pub(super) fn meter(value: u64, max: u64, label: &str) -> Markup {
+    html! {
+        span class="meter" { progress value=(value) max=(max.max(1)) {} span { (label) } }
+    }
+}
+
+/// The `progress` of a job's report: `unit` is `tasks` or `stages`.
+pub(super) fn progress(progress: Option<&Value>, unit: &str) -> Markup {
+    let Some(progress) = progress else {
+        return html! {};
+    };
+    let count = |name: &str| progress[unit][name].as_u64().unwrap_or(0);
+    let (completed, total) = (count("completed"), count("total"));
+    let label = match count("failed") {
+        0 => format!("{completed} of {total} {unit}"),
+        failed => format!("{completed} of {total} {unit}, {failed} failed"),
+    };
+    meter(completed, total, &label)
+}
+
+pub(super) fn error(title: &str, error: &JobError) -> Markup {
+    html! {
+        section class="card error" {
+            h2 { (title) }
+            p { (code(&error.error_class)) " " (error.message) }
+            @if !error.stack.is_empty() { pre { (error.stack) } }
+        }
+    }
+}
+
+/// A button that sends `DELETE path` after a confirmation.
+pub(super) fn delete_button(verb: &str, path: &str, question: &str) -> Markup {
+    html! {
+        button type="button" class="danger" data-delete=(path) data-confirm=(question) { (verb) }
+    }
+}
+
+/// The end of the log of the API's object at `path`; the script fills and follows it.
+pub(super) fn log(path: &str, id: &str) -> Markup {
+    html! {
+        section class="card" {
+            h2 { "Log" span id="log-state" class="muted" {} a href={ (path) "/log" } { "Whole log" } }
+            pre id="log" data-source={ (path) "/log" } data-owner=(id) tabindex="0" {}
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `GET /metrics`: the metrics for Prometheus. A test compares the manual's table with these texts.
+
+use super::exposition::Exposition;
+use super::meters::{Meters, name_of};
+use super::workload::Workload;
+use crate::api::App;
+use axum::body::Body;
+use axum::http::header::{CONTENT_TYPE, HeaderValue};
+use axum::response::Response;
+use doyen_core::identity::Role;
+use doyen_runtime::store::Reach;
+use std::sync::atomic::Ordering::Relaxed;
+
+pub(crate) async fn get(app: &App) -> Response {
+    let meters = &app.services.meters;
+    let workload = meters.workload.get(app).await;
+    let mut out = Exposition::default();
+    cluster(&mut out, app);
+    requests(&mut out, meters);
+    stores(&mut out, app);
+    contexts_and_jobs(&mut out, workload.as_ref());
+    callbacks(&mut out, app);
+    process(&mut out, meters);
+    let mut response = Response::new(Body::from(out.text));
+    let format = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, format);
+    response
+}
+
+fn cluster(out: &mut Exposition, app: &App) {
+    let view = app.gateway.view();
+    let help = "1 if this server is a member of the cluster and should get requests.";
+    out.gauge("doyen_ready", help).value(u8::from(view.ready));
+    let is_holder = view.holder.as_ref() == Some(&view.identity);
+    let help = "1 if this server holds the singleton.";
+    out.gauge("doyen_singleton_holder", help)
+        .value(u8::from(is_holder));
+    let help = "Rises with each hand-over or take-over of the singleton. Absent until it is known.";
+    out.gauge("doyen_singleton_epoch", help)
+        .known(Some(view.epoch.0).filter(|epoch| *epoch > 0));
+    out.gauge("doyen_seed_nodes", "Servers in this server's ha.masters.")
+        .value(app.services.seeds.len());
+    out.gauge("doyen_members", "Members in this server's view.");
+    for (role, name) in [(Role::Server, "server"), (Role::Driver, "driver")] {
+        for (reachable, word) in [(true, "true"), (false, "false")] {
+            let members = view.members.iter();
+            let members = members.filter(|m| m.role == role && m.reachable == reachable);
+            out.sample(&[("role", name), ("reachable", word)], members.count());
+        }
+    }
+}
+
+fn requests(out: &mut Exposition, meters: &Meters) {
+    let (statuses, durations) = {
+        let requests = meters.requests();
+        (requests.statuses.clone(), requests.durations.clone())
+    };
+    let help = "Requests to the REST API, by route and status code.";
+    out.counter("doyen_http_requests_total", help);
+    for ((operation, status), count) in statuses {
+        let (operation, code) = (name_of(operation), status.to_string());
+        out.sample(&[("operation", &operation), ("code", &code)], count);
+    }
+    let help = "Time until the response begins.";
+    out.histogram("doyen_http_request_duration_seconds", help);
+    for (operation, histogram) in durations {
+        out.durations(("operation", &name_of(operation)), &histogram);
+    }
+}
+
+fn stores(out: &mut Exposition, app: &App) {
+    let kinds = app.services.meters.store.read();
+    let help = "Duration of this server's reads and commits in the metadata store.";
+    out.histogram("doyen_store_operation_duration_seconds", help);
+    for (kind, operations) in &kinds {
+        out.durations(("operation", kind), &operations.durations);
+    }
+    let help = "Reads and commits that failed or timed out.";
+    out.counter("doyen_store_failures_total", help);
+    for (kind, operations) in &kinds {
+        out.sample(&[("operation", kind)], operations.failures);
+    }
+    let age_ms = app.gateway.view().store_age_ms;
+    let uptime = app.services.meters.started.elapsed().as_secs_f64();
+    let help = "Time since this server last reached the metadata store, or since its start.";
+    out.gauge("doyen_store_age_seconds", help)
+        .value(age_ms.map_or(uptime, |ms| ms as f64 / 1_000.0));
+    let help = "1 if this server reaches the binary store. Local files always count as reached.";
+    out.gauge("doyen_binary_store_up", help)
+        .value(u8::from(app.binaries.reach() == Reach::Reached));
+}
+
+fn contexts_and_jobs(out: &mut Exposition, workload: Option<&Workload>) {
+    let help =
+        "1 if contexts and jobs could be counted in the store; else their metrics are absent.";
+    out.gauge("doyen_workload_up", help)
+        .value(u8::from(workload.is_some()));
+    let Some(workload) = workload else {
+        return;
+    };
+    out.gauge("doyen_contexts", "Live contexts in the cluster.");
+    for (state, count) in workload.contexts {
+        out.sample(&[("state", state)], count);
+    }
+    let help = "Restarts of all live contexts in the cluster. Falls when a context ends.";
+    out.gauge("doyen_context_restarts", help)
+        .value(workload.restarts);
+    let help =
+        "The most consecutive restarts of a context in the cluster that is not stable again.";
+    out.gauge("doyen_context_consecutive_restarts", help)
+        .value(workload.consecutive_restarts_max);
+    out.gauge("doyen_jobs", "Running and queued jobs in the cluster.");
+    out.sample(&[("state", "RUNNING")], workload.running_jobs);
+    out.sample(&[("state", "QUEUED")], workload.queued_jobs);
+    let help = "Age of the oldest queued job in the cluster; 0 if there is none.";
+    out.gauge("doyen_queue_oldest_age_seconds", help)
+        .value(workload.longest_wait.as_secs_f64());
+}
+
+fn callbacks(out: &mut Exposition, app: &App) {
+    let counts = &app.services.callbacks.counts;
+    let help = "Callbacks in the cluster that are not delivered yet.";
+    out.gauge("doyen_callbacks_pending", help)
+        .value(counts.pending.load(Relaxed));
+    let help = "Callbacks that this server delivered or gave up.";
+    out.counter("doyen_callbacks_total", help);
+    out.sample(&[("outcome", "delivered")], counts.delivered.load(Relaxed));
+    out.sample(&[("outcome", "given-up")], counts.given_up.load(Relaxed));
+    let help = "This server's failed attempts to deliver a callback.";
+    out.counter("doyen_callback_failed_attempts_total", help)
+        .value(counts.failed_attempts.load(Relaxed));
+}
+
+fn process(out: &mut Exposition, meters: &Meters) {
+    out.gauge("doyen_build_info", "Always 1.")
+        .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
+    let help = "When this server started, in seconds since 1970.";
+    out.gauge("process_start_time_seconds", help)
+        .value(meters.start_time.as_secs());
+    let stat = procfs::process::Process::myself().and_then(|own| own.stat());
+    let stat = stat.as_ref().ok();
+    let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
+    let help = "Processor time of this server, without its drivers.";
+    out.counter("process_cpu_seconds_total", help)
+        .known(stat.map(|stat| seconds(stat.utime + stat.stime)));
+    let help = "Resident memory of this server, without its drivers.";
+    out.gauge("process_resident_memory_bytes", help)
+        .known(stat.map(|stat| stat.rss * procfs::page_size()));
+}

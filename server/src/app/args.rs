@@ -1,0 +1,64 @@
+//! The arguments of the processes that Doyen starts itself.
+
+use crate::config::ConfigArgs;
+use clap::Args;
+use doyen_core::identity::{Address, Incarnation};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Arguments of `driver`; see `doyen_core::driver::DriverLaunch`.
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct DriverArgs {
+    /// Where the configuration is.
+    #[command(flatten)]
+    pub config: ConfigArgs,
+    /// Data directory of the host
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// Id of the context
+    #[arg(long, value_name = "ID")]
+    pub context: String,
+    /// Number of the intent that launched it
+    #[arg(long, value_name = "NUMBER")]
+    pub intent: u64,
+    /// Id of the cluster
+    #[arg(long, value_name = "ID")]
+    pub cluster: String,
+    /// Incarnation of the driver, 16 hexadecimal digits
+    #[arg(long, value_name = "HEX", value_parser = incarnation)]
+    pub incarnation: Incarnation,
+    /// Server to connect to first; may be repeated
+    #[arg(long = "server", value_name = "HOST:PORT", required = true)]
+    pub servers: Vec<Address>,
+}
+
+/// Arguments of `keeper`, which the engine reads itself.
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct KeeperArgs {
+    /// Passed on as they are.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub rest: Vec<OsString>,
+}
+
+/// Arguments of `store`.
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct StoreArgs {
+    /// Data directory to serve
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// Exit after this long without a client
+    #[arg(long = "idle-timeout", visible_alias = "idle-exit")]
+    #[arg(value_name = "DURATION", default_value = "30s", value_parser = time)]
+    pub idle_exit: Duration,
+}
+
+fn incarnation(text: &str) -> Result<Incarnation, String> {
+    Incarnation::try_from(text.to_owned()).map_err(|_| "expected 16 hexadecimal digits".to_owned())
+}
+
+fn time(text: &str) -> Result<Duration, String> {
+    crate::config::duration(text)
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| "expected a duration above 0, e.g. 30s".to_owned())
+}

@@ -1,0 +1,196 @@
+//! `doyen driver`: the driver of one context, put together.
+
+use super::DriverArgs;
+use super::server::{Signals, start_host};
+use super::stores::Stores;
+use crate::auth::engine_user::EngineUser;
+use crate::config::features::Features;
+use crate::config::{BinaryKind, Configuration, Settings, is_loopback};
+use crate::engine::attempt::take_lock;
+use crate::engine::cluster::executors::Succession;
+use crate::engine::driver_launcher::KeeperCommand;
+use crate::engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults};
+use crate::engine::environment::{DATA_FILES, PROGRAM, UI_ADDRESS};
+use crate::engine::files::data_files::DataFiles;
+use crate::engine::files::fetch::{Fetcher, Results};
+use crate::engine::files::url::Downloader;
+use crate::engine::lock::DriverLock;
+use crate::engine::observed::{ObservedLauncher, Publication};
+use crate::engine::paths::DriverFolder;
+use crate::engine::process_table::process_id_of_self;
+use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
+use crate::storage::binaries::hdfs::HdfsOptions;
+use crate::storage::logs::SharedStores;
+use crate::support::exit;
+use crate::support::exit::Failure;
+use doyen_core::driver::{DriverLaunch, DriverProcess, Heeded};
+use doyen_core::identity::{Address, ClusterId, ContextId, Role};
+use doyen_core::jobs::application::Tag;
+use doyen_core::output::StopReason;
+use doyen_core::process::Process;
+use doyen_core::records::context::IntentNumber;
+use doyen_core::records::key::Layout;
+use doyen_runtime::host::HostParts;
+use doyen_runtime::store::{BinaryDao, MetaDataDao};
+use std::sync::Arc;
+
+pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Result<u8, Failure> {
+    let Configuration { settings, features } = configuration;
+    let context = ContextId::new(args.context.clone());
+    let folder = DriverFolder::new(&args.data_dir, &context).map_err(Failure::failed)?;
+    folder.make().map_err(Failure::failed)?;
+    // E2: the lock first, then the record, then the engine.
+    let lock = take_lock(&args.data_dir, &folder, args.incarnation).map_err(Failure::failed)?;
+    let cluster = ClusterId::new(args.cluster.clone());
+    let heeded = Heeded::new(&cluster, &context);
+    let Stores {
+        metadata,
+        binaries,
+        mut rolled_back,
+    } = Stores::open_for(heeded, settings.clone(), &args.data_dir)?;
+    let publication = Publication {
+        stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
+        attempt: IntentNumber(args.intent),
+        log_bytes_max: features.observe.log_bytes_max,
+        folder: folder.clone(),
+        context: context.clone(),
+    };
+    let launcher = launcher(
+        &settings, &features, &args, &folder, lock, &metadata, binaries,
+    )?;
+    let launcher = ObservedLauncher::new(launcher, publication);
+
+    let process = process_id_of_self().map_err(Failure::failed)?;
+    let (core, servers) = (settings.core.clone(), args.servers);
+    let make = move |identity, now| {
+        let launch = DriverLaunch {
+            identity,
+            cluster: cluster.clone(),
+            context: context.clone(),
+            intent: IntentNumber(args.intent),
+            process: process.clone(),
+            servers: servers.clone(),
+        };
+        Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now)))
+    };
+    let parts = HostParts {
+        make: Box::new(make),
+        // A driver listens nowhere; the name keeps drivers of one host apart.
+        address: Address::new(format!("driver-{}", args.incarnation), 0),
+        incarnation: Some(args.incarnation),
+        role: Role::Driver,
+        cluster_name: settings.cluster.name.clone(),
+        metadata,
+        launcher: Arc::new(launcher.clone()),
+        store_call: settings.core.times().store_call,
+    };
+    let (handle, mut stopped) = start_host(parts, &features).await?;
+    let mut signals = Signals::new()?;
+    let reason = loop {
+        tokio::select! {
+            biased;
+            reason = &mut stopped => break reason,
+            reason = &mut rolled_back => return Err(Failure::failed(reason)),
+            again = signals.next() => {
+                if again {
+                    return Err(Failure::failed("stopped by a second signal"));
+                }
+                handle.leave();
+            }
+        }
+    };
+    let died = |error| Failure::failed(format!("the process host died: {error}"));
+    if let StopReason::DriverFenced { what } = reason.map_err(died)? {
+        tracing::warn!("{what}");
+    }
+    launcher.finish().await;
+    Ok(exit::STOPPED)
+}
+
+fn succession(settings: &Settings, args: &DriverArgs) -> Succession {
+    let cluster = ClusterId::new(args.cluster.clone());
+    let context = ContextId::new(args.context.clone());
+    Succession {
+        tag: Tag::new(
+            &cluster,
+            &context,
+            IntentNumber(args.intent),
+            args.incarnation,
+        ),
+        start_timeout: settings.core.times().context_init,
+    }
+}
+
+/// What carries out this driver's effects: its engine under a keeper.
+fn launcher(
+    settings: &Settings,
+    features: &Features,
+    args: &DriverArgs,
+    folder: &DriverFolder,
+    lock: DriverLock,
+    metadata: &Arc<dyn MetaDataDao>,
+    binaries: Arc<dyn BinaryDao>,
+) -> Result<DriverLauncher, Failure> {
+    let cache = BinaryCache::open(&settings.cache_dir, CACHE_BYTES_MAX).map_err(Failure::failed)?;
+    let hdfs = match &settings.binaries {
+        BinaryKind::Hdfs(options) => options.clone(),
+        _ => HdfsOptions::new(""),
+    };
+    let downloader = Downloader::new(features.data.ca_file.clone(), hdfs);
+    let user = features.access.engine_user.as_deref().map(EngineUser::find);
+    let user = user.transpose().map_err(Failure::usage)?;
+    let keeper = KeeperCommand {
+        program: std::env::current_exe().map_err(Failure::failed)?,
+        arguments: vec!["keeper".to_owned()],
+        environment: user.map(EngineUser::adopt).unwrap_or_default(),
+    };
+    let setup = DriverSetup {
+        data_dir: args.data_dir.clone(),
+        context: ContextId::new(args.context.clone()),
+        incarnation: args.incarnation,
+        lock,
+        keeper,
+        binaries: Arc::new(Fetcher::new(
+            Arc::clone(&binaries),
+            cache,
+            folder.temporary(),
+            downloader,
+        )),
+        results: Arc::new(Results(binaries)),
+        defaults: EngineDefaults {
+            python: settings.python.clone(),
+            spark_master: match settings.is_set("spark.master") {
+                true => settings.spark_master.clone(),
+                false => String::new(),
+            },
+        },
+    };
+    let mut variables = match &settings.binaries {
+        BinaryKind::Hdfs(options) => options.environment_of_jobs(),
+        BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
+    };
+    let data_files = DataFiles::new(
+        Layout::new(&ClusterId::new(args.cluster.clone())),
+        Arc::clone(metadata),
+        Arc::clone(&setup.binaries),
+        folder.data_files(),
+    );
+    let address = data_files
+        .serve()
+        .map_err(|error| Failure::failed(format!("cannot serve data files to jobs: {error}")))?;
+    if is_loopback(&settings.http.bind) {
+        variables.insert(UI_ADDRESS.into(), "127.0.0.1".into());
+    }
+    variables.insert(DATA_FILES.into(), address);
+    variables.insert(PROGRAM.into(), setup.keeper.program.display().to_string());
+    let launcher = DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)?;
+    launcher.set_succession(succession(settings, args));
+    if let Some(defaults) = features
+        .data
+        .job_defaults(settings, &features.snapshot)
+        .map_err(Failure::usage)?
+    {
+        launcher.set_job_defaults(defaults.0);
+    }
+    Ok(launcher)
+}

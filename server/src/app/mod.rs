@@ -1,0 +1,130 @@
+//! What each verb starts: where configuration, stores, runtime, engines and REST meet.
+
+mod access;
+mod args;
+pub(crate) mod backup;
+mod callbacks;
+mod console;
+mod driver;
+mod heeded;
+mod import;
+mod observe;
+mod server;
+mod stores;
+
+pub use args::{DriverArgs, KeeperArgs, StoreArgs};
+pub(crate) use import::import;
+
+use crate::config::{Configuration, Scope, Settings};
+use crate::engine::cluster::sidecar::{self, SidecarArgs};
+use crate::engine::keeper;
+use crate::engine::launcher::own_session;
+use crate::storage::metadata::embedded::run_store;
+use crate::support::exit;
+use crate::support::exit::Failure;
+use crate::support::text::fail;
+use std::path::Path;
+use std::process::ExitCode;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Runs one job server until it is told to stop. The file of `settings` must still be as it was.
+#[must_use]
+pub fn server(settings: Settings) -> ExitCode {
+    match Configuration::complete(settings, Scope::Server) {
+        Ok(configuration) => server_of(configuration),
+        Err(error) => fail(exit::USAGE, &error),
+    }
+}
+
+pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
+    in_runtime(server::run(configuration))
+}
+
+/// Runs the driver of one context until the context ends. The file of `settings` must still be as
+/// it was.
+#[must_use]
+pub fn driver(settings: Settings, args: DriverArgs) -> ExitCode {
+    match Configuration::complete(settings, Scope::Stores) {
+        Ok(configuration) => driver_of(configuration, args),
+        Err(error) => fail(exit::USAGE, &error),
+    }
+}
+
+pub(crate) fn driver_of(configuration: Configuration, args: DriverArgs) -> ExitCode {
+    // Its own session: what stops the server's terminal or unit does not stop it (E1). It fails
+    // only for the leader of a group, which a shell makes of it; then it is detached as well.
+    let _ = own_session();
+    in_runtime(driver::run(configuration, args))
+}
+
+/// Watches over an engine process.
+#[must_use]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "every verb takes its arguments"
+)]
+pub fn keeper(args: KeeperArgs) -> ExitCode {
+    if !args.rest.is_empty() {
+        return fail(exit::USAGE, &"keeper takes no arguments: drivers start it");
+    }
+    keeper::run()
+}
+
+/// Runs a driver beside the JVM that started this process.
+pub(crate) fn sidecar(args: SidecarArgs) -> ExitCode {
+    in_runtime(async {
+        sidecar::run(args).await.map_err(Failure::failed)?;
+        Ok(exit::STOPPED)
+    })
+}
+
+/// Stands for that JVM below the keeper.
+pub(crate) fn stand_in(socket: &Path, address_file: &Path) -> ExitCode {
+    match sidecar::stand_in(socket, address_file) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => fail(exit::FAILED, &format!("lost the sidecar: {error}")),
+    }
+}
+
+/// Runs the embedded store of a data folder.
+#[must_use]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "every verb takes its arguments"
+)]
+pub fn store(args: StoreArgs) -> ExitCode {
+    run_store(&args.data_dir, args.idle_exit)
+}
+
+/// One thread runs everything but file I/O: measured faster and smaller than two at this load.
+fn in_runtime(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = match runtime {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(exit::FAILED, &format!("cannot start: {error}")),
+    };
+    let ended = runtime.block_on(async {
+        survive_hangups()?;
+        run.await
+    });
+    runtime.shutdown_background();
+    match ended {
+        Ok(code) => ExitCode::from(code),
+        Err(failure) => fail(failure.code, &failure.message),
+    }
+}
+
+/// SIGHUP comes from log rotation, a reload or a closed terminal. By default it would end the process
+/// in a way that systemd takes for a clean exit. It is handled, not ignored: children would inherit that.
+fn survive_hangups() -> Result<(), Failure> {
+    let mut hangups = signal(SignalKind::hangup())
+        .map_err(|error| Failure::failed(format!("cannot handle SIGHUP: {error}")))?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            tracing::info!("SIGHUP is ignored: the configuration is read only at the start");
+        }
+    });
+    Ok(())
+}

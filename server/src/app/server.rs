@@ -1,0 +1,513 @@
+//! `doyen server`: one job server, put together.
+
+use super::stores::Stores;
+use crate::api;
+use crate::api::access::Access;
+use crate::api::metricz::Meters;
+use crate::api::{Gateway, Http, HttpSettings, ServeLimits, Services};
+use crate::config::features::Features;
+use crate::config::{BinaryKind, Configuration, Settings, StoreKind, is_loopback, parse_untrusted};
+use crate::engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
+use crate::engine::container::lock_as_main_process;
+use crate::engine::launcher::{ServerLauncher, Surroundings};
+use crate::engine::leftovers::keep_removing;
+use crate::engine::shutdown::stop_drivers;
+use crate::net::tls::cluster::ClusterTlsSettings;
+use crate::net::tls::https::Https;
+use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
+use crate::support::exit;
+use crate::support::exit::Failure;
+use crate::tasks::lost_drivers::{Killer, keep_killing};
+use crate::tasks::recorder::{CloseOnDrop, Recorded, Recorder};
+use crate::tasks::sweep::{Sweeper, sweep};
+use async_trait::async_trait;
+use doyen_core::identity::{ClusterId, ContextId, Identity, JobId, Role};
+use doyen_core::input::{EffectReport, NewCall, NewJob};
+use doyen_core::output::{Answer, Effect, StopReason};
+use doyen_core::process::ClusterView;
+use doyen_core::records::cluster::Secret;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::server::Founding;
+use doyen_core::time::Time;
+use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
+use doyen_runtime::launcher::Launcher;
+use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinError, JoinHandle};
+
+/// How long open requests may take to end once the process has stopped.
+const DRAIN: Duration = Duration::from_secs(3);
+
+/// What the features of a running server are started with.
+pub(super) struct Site<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) features: &'a Features,
+    pub(super) metadata: &'a Arc<dyn MetaDataDao>,
+    pub(super) binaries: &'a Arc<dyn BinaryDao>,
+    pub(super) handle: &'a HostHandle,
+}
+
+impl Site<'_> {
+    fn services(&self, access: Access, meters: Meters) -> Result<Services, Failure> {
+        Ok(Services {
+            access,
+            console: super::console::start(self),
+            callbacks: super::callbacks::start(self)?,
+            job_defaults: (self.features.data)
+                .job_defaults(self.settings, &self.features.snapshot)
+                .map_err(Failure::usage)?,
+            observer: super::observe::start(self)?,
+            configured: self.settings.contexts.clone(),
+            is_https: self.features.tls.https.is_some(),
+            meters,
+            seeds: self.settings.cluster.seeds.clone(),
+            strategy: self.settings.core.strategy(),
+        })
+    }
+}
+
+pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
+    crate::admin::preflight::require(&configuration)?;
+    let Configuration { settings, features } = configuration;
+    let https = features.tls.https.as_ref().map(Https::open);
+    let https = https.transpose().map_err(Failure::usage)?;
+    let listener = listen(&settings).await?;
+    let http = listener.local_addr().map_err(Failure::failed)?;
+    let data_dir = data_dir(&settings, &features)?;
+    let _container = lock_as_main_process(&data_dir).map_err(Failure::failed)?;
+    check_cache(&settings.cache_dir)?;
+    let access = super::access::start(&settings, &features.access, &data_dir)?;
+    let Stores {
+        metadata,
+        binaries,
+        rolled_back,
+    } = Stores::open(&settings, &data_dir)?;
+    let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
+    let meters = Meters::default();
+    let metadata = meters.measure(metadata);
+
+    let (surroundings, seen) = watch::channel(Surroundings::default());
+    let launcher = launcher(&settings, &features, &data_dir, &metadata, seen)?;
+    let cluster_mode = Arc::clone(&launcher.mode);
+    let effects: Arc<dyn Launcher> = Arc::new(Effects {
+        launcher,
+        binaries: Arc::clone(&binaries),
+    });
+    let recorder = Recorder::new(&features.recorder, &data_dir);
+    let _recording = CloseOnDrop(recorder.clone());
+    let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
+    let (handle, stopped) = start_host(parts, &features).await?;
+    log_start(&settings, http, &data_dir);
+    tokio::spawn(follow(handle.clone(), surroundings));
+    let sweeper = Sweeper::new(Arc::clone(&metadata), Arc::clone(&binaries));
+    tokio::spawn(sweep(sweeper, handle.clone()));
+    let kept = settings.jobs.dao_cleanup_after;
+    tokio::spawn(keep_removing(data_dir.clone(), kept));
+    let killer = Killer::new(&data_dir, Arc::clone(&metadata), effects);
+    tokio::spawn(Arc::clone(&cluster_mode).keep_reaping(handle.clone()));
+    tokio::spawn(keep_killing(killer, handle.clone()));
+
+    let site = Site {
+        settings: &settings,
+        features: &features,
+        metadata: &metadata,
+        binaries: &binaries,
+        handle: &handle,
+    };
+    let services = site.services(access, meters)?;
+    let parts = Http {
+        gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
+        metadata,
+        binaries,
+        settings: http_settings(&settings, &features, &data_dir)?,
+    };
+    let router = api::router_with(parts, services);
+    let mut signals = Signals::new()?;
+    let stopped = async {
+        tokio::select! {
+            biased;
+            reason = stopped => Ok(reason),
+            what = rolled_back => Ok(Ok(StopReason::ClusterChanged { what })),
+            failure = half_restored => Err(failure),
+            failure = leave_on_signal(&handle, &mut signals) => Err(failure),
+        }
+    };
+    let reason = serve_until(stopped, listener, https, router, &settings).await?;
+    if features.stops_drivers {
+        stop_own_drivers(&mut signals).await?;
+    }
+    exit_code(reason)
+}
+
+/// Runs after the server has left the cluster, so that no context restarts on this host (E15).
+async fn stop_own_drivers(signals: &mut Signals) -> Result<(), Failure> {
+    tokio::select! {
+        biased;
+        () = async { while !signals.next().await {} } => Err(Failure::failed(
+            "stopped by a second signal before its drivers had ended",
+        )),
+        stopped = tokio::task::spawn_blocking(stop_drivers) => stopped.map_err(Failure::failed),
+    }
+}
+
+/// What starts, verifies and kills drivers: on this host, or through a cluster manager.
+fn launcher(
+    settings: &Settings,
+    features: &Features,
+    data_dir: &Path,
+    metadata: &Arc<dyn MetaDataDao>,
+    surroundings: watch::Receiver<Surroundings>,
+) -> Result<ClusterLauncher, Failure> {
+    let program = std::env::current_exe().map_err(Failure::failed)?;
+    let config = settings.config_file.as_deref();
+    let local = ServerLauncher::new(&program, config, data_dir, surroundings.clone());
+    let mut variables = environment_of_drivers(settings);
+    features.snapshot.give(&mut variables);
+    let local = local.map_err(Failure::failed)?;
+    let local = local.with_overrides(settings.overrides_of_drivers(), variables);
+    let mode = ClusterMode::new(ClusterSetup {
+        settings: settings.clone(),
+        snapshot: Arc::clone(&features.snapshot),
+        own: features.cluster_mode.clone(),
+        data_dir: data_dir.to_owned(),
+        metadata: Arc::clone(metadata),
+        surroundings,
+    });
+    let local = Arc::new(local);
+    Ok(ClusterLauncher { mode, local })
+}
+
+/// Serves HTTP until the process has stopped, and a little longer.
+async fn serve_until<T>(
+    stopped: impl Future<Output = Result<T, Failure>>,
+    listener: TcpListener,
+    https: Option<Https>,
+    router: axum::Router,
+    settings: &Settings,
+) -> Result<T, Failure> {
+    let limits = ServeLimits {
+        idle_timeout: settings.http.idle_timeout,
+        drain: DRAIN,
+        ..ServeLimits::default()
+    };
+    let (stop_http, http_stops) = oneshot::channel::<()>();
+    let http_stops = async move {
+        let _ = http_stops.await;
+    };
+    let serving = tokio::spawn(api::serve_on(listener, https, router, limits, http_stops));
+    let reason = stopped.await?;
+    let _ = stop_http.send(());
+    let _ = tokio::time::timeout(DRAIN.saturating_mul(2), serving).await;
+    Ok(reason)
+}
+
+/// Starts the process of a server or driver, with TLS to the other members if that is configured.
+pub(super) async fn start_host(
+    parts: HostParts<impl Decider>,
+    features: &Features,
+) -> Result<(HostHandle, JoinHandle<StopReason>), Failure> {
+    let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
+    let tls = tls.transpose().map_err(Failure::usage)?;
+    host::start_with(parts, tls).await.map_err(Failure::failed)
+}
+
+/// Leaves the cluster at the first signal; returns at the second.
+async fn leave_on_signal(handle: &HostHandle, signals: &mut Signals) -> Failure {
+    while !signals.next().await {
+        tracing::info!("leaving the cluster; a second signal stops at once");
+        handle.leave();
+    }
+    Failure::failed("stopped by a second signal before it had left the cluster")
+}
+
+fn log_start(settings: &Settings, http: SocketAddr, data_dir: &Path) {
+    tracing::info!(
+        %http,
+        cluster = %settings.cluster.address,
+        data_dir = %data_dir.display(),
+        strategy = %settings.core.strategy(),
+        "server started"
+    );
+}
+
+fn exit_code(reason: Result<StopReason, JoinError>) -> Result<u8, Failure> {
+    let died = |error| Failure::failed(format!("the process host died: {error}"));
+    Ok(match reason.map_err(died)? {
+        StopReason::LeftOut { generation } => {
+            tracing::warn!(%generation, "this server was downed and removed from the cluster; restart it to rejoin");
+            exit::START_AGAIN
+        }
+        StopReason::ClusterChanged { what } => {
+            tracing::error!("the store changed under this server, which must be restarted: {what}");
+            exit::START_AGAIN
+        }
+        StopReason::Left | StopReason::DriverDone | StopReason::DriverFenced { .. } => {
+            exit::STOPPED
+        }
+        StopReason::Reincarnate => exit::START_AGAIN,
+    })
+}
+
+/// The HTTP port opens before anything else, so that readiness can be asked.
+async fn listen(settings: &Settings) -> Result<TcpListener, Failure> {
+    let (bind, port) = (&settings.http.bind, settings.http.port);
+    TcpListener::bind((bind.as_str(), port))
+        .await
+        .map_err(|error| {
+            Failure::failed(format!(
+                "cannot listen on {bind}:{port} for HTTP: {error}; set `spark.jobserver.port` to a \
+             free port and `spark.jobserver.bind-address` to an address of this machine"
+            ))
+        })
+}
+
+/// The variables that the configuration refers to, also in Hadoop's files: drivers resolve it again.
+fn environment_of_drivers(settings: &Settings) -> BTreeMap<String, String> {
+    let mut environment = settings.environment.clone();
+    if let BinaryKind::Hdfs(options) = &settings.binaries {
+        environment.extend(options.environment());
+    }
+    environment
+}
+
+fn data_dir(settings: &Settings, features: &Features) -> Result<PathBuf, Failure> {
+    let folder = &settings.data_dir;
+    let made = super::access::create_data_dir(folder, &features.access);
+    let made = made.and_then(|()| std::fs::canonicalize(folder));
+    made.map_err(|error| {
+        Failure::failed(format!(
+            "cannot use the data folder {}: {error}; set `doyen.data-dir` to a folder that this \
+             user may write",
+            folder.display()
+        ))
+    })
+}
+
+/// Drivers work with it: a folder that they refuse would fail every context.
+fn check_cache(folder: &Path) -> Result<(), Failure> {
+    match BinaryCache::open(folder, CACHE_BYTES_MAX) {
+        Ok(_) => Ok(()),
+        Err(BinaryError::Backend(refusal)) if refusal.kind() == ErrorKind::InvalidInput => {
+            Err(Failure::usage(refusal))
+        }
+        Err(error) => Err(Failure::failed(error)),
+    }
+}
+
+fn parts(
+    settings: &Settings,
+    recorder: Recorder,
+    metadata: Arc<dyn MetaDataDao>,
+    launcher: Arc<dyn Launcher>,
+) -> HostParts<Recorded> {
+    let core = settings.core.clone();
+    let make = move |identity: Identity, now: Time| {
+        let founding = Founding {
+            cluster: ClusterId::new(uuid::Uuid::new_v4().to_string()),
+            secret: Secret(format!(
+                "{}{}",
+                uuid::Uuid::new_v4().simple(),
+                uuid::Uuid::new_v4().simple()
+            )),
+        };
+        recorder.server(&core, identity, founding, now)
+    };
+    HostParts {
+        make: Box::new(make),
+        address: settings.cluster.address.clone(),
+        incarnation: None,
+        role: Role::Server,
+        cluster_name: settings.cluster.name.clone(),
+        metadata,
+        launcher,
+        store_call: settings.core.times().store_call,
+    }
+}
+
+fn http_settings(
+    settings: &Settings,
+    features: &Features,
+    data_dir: &Path,
+) -> Result<HttpSettings, Failure> {
+    let spool_dir = data_dir.join("spool");
+    std::fs::create_dir_all(&spool_dir).map_err(|error| {
+        Failure::failed(format!("cannot create {}: {error}", spool_dir.display()))
+    })?;
+    let mut http = HttpSettings::new(spool_dir, |text| {
+        parse_untrusted(text).map_err(|error| error.to_string())
+    });
+    http.max_content_length = settings.http.max_content_length;
+    http.allowed_origins
+        .clone_from(&settings.http.allowed_origins);
+    http.host_names.clone_from(&settings.http.host_names);
+    http.max_text_length = settings.http.max_content_length;
+    http.request_timeout = settings.http.request_timeout;
+    http.idle_timeout = settings.http.idle_timeout;
+    http.short_timeout = settings.jobs.short_timeout;
+    http.context_creation_timeout = settings.jobs.context_creation_timeout;
+    http.context_deletion_timeout = settings.jobs.context_deletion_timeout;
+    let times = settings.core.times();
+    http.gateway_hold = times.gateway_hold;
+    // A store that may take longer is waited for by readers, too.
+    http.read_deadline = http.read_deadline.max(times.store_call);
+    let lost = times.vacant_after.saturating_add(times.store_call);
+    http.store_lost_after = http.store_lost_after.max(lost);
+    http.retention = settings.jobs.dao_cleanup_after;
+    http.context_defaults = context_defaults(settings);
+    http.spark_master.clone_from(&settings.spark_master);
+    if let StoreKind::ZooKeeper(options) = &settings.store
+        && let Some(text) = options.access_warning()
+    {
+        tracing::warn!("{text}");
+        http.warnings.push(text.to_owned());
+    }
+    if !is_loopback(&settings.http.bind) && !features.access.logins.is_on() {
+        let text = format!(
+            "HTTP listens on {} without authentication: anyone who reaches it can run code",
+            settings.http.bind
+        );
+        tracing::warn!("{text}");
+        http.warnings.push(text);
+    }
+    Ok(http)
+}
+
+/// A context that says nothing else gets the server's engine, and its driver is placed by load.
+fn context_defaults(settings: &Settings) -> Value {
+    let mut defaults = settings.context_defaults.clone();
+    if let Some(tree) = defaults.as_object_mut() {
+        let own = tree.entry("doyen").or_insert_with(|| json!({}));
+        if let Some(own) = own.as_object_mut() {
+            own.entry("engine")
+                .or_insert_with(|| json!(settings.engine));
+            own.entry("placement").or_insert_with(|| json!("spread"));
+        }
+    }
+    defaults
+}
+
+/// Keeps up to date what drivers are started with.
+async fn follow(handle: HostHandle, surroundings: watch::Sender<Surroundings>) {
+    let mut views = handle.watch_view();
+    loop {
+        let view = views.borrow_and_update().clone();
+        let servers = view
+            .members
+            .iter()
+            .filter(|member| member.role == Role::Server);
+        let now = Surroundings {
+            cluster: view.cluster.clone(),
+            servers: servers
+                .map(|member| member.identity.address.clone())
+                .collect(),
+        };
+        surroundings.send_if_modified(|known| {
+            let changed = *known != now;
+            *known = now;
+            changed
+        });
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// A server's effects: processes by the launcher, objects by the binary store.
+struct Effects {
+    launcher: ClusterLauncher,
+    binaries: Arc<dyn BinaryDao>,
+}
+
+#[async_trait]
+impl Launcher for Effects {
+    async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        let Effect::DeleteObjects { names } = effect else {
+            self.launcher.begin(effect, reports).await;
+            return;
+        };
+        let binaries = Arc::clone(&self.binaries);
+        tokio::spawn(async move {
+            for name in names {
+                if let Err(error) = binaries.delete(&name).await {
+                    tracing::warn!(name, "cannot delete an object of a removed job: {error}");
+                }
+            }
+        });
+    }
+}
+
+/// The gateway of the REST layer: the process's host.
+struct HostGateway(HostHandle, Arc<ClusterMode>);
+
+#[async_trait]
+impl Gateway for HostGateway {
+    async fn call(&self, call: NewCall) -> Answer {
+        self.0.call(call).await
+    }
+
+    async fn submit(&self, job: NewJob) -> Answer {
+        self.0.submit(job).await
+    }
+
+    async fn call_pinned(&self, call: NewCall, pin: Option<ContextId>) -> Answer {
+        self.0.call_pinned(call, pin).await
+    }
+
+    async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
+        self.0.submit_pinned(job, pin).await
+    }
+
+    async fn kill(&self, job: JobId) -> Answer {
+        self.0.kill(job).await
+    }
+
+    fn view(&self) -> Arc<ClusterView> {
+        self.0.view()
+    }
+
+    fn leave(&self) {
+        self.0.leave();
+    }
+
+    async fn waiting_for(&self, context: &ContextRecord) -> Option<String> {
+        self.1.waiting_for(context).await
+    }
+}
+
+/// The signals that ask a process to stop.
+pub(super) struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    asked: bool,
+}
+
+impl Signals {
+    pub(super) fn new() -> Result<Self, Failure> {
+        let on =
+            |kind| signal(kind).map_err(|e| Failure::failed(format!("cannot handle signals: {e}")));
+        Ok(Self {
+            terminate: on(SignalKind::terminate())?,
+            interrupt: on(SignalKind::interrupt())?,
+            asked: false,
+        })
+    }
+
+    /// Waits for one; says whether it is a further one.
+    pub(super) async fn next(&mut self) -> bool {
+        tokio::select! {
+            biased;
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+        std::mem::replace(&mut self.asked, true)
+    }
+}

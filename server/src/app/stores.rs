@@ -1,0 +1,139 @@
+//! The stores that the settings name, opened alike for servers and drivers.
+
+use super::heeded::HeededStore;
+use crate::config::{BinaryKind, Settings, StoreKind};
+use crate::storage::binaries::apart::Apart;
+use crate::storage::binaries::checked::Checked;
+use crate::storage::binaries::files::FileBinaries;
+use crate::storage::binaries::hdfs::HdfsBinaries;
+use crate::storage::binaries::postgres::PostgresBinaries;
+use crate::storage::binaries::s3::S3Binaries;
+use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
+use crate::storage::metadata::postgres::PostgresStore;
+use crate::storage::metadata::zookeeper::{Watched, ZooKeeperStore};
+use crate::support::exit::Failure;
+use doyen_core::driver::Heeded;
+use doyen_runtime::store::{BinaryDao, MetaDataDao};
+use futures_util::future::{BoxFuture, FutureExt, pending};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Where a process keeps what must outlive it.
+pub(super) struct Stores {
+    /// Records.
+    pub(super) metadata: Arc<dyn MetaDataDao>,
+    /// Binaries and large payloads.
+    pub(super) binaries: Arc<dyn BinaryDao>,
+    /// Resolves if the store of records loses commits. The process must exit then.
+    pub(super) rolled_back: Rollback,
+}
+
+/// The reason of a rollback, should one happen.
+type Rollback = BoxFuture<'static, String>;
+
+/// Whether S3 or PostgreSQL is probed while no binary is used. Only a server has a `/readyz`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probing {
+    On,
+    Off,
+}
+
+impl Stores {
+    /// Opens both; `data_dir` is the host's. A store that is out of reach is dialled for ever.
+    pub(super) fn open(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
+        Self::open_with(settings, data_dir, Probing::On)
+    }
+
+    /// The same for a command that is no server.
+    pub(super) fn open_unprobed(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
+        Self::open_with(settings, data_dir, Probing::Off)
+    }
+
+    fn open_with(settings: &Settings, data_dir: &Path, probing: Probing) -> Result<Self, Failure> {
+        let (metadata, rolled_back) = metadata(settings, data_dir)?;
+        Ok(Self {
+            metadata,
+            binaries: binaries(settings, probing)?,
+            rolled_back,
+        })
+    }
+
+    /// The same for a driver, which is told of nothing but what it heeds: a busy store has thousands
+    /// of changes a second, and a host may have many drivers.
+    pub(super) fn open_for(
+        heeded: Heeded,
+        mut settings: Settings,
+        data_dir: &Path,
+    ) -> Result<Self, Failure> {
+        if let StoreKind::ZooKeeper(options) = &mut settings.store {
+            options.watched = Watched::Part {
+                records: heeded.records().to_vec(),
+                folder: heeded.jobs().clone(),
+            };
+        }
+        let stores = Self::open_unprobed(&settings, data_dir)?;
+        let store = stores.metadata;
+        let metadata = Arc::new(HeededStore { store, heeded });
+        Ok(Self { metadata, ..stores })
+    }
+}
+
+fn metadata(
+    settings: &Settings,
+    data_dir: &Path,
+) -> Result<(Arc<dyn MetaDataDao>, Rollback), Failure> {
+    match &settings.store {
+        StoreKind::Embedded => {
+            let program = std::env::current_exe().map_err(Failure::failed)?;
+            let store = EmbeddedStore::open(data_dir, program).map_err(|error| match error {
+                StoreError::NetworkFileSystem { .. } => Failure::usage(error),
+                _ => Failure::failed(error),
+            })?;
+            let bound = settings.core.times().store_call;
+            Ok((Arc::new(store.with_store_call(bound)), pending().boxed()))
+        }
+        StoreKind::ZooKeeper(options) => {
+            let store = ZooKeeperStore::open(options.clone()).map_err(Failure::usage)?;
+            Ok((Arc::new(store), pending().boxed()))
+        }
+        StoreKind::Postgres(options) => {
+            let store = PostgresStore::open(options.clone());
+            let rolled_back = store.rolled_back().boxed();
+            Ok((Arc::new(store), rolled_back))
+        }
+    }
+}
+
+fn binaries(settings: &Settings, probing: Probing) -> Result<Arc<dyn BinaryDao>, Failure> {
+    match &settings.binaries {
+        BinaryKind::Files => {
+            crate::admin::preflight::shared_folder(settings).map_err(Failure::failed)?;
+            let files = FileBinaries::open(&settings.binaries_dir).map_err(Failure::failed)?;
+            Ok(Arc::new(Checked(files)))
+        }
+        BinaryKind::S3(options) => {
+            let store = S3Binaries::open(options).map_err(Failure::usage)?;
+            if probing == Probing::On {
+                store.keep_probing();
+            }
+            Ok(Arc::new(Checked(store)))
+        }
+        BinaryKind::Postgres(options) => {
+            let store = PostgresBinaries::open(options.clone());
+            if probing == Probing::On {
+                store.keep_probing();
+            }
+            Ok(Arc::new(Checked(store)))
+        }
+        BinaryKind::Hdfs(options) => {
+            let open = || HdfsBinaries::open(options.clone()).map_err(Failure::usage);
+            // Nothing bounds how long Kerberos' library waits for a ticket, with its thread stopped.
+            if options.has_kerberos() {
+                let apart = Apart::open(open, Failure::failed)?;
+                Ok(Arc::new(Checked(apart)))
+            } else {
+                Ok(Arc::new(Checked(open()?)))
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Authentication: turns credentials into a user with permissions.
+//!
+//! | credentials | checked by |
+//! | --- | --- |
+//! | token | [`tokens`] |
+//! | user and password | [`shiro`] or [`keycloak`] |
+//! | JWT | [`oidc`] or [`keycloak`] |
+//! | client certificate | the TLS handshake |
+//!
+//! Nothing here knows a route; `http::access` decides what a user may do.
+
+mod cache;
+pub(crate) mod engine_user;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
+mod identity;
+mod keycloak;
+mod oidc;
+mod outbound;
+mod permission;
+pub(crate) mod settings;
+mod shiro;
+pub(crate) mod signature;
+mod signing_keys;
+mod throttle;
+pub(crate) mod tokens;
+mod watched;
+
+pub(crate) use identity::{ANONYMOUS, Identity, Rejection, UserName, Verdict, check_name};
+pub(crate) use outbound::is_confidential;
+pub(crate) use permission::{Permission, Permissions};
+
+use cache::Cache;
+use keycloak::Keycloak;
+use oidc::Oidc;
+use rustls::ClientConfig;
+use settings::LoginSettings;
+use shiro::Shiro;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use throttle::{Bucket, Throttle};
+use tokens::Tokens;
+use tokio::sync::Semaphore;
+use watched::Watched;
+
+/// Passwords that are at a provider at once; more wait their turn.
+const PROVIDER_CALLS_MAX: usize = 32;
+
+/// What a request presents. It has no `Debug`, so that it cannot be logged.
+pub(crate) enum Credentials<'a> {
+    Bearer(&'a str),
+    Password {
+        user: String,
+        password: String,
+    },
+    /// The common name of a client certificate that TLS has verified.
+    Certificate(&'a str),
+}
+
+/// A setting whose file cannot be used.
+pub(crate) struct OpenError {
+    pub(crate) key: &'static str,
+    pub(crate) message: String,
+}
+
+/// The logins of one server.
+pub(crate) struct Logins {
+    settings: LoginSettings,
+    tokens: Option<Watched<Tokens>>,
+    shiro: Option<(Watched<Shiro>, Arc<ClientConfig>)>,
+    keycloak: Option<Keycloak>,
+    oidc: Option<Oidc>,
+    cache: Cache,
+    throttle: Throttle,
+    provider_calls: Semaphore,
+    /// What an operator should know about the files.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Logins {
+    /// Reads the files. It calls no provider: a server starts while its provider is down.
+    pub(crate) fn open(settings: &LoginSettings) -> Result<Self, OpenError> {
+        let at = |key| move |message| OpenError { key, message };
+        let tls = || outbound::tls(settings.ca_file.as_deref()).map_err(at("doyen.access.ca-file"));
+        let http =
+            || outbound::client(tls()?, settings.timeout).map_err(at("doyen.access.ca-file"));
+        let mut logins = Self {
+            settings: settings.clone(),
+            tokens: None,
+            shiro: None,
+            keycloak: None,
+            oidc: None,
+            cache: Cache::new(settings.cache_ttl).map_err(at("doyen.access.cache-ttl"))?,
+            throttle: Throttle::default(),
+            provider_calls: Semaphore::new(PROVIDER_CALLS_MAX),
+            warnings: Vec::new(),
+        };
+        if let Some(file) = &settings.token_file {
+            let hint = if file.exists() {
+                ""
+            } else {
+                "; `doyen token create` makes it"
+            };
+            let opened = Watched::open(file, Tokens::parse).map_err(|error| error + hint);
+            logins.tokens = Some(opened.map_err(at("doyen.token-file"))?);
+        }
+        if let Some(file) = &settings.shiro_file {
+            let grants = settings.grants.clone();
+            let opened = Watched::open(file, move |text| Shiro::parse(text, &grants));
+            let opened = opened.map_err(at("access-control.shiro.config.path"))?;
+            logins.warnings = opened.warnings();
+            logins.shiro = Some((opened, Arc::new(tls()?)));
+        }
+        if let Some(keycloak) = &settings.keycloak {
+            let opened = Keycloak::open(keycloak, http()?);
+            logins.keycloak = Some(opened.map_err(at("doyen.access.keycloak-secret-file"))?);
+        }
+        if let Some(oidc) = &settings.oidc {
+            logins.oidc = Some(Oidc::new(oidc, http()?));
+        }
+        Ok(logins)
+    }
+
+    pub(crate) const fn takes_bearer_tokens(&self) -> bool {
+        self.tokens.is_some() || self.oidc.is_some() || self.keycloak.is_some()
+    }
+
+    pub(crate) async fn log_in(&self, credentials: &Credentials<'_>, address: IpAddr) -> Verdict {
+        match credentials {
+            Credentials::Bearer(token) => self.bearer(token, address).await,
+            // For browsers and for clients that know only Basic. The token says who the user is.
+            Credentials::Password { password, .. } if self.is_own_token(password) => {
+                self.bearer(password, address).await
+            }
+            Credentials::Password { user, password } => {
+                Box::pin(self.password(user, password, address)).await
+            }
+            Credentials::Certificate(name) if self.settings.client_certificates => {
+                let name = UserName::exact(name);
+                let permissions = self.settings.grants.of(&name, std::iter::empty());
+                Identity::verified(name, permissions, "certificate")
+            }
+            Credentials::Certificate(_) => Err(Rejection::Missing),
+        }
+    }
+
+    fn is_own_token(&self, text: &str) -> bool {
+        self.tokens.is_some() && tokens::is_token(text)
+    }
+
+    /// Tokens are too long to be guessed, so a valid one passes even if its address is throttled.
+    async fn bearer(&self, token: &str, address: IpAddr) -> Verdict {
+        let verdict = match &self.tokens {
+            Some(file) if token.starts_with(tokens::PREFIX) => {
+                self.in_time(Self::own_token(file, token)).await
+            }
+            _ => Box::pin(self.in_time(self.jwt(token))).await,
+        };
+        if let Err(Rejection::Invalid(_)) = verdict {
+            let charged = self
+                .throttle
+                .charge(&Bucket::of_token(address), Instant::now());
+            charged.map_err(Rejection::Throttled)?;
+        }
+        verdict
+    }
+
+    async fn own_token(file: &Watched<Tokens>, token: &str) -> Verdict {
+        if let Some(verdict) = file.recent().await?.verify(token) {
+            return verdict;
+        }
+        // A token works as soon as it is created.
+        let verdict = file.latest().await?.verify(token);
+        verdict.unwrap_or(Err(Rejection::Invalid("unknown token")))
+    }
+
+    async fn jwt(&self, token: &str) -> Verdict {
+        let (key, grants) = (self.cache.key("", token), &self.settings.grants);
+        if let Some(identity) = self.cache.get(key) {
+            return Ok(identity);
+        }
+        let (identity, valid_for) = match (&self.oidc, &self.keycloak) {
+            (Some(oidc), _) if oidc.is_named_by(token) => oidc.verify(token, grants).await?,
+            (_, Some(keycloak)) => keycloak.verify(token, grants).await?,
+            (Some(_), None) => {
+                return Err(Rejection::Invalid("not a JWT of the configured issuer"));
+            }
+            (None, None) => return Err(Rejection::Invalid("unknown token")),
+        };
+        self.cache.insert(key, &identity, valid_for);
+        Ok(identity)
+    }
+
+    async fn password(&self, user: &str, password: &str, address: IpAddr) -> Verdict {
+        check_name(user).map_err(Rejection::Invalid)?;
+        let buckets = Bucket::of_password(address, user);
+        let _turn = self
+            .in_time(async { Ok(self.throttle.turn(&buckets[0]).await) })
+            .await?;
+        // The cache comes after the throttle: otherwise it would confirm guesses at any rate.
+        let charged = self.throttle.charge(&buckets, Instant::now());
+        charged.map_err(Rejection::Throttled)?;
+        let verdict = self.in_time(self.check_password(user, password)).await;
+        // While a directory is down, `[users]` and the cache still confirm a right guess, so every failure counts
+        // unless there was nothing to compare the password with.
+        if verdict.is_ok()
+            || (matches!(verdict, Err(Rejection::Unavailable(_))) && !self.knows(user))
+        {
+            self.throttle.refund(&buckets);
+        }
+        verdict
+    }
+
+    /// Whether a password of this user can be confirmed without a provider.
+    fn knows(&self, user: &str) -> bool {
+        let shiro = self.shiro.as_ref().and_then(|(file, _)| file.peek());
+        shiro.is_some_and(|shiro| shiro.has_user(user)) || self.cache.has_user(user)
+    }
+
+    async fn check_password(&self, user: &str, password: &str) -> Verdict {
+        let (grants, timeout) = (&self.settings.grants, self.settings.timeout);
+        let key = self.cache.key(user, password);
+        let mut directories = None;
+        if let Some((file, tls)) = &self.shiro {
+            let shiro = file.recent().await?;
+            if let Some(verdict) = shiro.log_in_locally(user, password, grants) {
+                return verdict;
+            }
+            directories = Some((shiro, tls));
+        }
+        if let Some(identity) = self.cache.get(key) {
+            return Ok(identity);
+        }
+        let _call = self.provider_calls.acquire().await;
+        let (identity, valid_for) = match (directories, &self.keycloak) {
+            (Some((shiro, tls)), _) => {
+                // A little less time than ours, so that the error names the server that hangs.
+                let login = shiro.log_in_remotely((user, password), grants, tls, timeout * 19 / 20);
+                (login.await?, Duration::MAX)
+            }
+            (None, Some(keycloak)) => keycloak.log_in(user, password, grants).await?,
+            (None, None) => return Err(Rejection::Invalid("this server takes no passwords")),
+        };
+        self.cache.insert(key, &identity, valid_for);
+        Ok(identity)
+    }
+
+    async fn in_time<T>(
+        &self,
+        work: impl Future<Output = Result<T, Rejection>>,
+    ) -> Result<T, Rejection> {
+        let timeout = self.settings.timeout;
+        tokio::time::timeout(timeout, work)
+            .await
+            .unwrap_or_else(|_| {
+                let text = format!("no answer within {timeout:?} (access-control.auth-timeout)");
+                Err(Rejection::Unavailable(text))
+            })
+    }
+}

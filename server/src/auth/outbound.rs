@@ -1,0 +1,85 @@
+//! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
+
+use super::Rejection;
+use crate::net::tls::pem;
+use reqwest::{Client, RequestBuilder, StatusCode, redirect};
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+use url::{Host, Url};
+
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Trusts the system's authorities and those of `ca_file`.
+pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if let Some(file) = ca_file {
+        roots.extend(pem::roots(file, pem::certificates(file)?)?.roots);
+    }
+    let builder = ClientConfig::builder_with_provider(crate::net::tls::provider())
+        .with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// It follows no redirect, which could take a password to another host.
+pub(super) fn client(tls: ClientConfig, timeout: Duration) -> Result<Client, String> {
+    let builder = Client::builder().tls_backend_preconfigured(tls);
+    let builder = builder.redirect(redirect::Policy::none()).timeout(timeout);
+    builder.build().map_err(|error| with_causes(&error))
+}
+
+/// The status of a response and its body, which is null unless it is JSON.
+pub(super) async fn send(request: RequestBuilder) -> Result<(StatusCode, Value), Rejection> {
+    let failed = |error: reqwest::Error| Rejection::Unavailable(with_causes(&error));
+    let mut response = request.send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        body.extend_from_slice(&chunk);
+        if body.len() > RESPONSE_BYTES_MAX {
+            let text = format!("the response of {} is larger than 1 MiB", response.url());
+            return Err(Rejection::Unavailable(text));
+        }
+    }
+    Ok((
+        response.status(),
+        serde_json::from_slice(&body).unwrap_or_default(),
+    ))
+}
+
+pub(super) async fn get(client: &Client, url: &str) -> Result<Value, Rejection> {
+    match send(client.get(url)).await? {
+        (StatusCode::OK, body) if body.is_object() => Ok(body),
+        (status, _) => Err(Rejection::Unavailable(format!(
+            "{url} answered {status}; expected 200 with a JSON object"
+        ))),
+    }
+}
+
+/// Whether what goes to this URL is encrypted or stays on this host.
+pub(crate) fn is_confidential(url: &Url) -> bool {
+    matches!(url.scheme(), "https" | "ldaps")
+        || match url.host() {
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            // The parser knows IPv4 addresses only in URLs of the web.
+            Some(Host::Domain(name)) => {
+                name == "localhost"
+                    || name
+                        .parse()
+                        .is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+            }
+            None => false,
+        }
+}
+
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let chain = std::iter::successors(Some(error), |error| (*error).source());
+    chain
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(": ")
+}

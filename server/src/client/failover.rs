@@ -1,0 +1,187 @@
+//! Which failures are retried, at which server, and for how long.
+
+use super::error::Error;
+use super::http::Client;
+use super::message::Response;
+use reqwest::StatusCode;
+use std::time::{Duration, Instant};
+use url::Url;
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// An attempt that another attempt may make good.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    reason: String,
+    /// Whether waiting is of no use, as with a certificate that is not trusted.
+    is_permanent: bool,
+    /// Whether the server may have carried the request out.
+    may_have_effect: bool,
+    retry_after: Duration,
+}
+
+impl Failure {
+    pub(crate) fn new(reason: String) -> Self {
+        Self {
+            reason,
+            is_permanent: false,
+            may_have_effect: true,
+            retry_after: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn of_transport(server: &Url, error: &reqwest::Error) -> Self {
+        let (server, cause) = (server.as_str().trim_end_matches('/'), cause(error));
+        let is_tls = causes(error).any(|cause| cause.is::<rustls::Error>());
+        let is_not_http = causes(error)
+            .filter_map(|cause| cause.downcast_ref::<hyper::Error>())
+            .any(hyper::Error::is_parse);
+        let reason = if is_tls {
+            format!("TLS to {server} failed: {cause}; check https://, --ca-file and --cert-file")
+        } else if is_not_http {
+            format!("{server} does not speak plain HTTP: {cause}; check the port, or use https://")
+        } else if error.is_connect() {
+            format!("no server answers at {server}: {cause}; is it running?")
+        } else {
+            format!("lost the connection to {server}: {cause}")
+        };
+        Self {
+            is_permanent: is_tls || is_not_http,
+            may_have_effect: !error.is_connect(),
+            ..Self::new(reason)
+        }
+    }
+
+    fn of_response(response: &Response) -> Self {
+        let seconds = response.header("retry-after").and_then(|s| s.parse().ok());
+        let server = response.url.origin().ascii_serialization();
+        let (status, message) = (response.status.as_u16(), response.message());
+        Self {
+            retry_after: Duration::from_secs(seconds.unwrap_or(0)),
+            ..Self::new(format!("{server}: {message} (HTTP {status})"))
+        }
+    }
+}
+
+/// What a response means for its request.
+pub(crate) enum Verdict {
+    /// It is the answer, whether good or bad.
+    Final,
+    /// The server works on the request; a repeat with the same idempotency key waits on.
+    InProgress,
+    Retry(Failure),
+}
+
+pub(crate) fn verdict(response: &Response, has_key: bool) -> Verdict {
+    let is_error = response.status.is_server_error();
+    let message = if is_error {
+        response.message()
+    } else {
+        String::new()
+    };
+    let is_pending = message.starts_with("in progress") || message.starts_with("Ask timed out");
+    match response.status {
+        _ if is_pending && has_key => Verdict::InProgress,
+        _ if is_pending || message.starts_with("Request timed out") => {
+            Verdict::Retry(Failure::of_response(response))
+        }
+        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
+            Verdict::Retry(Failure::of_response(response))
+        }
+        _ => Verdict::Final,
+    }
+}
+
+/// The failures of one request. Each moves on to the next server; a round of all servers is
+/// followed by a pause.
+pub(crate) struct Retries<'a> {
+    client: &'a Client,
+    first_failure: Option<Instant>,
+    round: Vec<Failure>,
+    pause: Duration,
+    may_have_effect: bool,
+}
+
+impl<'a> Retries<'a> {
+    pub(crate) const fn new(client: &'a Client) -> Self {
+        Self {
+            client,
+            first_failure: None,
+            round: Vec::new(),
+            pause: PAUSE_MIN,
+            may_have_effect: false,
+        }
+    }
+
+    /// The request has made progress, so the time for retries starts again.
+    pub(crate) fn reset(&mut self) {
+        self.first_failure = None;
+        self.round.clear();
+        self.pause = PAUSE_MIN;
+    }
+
+    /// Prepares the next attempt.
+    ///
+    /// # Errors
+    /// The time is over, or no server can ever be reached: with the reason of each.
+    pub(crate) async fn after(&mut self, failure: Failure) -> Result<(), Error> {
+        tracing::debug!(reason = failure.reason, "an attempt failed");
+        let since = *self.first_failure.get_or_insert_with(Instant::now);
+        self.may_have_effect |= failure.may_have_effect;
+        let ends_round = self.is_last_of_round();
+        self.round.push(failure);
+        self.client.use_next_server();
+        if !ends_round {
+            return Ok(());
+        }
+        let round = std::mem::take(&mut self.round);
+        let reasons: Vec<&str> = round.iter().map(|f| f.reason.as_str()).collect();
+        let reasons = reasons.join("\ndoyen: ");
+        let left = self.client.retry_for.saturating_sub(since.elapsed());
+        if left.is_zero() || round.iter().all(|failure| failure.is_permanent) {
+            return Err(Error::Unavailable(reasons));
+        }
+        let seconds = self.client.retry_for.as_secs();
+        let note = format!("{reasons} (retrying for up to {seconds} s)");
+        self.client.progress.note(&note);
+        let asked = round.iter().map(|failure| failure.retry_after).max();
+        let pause = jittered(self.pause).max(asked.unwrap_or_default());
+        tokio::time::sleep(pause.min(left)).await;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        Ok(())
+    }
+
+    /// Whether every other server has failed in this round.
+    pub(crate) fn is_last_of_round(&self) -> bool {
+        self.round.len() + 1 >= self.client.servers().len()
+    }
+
+    pub(crate) const fn may_have_effect(&self) -> bool {
+        self.may_have_effect
+    }
+}
+
+/// Between half and all of it, so that the clients of a failed server do not return together.
+fn jittered(pause: Duration) -> Duration {
+    let share = getrandom::u32().unwrap_or(0) % 512;
+    pause * (512 + share) / 1_024
+}
+
+type DynError = dyn std::error::Error + 'static;
+
+fn causes(error: &DynError) -> impl Iterator<Item = &DynError> {
+    fn inner(error: &DynError) -> Option<&DynError> {
+        // The `source` of an I/O error skips the error that it wraps.
+        match error.downcast_ref::<std::io::Error>() {
+            Some(io) => io.get_ref().map(|wrapped| wrapped as &DynError),
+            None => error.source(),
+        }
+    }
+    std::iter::successors(Some(error), |&error| inner(error))
+}
+
+/// The innermost cause, which is what helps: `Connection refused (os error 111)`.
+pub(crate) fn cause(error: &DynError) -> String {
+    causes(error).last().unwrap_or(error).to_string()
+}

@@ -1,0 +1,211 @@
+//! The HTTP client that all commands share.
+
+use super::connection::{ConnectionArgs, is_exposed};
+use super::error::Error;
+use super::failover::{Failure, Retries, Verdict, verdict};
+use super::message::{Body, Request, Response};
+use super::progress::Progress;
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use std::cell::Cell;
+use std::time::Duration;
+use tokio_util::io::ReaderStream;
+use url::Url;
+
+/// While a response is awaited, `/livez` is asked this often and must answer within the timeout.
+/// That tells a slow request from a frozen or vanished server, whatever the request.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A server answers every request within its `request-timeout`, 40 s by default.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+const IN_PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+/// Far above the largest result of a job.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
+const UPLOAD_CHUNK_BYTES: usize = 256 * 1024;
+
+/// Sends requests to the first of several servers that takes them.
+pub(crate) struct Client {
+    http: reqwest::Client,
+    servers: Vec<Url>,
+    current: Cell<usize>,
+    authorization: Option<HeaderValue>,
+    pub(crate) retry_for: Duration,
+    pub(crate) progress: Progress,
+}
+
+impl Client {
+    /// `retry_for` applies unless the user has chosen a time.
+    pub(crate) fn new(args: &ConnectionArgs, retry_for: Duration) -> Result<Self, Error> {
+        let servers = args.servers()?;
+        let authorization = args.authorization()?;
+        let progress = Progress::default();
+        if authorization.is_some()
+            && let Some(server) = servers.iter().find(|server| is_exposed(server))
+        {
+            progress.note(&format!(
+                "warning: the login is sent unencrypted to {server}; use https://"
+            ));
+        }
+        Ok(Self {
+            http: args.http_client(&servers)?,
+            servers,
+            current: Cell::new(0),
+            authorization,
+            retry_for: args.retry_for.unwrap_or(retry_for),
+            progress,
+        })
+    }
+
+    /// Sends a request until a server gives a final response, which may be a refusal.
+    pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
+        let mut retries = Retries::new(self);
+        let mut stale = None;
+        loop {
+            let attempt = match self.open(request).await? {
+                Ok(opened) => self.read(opened).await?,
+                Err(failure) => Err(failure),
+            };
+            let failure = match attempt {
+                Err(failure) => failure,
+                Ok(response) => match verdict(&response, request.idempotency_key.is_some()) {
+                    Verdict::Retry(failure) => failure,
+                    Verdict::InProgress => {
+                        let note =
+                            format!("still waiting; the server says: {}", response.message());
+                        self.progress.note(&note);
+                        retries.reset();
+                        tokio::time::sleep(IN_PROGRESS_PAUSE).await;
+                        continue;
+                    }
+                    Verdict::Final if response.header("doyen-stale").is_some() => {
+                        stale = Some(response);
+                        Failure::new("a stale response".to_owned())
+                    }
+                    Verdict::Final => {
+                        return Ok(Response {
+                            is_repeat: retries.may_have_effect(),
+                            ..response
+                        });
+                    }
+                },
+            };
+            if retries.is_last_of_round()
+                && let Some(stale) = stale.take()
+            {
+                let note = "warning: no server reaches the store, so this may be out of date";
+                self.progress.note(note);
+                return Ok(stale);
+            }
+            retries.after(failure).await?;
+        }
+    }
+
+    /// Like [`Self::send`], but a refusal is an error.
+    pub(crate) async fn call(&self, request: &Request) -> Result<Response, Error> {
+        self.send(request).await?.success()
+    }
+
+    /// One attempt at the current server, up to the head of the response.
+    pub(crate) async fn open(
+        &self,
+        request: &Request,
+    ) -> Result<Result<reqwest::Response, Failure>, Error> {
+        let url = request.url(self.server());
+        let mut builder = self.http.request(request.method.clone(), url);
+        if let Some(login) = &self.authorization {
+            builder = builder.header(AUTHORIZATION, login.clone());
+        }
+        if let Some(key) = &request.idempotency_key {
+            builder = builder.header("idempotency-key", key);
+        }
+        let builder = match &request.body {
+            Body::Empty => builder,
+            Body::Text(text) => builder
+                .header(CONTENT_TYPE, "text/plain; charset=utf-8")
+                .body(text.clone()),
+            Body::File { path, content_type } => {
+                let unreadable =
+                    |error| Error::Usage(format!("cannot read {}: {error}", path.display()));
+                let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+                let length = file.metadata().await.map_err(unreadable)?.len();
+                let file = self.progress.count(file, length);
+                let chunks = ReaderStream::with_capacity(file, UPLOAD_CHUNK_BYTES);
+                let builder = builder
+                    .header(CONTENT_TYPE, *content_type)
+                    .header(CONTENT_LENGTH, length)
+                    .body(reqwest::Body::wrap_stream(chunks));
+                // An upload may take any time.
+                return Ok(self.watched(builder.send()).await);
+            }
+        };
+        let sent = tokio::time::timeout(RESPONSE_TIMEOUT, self.watched(builder.send()));
+        Ok(sent.await.unwrap_or_else(|_| Err(self.silence())))
+    }
+
+    /// The rest of a response.
+    pub(crate) async fn read(
+        &self,
+        mut response: reqwest::Response,
+    ) -> Result<Result<Response, Failure>, Error> {
+        let mut body = Vec::new();
+        loop {
+            match self.watched(response.chunk()).await {
+                Ok(Some(chunk)) if body.len() + chunk.len() > RESPONSE_BYTES_MAX => {
+                    let url = response.url();
+                    return Err(Error::Failed(format!("{url} answers with over 1 GiB")));
+                }
+                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+                Ok(None) => break,
+                Err(failure) => return Ok(Err(failure)),
+            }
+        }
+        Ok(Ok(Response {
+            url: response.url().clone(),
+            status: response.status(),
+            headers: response.headers().clone(),
+            body: body.into(),
+            is_repeat: false,
+        }))
+    }
+
+    /// Waits for a step of an exchange as long as the current server is alive.
+    pub(crate) async fn watched<T>(
+        &self,
+        step: impl Future<Output = reqwest::Result<T>>,
+    ) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            done = step => done.map_err(|error| Failure::of_transport(self.server(), &error)),
+            () = self.until_silent() => Err(self.silence()),
+        }
+    }
+
+    async fn until_silent(&self) {
+        let url = Request::get(&["livez"]).url(self.server());
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let probe = self.http.get(url.clone()).timeout(PROBE_TIMEOUT);
+            if probe.send().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn silence(&self) -> Failure {
+        let server = self.server().as_str().trim_end_matches('/');
+        Failure::new(format!("{server} does not respond"))
+    }
+
+    pub(crate) fn use_next_server(&self) {
+        let next = (self.current.get() + 1) % self.servers.len();
+        self.current.set(next);
+    }
+
+    /// The server that gets the next request.
+    pub(crate) fn server(&self) -> &Url {
+        &self.servers[self.current.get()]
+    }
+
+    pub(crate) fn servers(&self) -> &[Url] {
+        &self.servers
+    }
+}

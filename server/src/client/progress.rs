@@ -1,0 +1,75 @@
+//! Spinners, bars and notes on standard error. Only notes are written if that is no terminal.
+
+use crate::support::text;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::io::AsyncRead;
+
+const TICK: Duration = Duration::from_millis(120);
+const SPINNER: &str = "{spinner} {elapsed:>3} {wide_msg}";
+const BYTES: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec}, {eta} left";
+
+/// What a command is doing.
+#[derive(Default)]
+pub(crate) struct Progress {
+    bar: RefCell<Option<ProgressBar>>,
+    noted: RefCell<BTreeSet<String>>,
+}
+
+impl Progress {
+    /// Shows this activity until the next one, or until [`Self::clear`].
+    pub(crate) fn show(&self, activity: &str) {
+        self.bar()
+            .set_message(activity.replace(char::is_control, " "));
+    }
+
+    /// Turns the spinner into a bar that counts the bytes read from `source`.
+    pub(crate) fn count<R: AsyncRead + Unpin>(
+        &self,
+        source: R,
+        length: u64,
+    ) -> impl AsyncRead + use<R> {
+        let bar = self.bar();
+        bar.set_style(style(BYTES));
+        bar.set_length(length);
+        bar.reset();
+        tokio_util::io::InspectReader::new(source, move |bytes: &[u8]| {
+            bar.inc(bytes.len() as u64);
+        })
+    }
+
+    /// Writes a line that stays, unless it was written before.
+    pub(crate) fn note(&self, note: &str) {
+        if !self.noted.borrow_mut().insert(note.to_owned()) {
+            return;
+        }
+        let write = || text::error(&format!("doyen: {note}"));
+        match self.bar.borrow().as_ref() {
+            Some(bar) => bar.suspend(write),
+            None => write(),
+        }
+    }
+
+    /// Makes room for the command's output.
+    pub(crate) fn clear(&self) {
+        if let Some(bar) = self.bar.take() {
+            bar.finish_and_clear();
+        }
+    }
+
+    fn bar(&self) -> ProgressBar {
+        let mut bar = self.bar.borrow_mut();
+        let bar = bar.get_or_insert_with(|| {
+            let bar = ProgressBar::new_spinner().with_style(style(SPINNER));
+            bar.enable_steady_tick(TICK);
+            bar.with_finish(ProgressFinish::AndClear)
+        });
+        bar.clone()
+    }
+}
+
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner())
+}

@@ -1,0 +1,16 @@
+//! Released paths of items that have moved. No code of this repository uses them.
+
+/// Former modules of the crate's root.
+pub(crate) mod modules {
+    pub use crate::support::rotated;
+    #[cfg(feature = "server")]
+    pub use crate::{api as http, app as run, storage::binaries, support::exit};
+}
+
+/// Former items of `cli`.
+#[cfg(feature = "server")]
+pub(crate) mod cli {
+    pub use crate::app::{DriverArgs, KeeperArgs, StoreArgs};
+    pub use crate::config::ConfigArgs;
+    pub use crate::support::text;
+}

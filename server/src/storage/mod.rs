@@ -1,0 +1,7 @@
+//! The stores that servers and drivers share.
+
+#[cfg(feature = "server")]
+pub mod binaries;
+#[cfg(feature = "server")]
+pub(crate) mod logs;
+pub mod metadata;

@@ -1,0 +1,45 @@
+//! Exit codes of the program.
+
+use std::fmt::Display;
+
+/// Stopped as asked.
+pub const STOPPED: u8 = 0;
+/// Failed.
+pub const FAILED: u8 = 1;
+/// Wrong usage or configuration.
+pub const USAGE: u8 = 2;
+/// The job that a command waited for failed or was killed.
+pub(crate) const JOB_FAILED: u8 = 3;
+/// A command's wait for a job timed out.
+pub(crate) const TIMED_OUT: u8 = 4;
+/// No server took a command's request (`EX_UNAVAILABLE`).
+pub(crate) const UNAVAILABLE: u8 = 69;
+/// A server refused a command's login (`EX_NOPERM`).
+pub(crate) const DENIED: u8 = 77;
+/// Downed or left out of the roster: start me again.
+pub const START_AGAIN: u8 = 75;
+
+/// Why a command ends early: its exit code and its message.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) code: u8,
+    pub(crate) message: String,
+}
+
+impl Failure {
+    /// A problem of the environment: exit 1.
+    pub(crate) fn failed(message: impl Display) -> Self {
+        Self {
+            code: FAILED,
+            message: message.to_string(),
+        }
+    }
+
+    /// A problem of the configuration: exit 2.
+    pub(crate) fn usage(message: impl Display) -> Self {
+        Self {
+            code: USAGE,
+            message: message.to_string(),
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Small tools that every layer uses.
+
+#[cfg(feature = "server")]
+pub(crate) mod encoding;
+#[cfg(feature = "server")]
+pub(crate) mod errors;
+#[cfg(feature = "server")]
+pub mod exit;
+pub(crate) mod named_file;
+pub mod rotated;
+#[cfg(feature = "server")]
+pub(crate) mod task_runner;
+#[cfg(feature = "server")]
+pub mod text;

@@ -1,0 +1,17 @@
+//! Runs the deletion of what drivers published, which [`ReportCleanup`] decides.
+
+use crate::storage::logs::{SharedStores, StoreResult, transaction_id};
+use crate::support::task_runner::{request_of_storage, run_task};
+use doyen_core::jobs::retention::ReportCleanup;
+use std::time::Duration;
+
+/// Cleans one of the 256 folders. Returns how many records it deleted.
+pub(crate) async fn clean_shard(
+    stores: &SharedStores,
+    shard: u8,
+    retention: Duration,
+) -> StoreResult<usize> {
+    let mut cleanup = ReportCleanup::new(stores.layout.clone(), shard, retention, transaction_id());
+    let perform = |request| request_of_storage(&*stores.binaries, &|| true, request);
+    run_task(&mut cleanup, &stores.metadata, perform).await
+}

@@ -1,0 +1,6 @@
+//! A server's background tasks. Core decides; these carry out its steps.
+
+pub(crate) mod log_cleanup;
+pub(crate) mod lost_drivers;
+pub(crate) mod recorder;
+pub(crate) mod sweep;
