@@ -24,7 +24,8 @@ use std::process::ExitCode;
 /// Development tasks for Doyen.
 ///
 /// Each task builds and installs what it needs. Progress goes to standard error. With --json, the
-/// last line of standard output is one JSON object; docs/src/reference/benchmarks.md lists its fields.
+/// last line of standard output is one JSON object; docs/src/reference/benchmark-output.md lists
+/// its fields.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask", after_help = EXAMPLES)]
 struct Arguments {
