@@ -4,7 +4,7 @@ pub use crate::admin::backup::fuzzing::backup;
 pub use crate::admin::import::fuzzing::{import_java, import_rest, import_zookeeper};
 pub use crate::auth::fuzzing::{shiro_ini, token_file};
 
-use crate::api::request::{Params, check_escapes, segments};
+use crate::api::http::request::{Params, check_escapes, segments};
 use crate::config::{body_to_json, parse_untrusted};
 use crate::storage::metadata::embedded::frame;
 use crate::storage::metadata::embedded::frame::{Answer, Request};

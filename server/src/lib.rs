@@ -27,6 +27,9 @@ pub mod engine;
 mod tasks;
 
 #[cfg(feature = "server")]
+mod service;
+
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod api;
 

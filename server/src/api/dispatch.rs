@@ -1,18 +1,18 @@
-//! What every request passes through, and the handler of each operation.
+//! What every request passes through.
 
-use super::access::{Caller, Connection, Refusal, owners, streams};
+use super::App;
 use super::console::{self, Page};
-use super::operation::{self, Operation};
-use super::reply::{self, Failure, Outcome};
-use super::request::{Asked, Params, check_escapes, segments};
-use super::server::Peer;
-use super::upload::NAME_BYTES_MAX;
-use super::{App, binaries, cluster, contexts, guard, job_config, job_list, jobs, submit, upload};
-use super::{context_config, context_reset, data, metricz, observe, openapi, reader, unread};
+use super::http::access::{Connection, streams};
+use super::http::operation;
+use super::http::reply::{self, Failure, Outcome, Refusal};
+use super::http::request::{ApiRequest, Params, check_escapes, segments};
+use super::http::{guard, unread};
+use super::rest;
+use crate::auth::caller::Caller;
+use crate::service::NAME_BYTES_MAX;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN};
-use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt;
@@ -30,7 +30,7 @@ pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) 
     let response = match guard::refusal(&app, &request) {
         Some(refused) => {
             let refused = Refusal::mark(refused, "the Host or Origin header is not allowed");
-            let access = &app.services.access;
+            let access = &app.extras.access;
             access.audit_unparsed(request.map(drop), refused).await
         }
         None => {
@@ -111,7 +111,7 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         drop(body);
         Body::empty()
     };
-    let mut asked = Asked {
+    let mut request = ApiRequest {
         method: if head { Method::GET } else { method },
         segments: segments(parts.uri.path()),
         uri: parts.uri,
@@ -119,13 +119,10 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
         headers: parts.headers,
         caller: Caller::default(),
     };
-    let response = match Box::pin(route(app, &mut asked, body, &connection)).await {
-        Ok(response) => response,
-        Err(Failure::Answer(response)) => *response,
-        Err(Failure::StoreAway(reason)) => reply::store_away(&reason),
-    };
-    let access = &app.services.access;
-    let mut response = access.audit(&asked, &connection, response).await;
+    let outcome = Box::pin(route(app, &mut request, body, &connection)).await;
+    let response = outcome.unwrap_or_else(Failure::into_response);
+    let access = &app.extras.access;
+    let mut response = access.audit(&request, &connection, response).await;
     if head {
         // The answer to `POST …?_method=HEAD` must announce the empty body that it has.
         let length = response.body().size_hint().exact();
@@ -149,106 +146,73 @@ fn effective_method(method: &Method, query: &Params) -> Result<Method, Box<Respo
     }
 }
 
-async fn route(app: &Arc<App>, asked: &mut Asked, body: Body, connection: &Connection) -> Outcome {
-    if asked.method == Method::OPTIONS
-        && let Some(response) = guard::preflight(&asked.headers)
+async fn route(
+    app: &Arc<App>,
+    request: &mut ApiRequest,
+    body: Body,
+    connection: &Connection,
+) -> Outcome {
+    if request.method == Method::OPTIONS
+        && let Some(response) = guard::preflight(&request.headers)
     {
         return Ok(response);
     }
-    check_escapes(&asked.uri)?;
+    check_escapes(&request.uri)?;
     // Nothing has such a name, and its key would fill a frame that others' reads are in, too.
-    let is_long = asked.segments.iter().any(|one| one.len() > NAME_BYTES_MAX);
-    if is_long && asked.method != Method::POST {
+    let is_long = request
+        .segments
+        .iter()
+        .any(|one| one.len() > NAME_BYTES_MAX);
+    if is_long && request.method != Method::POST {
         return Ok(reply::no_route());
     }
-    if let Some(page) = Page::of(asked) {
-        return Ok(Box::pin(console::get(app, page, asked, connection)).await);
+    if let Some(page) = Page::of(request) {
+        return Ok(Box::pin(console::get(app, page, request, connection)).await);
     }
-    let found = operation::at(&asked.segments).find(|(_, method)| **method == asked.method);
+    let found = operation::at(&request.segments).find(|(_, method)| **method == request.method);
     let Some((operation, _)) = found else {
-        return Ok(no_operation(asked));
+        return Ok(no_operation(request));
     };
-    let (services, start) = (&app.services, Instant::now());
-    if let Err(refusal) = services.access.admit(operation, asked, connection).await {
-        let refused = Err(refusal);
-        services.meters.record(operation, &refused, start.elapsed());
-        return refused;
-    }
-    if operation.returns_json() && !accepts_json(&asked.headers) {
-        let text = "Resource representation is only available with these types:\napplication/json";
-        return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
-    }
-    if operation.needs_cluster() {
-        app.wait_until_joined(asked.method != Method::GET).await;
-    }
-    let outcome = perform(app, operation, asked, body, connection.peer).await;
-    services.meters.record(operation, &outcome, start.elapsed());
-    outcome.map(|response| streams::while_logged_in(app, operation, asked, connection, response))
+    let start = Instant::now();
+    let outcome = match app
+        .extras
+        .access
+        .admit(operation, request, connection)
+        .await
+    {
+        Err(refusal) => Err(refusal),
+        Ok(()) if operation.returns_json() && !accepts_json(&request.headers) => {
+            let text =
+                "Resource representation is only available with these types:\napplication/json";
+            return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
+        }
+        Ok(()) => {
+            if operation.needs_cluster() {
+                app.service
+                    .wait_until_joined(request.method != Method::GET)
+                    .await;
+            }
+            rest::perform(app, operation, request, body, connection.peer).await
+        }
+    };
+    let response = outcome.unwrap_or_else(Failure::into_response);
+    app.extras
+        .meters
+        .record(operation, response.status(), start.elapsed());
+    Ok(streams::while_logged_in(
+        app, operation, request, connection, response,
+    ))
 }
 
-fn no_operation(asked: &Asked) -> Response {
-    let methods = operation::at(&asked.segments).map(|(_, method)| method.clone());
+fn no_operation(request: &ApiRequest) -> Response {
+    let methods = operation::at(&request.segments).map(|(_, method)| method.clone());
     let methods: Vec<_> = methods.collect();
-    match asked.method {
+    match request.method {
         _ if !methods.is_empty() => reply::wrong_method(&methods),
         Method::GET => reply::no_route(),
         // As in spark-jobserver, any method but GET on an unknown path is 405.
         _ => reply::wrong_method(&[Method::GET]),
     }
-}
-
-async fn perform(
-    app: &Arc<App>,
-    operation: Operation,
-    asked: &Asked,
-    body: Body,
-    peer: Option<Peer>,
-) -> Outcome {
-    let segment = |index: usize| asked.segments.get(index).map_or("", String::as_str);
-    let resource = asked.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let resource = &*asked.caller.cache_key(resource);
-    let named = &owners::named_object(app, operation, asked, resource).await?;
-    let name = named.name();
-    Ok(match operation {
-        Operation::ListBinaries => reader::answer(app, resource, || binaries::list(app)).await,
-        Operation::GetBinary => reader::answer(app, resource, || binaries::get(app, name)).await,
-        Operation::UploadBinary => upload::post(app, name, asked, body).await?,
-        Operation::DeleteBinary => binaries::delete(app, &asked.caller, name).await?,
-        Operation::ListContexts => {
-            reader::answer(app, resource, || contexts::list(app, &asked.caller)).await
-        }
-        Operation::ResetContexts => context_reset::put(app, asked).await?,
-        Operation::GetContext => reader::answer(app, resource, || contexts::get(app, named)).await,
-        Operation::CreateContext => contexts::post(app, name, asked, body).await?,
-        Operation::DeleteContext => contexts::delete(app, named, asked).await?,
-        Operation::GetContextConfig => {
-            reader::answer(app, resource, || context_config::get(app, named)).await
-        }
-        Operation::GetContextLog => observe::context_log(app, named, asked).await?,
-        Operation::ListNamedObjects => observe::list_objects(app, named, asked).await?,
-        Operation::DropNamedObject => observe::drop_object(app, named, segment(3), asked).await?,
-        Operation::ListJobs => reader::answer(app, resource, || job_list::list(app, asked)).await,
-        Operation::SubmitJob => submit::post(app, asked, body).await?,
-        Operation::GetJob => reader::answer(app, resource, || jobs::get(app, name)).await,
-        Operation::KillJob => jobs::delete(app, name).await?,
-        Operation::GetJobConfig => {
-            reader::answer(app, resource, || job_config::get(app, &asked.caller, name)).await
-        }
-        Operation::GetJobLog => observe::job_log(app, name, asked).await?,
-        Operation::ListData => data::list(app, asked).await?,
-        Operation::ResetData => data::reset(app, asked).await?,
-        Operation::GetData => data::get(app, name, asked).await?,
-        Operation::UploadData => data::post(app, name, asked, body).await?,
-        Operation::DeleteData => data::delete(app, name, asked).await?,
-        Operation::Events => observe::events(app, asked).await?,
-        Operation::Health | Operation::Live => reply::success(StatusCode::OK, None),
-        Operation::Ready => cluster::ready(app),
-        Operation::Metrics => metricz::prometheus::get(app).await,
-        Operation::Metricz => metricz::get(app),
-        Operation::OpenApi => openapi::get(app),
-        Operation::GetCluster => cluster::show(app, &asked.caller).await,
-        Operation::Leave => cluster::leave(app, peer, asked),
-    })
 }
 
 /// Whether the client takes JSON: no `Accept`, or one that names it or a wildcard of it.

@@ -1,71 +1,34 @@
-//! The HTTP interface: spark-jobserver's REST API, and Doyen's probes and cluster routes.
+//! The doors on the HTTP port: spark-jobserver's REST API with Doyen's additions, and the console.
 //!
-//! Writes of contexts and jobs go through the [`Gateway`], where core decides; reads go to the
-//! store, which answers with a barrier (rule B2). Nothing is decided here but what a request
-//! asks and how an answer reads.
+//! A door parses a request, calls the service and words the result. It decides nothing.
 //!
-//! [`router`] makes the service, [`serve`] the accept loop with its time limits.
+//! [`router`] makes the HTTP service, and [`serve`] runs the accept loop.
 
-pub(crate) mod access;
-mod binaries;
-mod body;
-mod cache;
-pub(crate) mod callbacks;
-mod catalog;
-mod cluster;
-mod configured_contexts;
 pub(crate) mod console;
-mod context_class_path;
-mod context_config;
-mod context_lifecycle;
-mod context_reset;
-mod context_settings;
-mod contexts;
-mod data;
+mod description;
 mod dispatch;
-mod format;
-mod gateway;
-mod guard;
-mod idempotency;
-mod job_config;
-mod job_filter;
-mod job_list;
-mod job_request;
-mod jobs;
-mod large_texts;
-pub(crate) mod metricz;
-pub(crate) mod observe;
-mod openapi;
-mod operation;
-mod reader;
-mod reply;
-pub(crate) mod request;
-mod rounds;
-mod schemas;
-mod server;
-mod settings;
-mod stall;
-mod submit;
-mod unread;
-mod upload;
+pub(crate) mod http;
+pub(crate) mod rest;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::net::tls::https::ClientCertificate;
-pub use gateway::Gateway;
-pub(crate) use server::serve_on;
-pub use server::{Peer, ServeLimits, serve, serve_with};
-pub use settings::{HttpSettings, ParseBody};
+pub use crate::service::Gateway;
+pub(crate) use http::server::serve_on;
+pub use http::server::{Peer, ServeLimits, serve, serve_with};
+pub use http::settings::{HttpSettings, ParseBody};
 
+use crate::config::features::data::JobDefaults;
+use crate::service::{self, Service};
 use axum::Router;
-use cache::{AnswerCache, JobPlaces};
+use doyen_core::config::Strategy;
+use doyen_core::identity::Address;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
-use large_texts::LargeTexts;
-use rounds::Rounds;
+use http::access::Access;
+use http::large_texts::LargeTexts;
+use http::stale::AnswerCache;
+use rest::metrics::Meters;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::time::Instant;
 use tokio::sync::Semaphore;
 
 /// What the HTTP interface stands on.
@@ -80,68 +43,60 @@ pub struct Http {
     pub settings: HttpSettings,
 }
 
-/// What the program adds to [`Http`], one field for each feature.
+/// What the program adds to [`Http`].
 #[derive(Default)]
-pub(crate) struct Services {
-    pub(crate) access: access::Access,
-    /// `spark.contexts`: the settings of each context by its name.
-    pub(crate) configured: std::collections::BTreeMap<String, serde_json::Value>,
-    pub(crate) callbacks: callbacks::Callbacks,
+pub(crate) struct Extras {
+    pub(crate) access: Access,
     pub(crate) console: console::Console,
-    pub(crate) job_defaults: Option<crate::config::features::data::JobDefaults>,
+    pub(crate) job_defaults: Option<JobDefaults>,
     /// Whether the HTTP port uses TLS.
     pub(crate) is_https: bool,
-    pub(crate) meters: metricz::Meters,
-    pub(crate) observer: observe::Observer,
+    pub(crate) meters: Meters,
     /// `spark.jobserver.ha.masters`.
-    pub(crate) seeds: Vec<doyen_core::identity::Address>,
-    pub(crate) strategy: doyen_core::config::Strategy,
+    pub(crate) seeds: Vec<Address>,
+    pub(crate) strategy: Strategy,
 }
 
 /// The state that all handlers share.
 pub(crate) struct App {
-    pub(crate) gateway: Arc<dyn Gateway>,
-    pub(crate) metadata: Arc<dyn MetaDataDao>,
-    /// Its reads.
-    pub(crate) rounds: Arc<Rounds>,
-    pub(crate) binaries: Arc<dyn BinaryDao>,
-    pub(crate) settings: HttpSettings,
-    pub(crate) services: Services,
-    /// The last answers to reads, for while the store is away (rule B3).
-    pub(crate) answers: AnswerCache,
-    pub(crate) places: JobPlaces,
+    service: Arc<Service>,
+    settings: HttpSettings,
+    extras: Extras,
+    /// The last responses to reads, for while the store is unavailable (rule B3).
+    answers: AnswerCache,
     /// Kibibytes of text bodies that may be in memory at once, over all requests.
-    pub(crate) body_budget: Arc<Semaphore>,
-    pub(crate) large_texts: LargeTexts,
-    pub(crate) started: Instant,
-    /// Whether a request has found this server to be a member of its cluster.
-    pub(crate) has_joined: AtomicBool,
+    body_budget: Arc<Semaphore>,
+    large_texts: LargeTexts,
 }
 
-/// The service: spark-jobserver's routes, and `/livez`, `/readyz`, `/cluster`.
+/// The HTTP service: spark-jobserver's routes, and `/livez`, `/readyz`, `/cluster`.
 ///
 /// Paths are matched by hand, since names are percent-decoded once and may hold slashes
-/// and since 404, 405 and `_method` have answers of their own.
+/// and since 404, 405 and `_method` have responses of their own.
 pub fn router(http: Http) -> Router {
-    router_with(http, Services::default())
+    router_with(http, Extras::default(), service::Extras::default())
 }
 
-pub(crate) fn router_with(http: Http, services: Services) -> Router {
-    let budget = body::budget_kib(&http.settings);
+pub(crate) fn router_with(http: Http, extras: Extras, of_service: service::Extras) -> Router {
+    let Http {
+        gateway,
+        metadata,
+        binaries,
+        settings,
+    } = http;
     let app = Arc::new(App {
-        gateway: http.gateway,
-        rounds: Rounds::new(Arc::clone(&http.metadata)),
-        metadata: http.metadata,
-        binaries: http.binaries,
-        settings: http.settings,
-        services,
+        service: Service::start(
+            gateway,
+            metadata,
+            binaries,
+            settings.of_service(),
+            of_service,
+        ),
+        body_budget: Arc::new(Semaphore::new(http::body::budget_kib(&settings))),
+        settings,
+        extras,
         answers: AnswerCache::default(),
-        places: JobPlaces::default(),
-        body_budget: Arc::new(Semaphore::new(budget)),
         large_texts: LargeTexts::start(),
-        started: Instant::now(),
-        has_joined: AtomicBool::new(false),
     });
-    configured_contexts::start(&app);
     Router::new().fallback(dispatch::answer).with_state(app)
 }

@@ -1,7 +1,8 @@
 //! Starts authentication and the audit log of a server.
 
-use crate::api::access::{Access, AuditLog, Policy};
+use crate::api::http::access::{Access, Policy};
 use crate::auth::Logins;
+use crate::auth::audit::AuditLog;
 use crate::config::Settings;
 use crate::config::features::access::AccessSettings;
 use crate::support::exit::Failure;
@@ -34,7 +35,6 @@ pub(super) fn start(
         })
     });
     let policy = Policy {
-        has_engine_user: access.engine_user.is_some(),
         use_as_proxy_user: access.use_as_proxy_user,
         protects_metrics: access.protects_metrics,
         trusted_proxies: access.trusted_proxies.clone(),

@@ -3,14 +3,12 @@
 mod access;
 mod args;
 pub(crate) mod backup;
-mod callbacks;
-mod console;
 mod driver;
 mod heeded;
 mod import;
-mod observe;
 mod server;
 mod stores;
+mod tasks;
 
 pub use args::{DriverArgs, KeeperArgs, StoreArgs};
 pub(crate) use import::import;

@@ -2,24 +2,23 @@
 
 use super::stores::Stores;
 use crate::api;
-use crate::api::access::Access;
-use crate::api::metricz::Meters;
-use crate::api::{Gateway, Http, HttpSettings, ServeLimits, Services};
+use crate::api::http::access::Access;
+use crate::api::rest::metrics::Meters;
+use crate::api::{Gateway, Http, HttpSettings, ServeLimits};
 use crate::config::features::Features;
 use crate::config::{BinaryKind, Configuration, Settings, StoreKind, is_loopback, parse_untrusted};
 use crate::engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use crate::engine::container::lock_as_main_process;
 use crate::engine::launcher::{ServerLauncher, Surroundings};
-use crate::engine::leftovers::keep_removing;
 use crate::engine::shutdown::stop_drivers;
 use crate::net::tls::cluster::ClusterTlsSettings;
 use crate::net::tls::https::Https;
+use crate::service;
 use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use crate::support::exit;
 use crate::support::exit::Failure;
-use crate::tasks::lost_drivers::{Killer, keep_killing};
+use crate::tasks::Supervisor;
 use crate::tasks::recorder::{CloseOnDrop, Recorded, Recorder};
-use crate::tasks::sweep::{Sweeper, sweep};
 use async_trait::async_trait;
 use doyen_core::identity::{ClusterId, ContextId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -54,24 +53,34 @@ pub(super) struct Site<'a> {
     pub(super) metadata: &'a Arc<dyn MetaDataDao>,
     pub(super) binaries: &'a Arc<dyn BinaryDao>,
     pub(super) handle: &'a HostHandle,
+    pub(super) tasks: Supervisor,
 }
 
 impl Site<'_> {
-    fn services(&self, access: Access, meters: Meters) -> Result<Services, Failure> {
-        Ok(Services {
+    /// Starts the tasks that requests depend on, and builds the doors.
+    fn router(&self, http: Http, access: Access, meters: Meters) -> Result<axum::Router, Failure> {
+        let Self {
+            settings, features, ..
+        } = self;
+        let job_defaults = features.data.job_defaults(settings, &features.snapshot);
+        let of_api = api::Extras {
             access,
-            console: super::console::start(self),
-            callbacks: super::callbacks::start(self)?,
-            job_defaults: (self.features.data)
-                .job_defaults(self.settings, &self.features.snapshot)
-                .map_err(Failure::usage)?,
-            observer: super::observe::start(self)?,
-            configured: self.settings.contexts.clone(),
-            is_https: self.features.tls.https.is_some(),
+            console: super::tasks::console(self),
+            job_defaults: job_defaults.map_err(Failure::usage)?,
+            is_https: features.tls.https.is_some(),
             meters,
-            seeds: self.settings.cluster.seeds.clone(),
-            strategy: self.settings.core.strategy(),
-        })
+            seeds: settings.cluster.seeds.clone(),
+            strategy: settings.core.strategy(),
+        };
+        let of_service = service::Extras {
+            configured_contexts: settings.contexts.clone(),
+            callback_hosts: features.callbacks.allowed_hosts.clone(),
+            callback_counts: super::tasks::callbacks(self)?,
+            has_engine_user: features.access.engine_user.is_some(),
+            followers: super::tasks::followers(self),
+            tasks: self.tasks.clone(),
+        };
+        Ok(api::router_with(http, of_api, of_service))
     }
 }
 
@@ -107,36 +116,33 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
     let (handle, stopped) = start_host(parts, &features).await?;
     log_start(&settings, http, &data_dir);
-    tokio::spawn(follow(handle.clone(), surroundings));
-    let sweeper = Sweeper::new(Arc::clone(&metadata), Arc::clone(&binaries));
-    tokio::spawn(sweep(sweeper, handle.clone()));
-    let kept = settings.jobs.dao_cleanup_after;
-    tokio::spawn(keep_removing(data_dir.clone(), kept));
-    let killer = Killer::new(&data_dir, Arc::clone(&metadata), effects);
-    tokio::spawn(Arc::clone(&cluster_mode).keep_reaping(handle.clone()));
-    tokio::spawn(keep_killing(killer, handle.clone()));
-
     let site = Site {
         settings: &settings,
         features: &features,
         metadata: &metadata,
         binaries: &binaries,
         handle: &handle,
+        tasks: Supervisor::default(),
     };
-    let services = site.services(access, meters)?;
+    let task = follow(handle.clone(), surroundings);
+    site.tasks.spawn("the servers of new drivers", task);
+    super::tasks::clean_up(&site, &data_dir, effects, &cluster_mode);
     let parts = Http {
         gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
-        metadata,
-        binaries,
+        metadata: Arc::clone(&metadata),
+        binaries: Arc::clone(&binaries),
         settings: http_settings(&settings, &features, &data_dir)?,
     };
-    let router = api::router_with(parts, services);
+    let router = site.router(parts, access, meters)?;
     let mut signals = Signals::new()?;
     let stopped = async {
         tokio::select! {
             biased;
             reason = stopped => Ok(reason),
             what = rolled_back => Ok(Ok(StopReason::ClusterChanged { what })),
+            task = site.tasks.panicked() => Err(Failure::failed(format!(
+                "the background task `{task}` panicked, which is a bug; restart this server"
+            ))),
             failure = half_restored => Err(failure),
             failure = leave_on_signal(&handle, &mut signals) => Err(failure),
         }

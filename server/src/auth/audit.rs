@@ -2,13 +2,9 @@
 //!
 //! A line has no query, header or body, since those may hold secrets.
 
-use super::Caller;
+use super::caller::Caller;
 use crate::support::rotated::{RotatedLog, append};
-use axum::http::{Method, StatusCode};
-use axum::response::Response;
-use doyen_core::output::Answer;
 use serde::Serialize;
-use std::borrow::Cow;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
@@ -24,48 +20,33 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients without a login choose paths and user names, so long ones are cut.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// Marks a response as a refusal, with a reason that the caller is not told.
-#[derive(Clone)]
-pub(crate) struct Refusal(Cow<'static, str>);
-
-impl Refusal {
-    pub(crate) fn mark(mut response: Response, reason: impl Into<Cow<'static, str>>) -> Response {
-        response.extensions_mut().insert(Self(reason.into()));
-        response
-    }
-}
-
-/// Marks the response to a submission with its job.
-#[derive(Clone)]
-pub(crate) struct Submitted {
-    job: Option<String>,
-    context: String,
-}
-
-impl Submitted {
-    pub(crate) fn of(answer: &Answer, context: &str) -> Self {
-        let (job, context) = match answer {
-            Answer::JobAccepted(job) | Answer::JobDone(job) => (Some(&job.id), &*job.context_name),
-            Answer::JobWaiting { job } => (Some(job), context),
-            _ => (None, context),
-        };
-        Self {
-            job: job.map(ToString::to_string),
-            context: context.to_owned(),
-        }
-    }
-}
-
-/// The request that a line is about.
-pub(crate) struct Attempt<'a> {
+/// A request and its outcome, in the terms of the door that it came through.
+pub(crate) struct Entry<'a> {
     pub(crate) address: Option<IpAddr>,
     pub(crate) caller: &'a Caller,
     /// The name in a login that failed.
     pub(crate) claimed_user: Option<String>,
-    pub(crate) method: &'a Method,
+    pub(crate) method: &'a str,
     pub(crate) path: &'a str,
-    /// The context that a submission names.
+    /// The context of a submission.
     pub(crate) context: Option<&'a str>,
+    /// The job that a submission created.
+    pub(crate) job: Option<&'a str>,
+    pub(crate) status: u16,
+    pub(crate) outcome: Outcome,
+    /// Why it was refused; the caller is not told.
+    pub(crate) reason: Option<&'a str>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Outcome {
+    Ok,
+    /// The caller may not do this.
+    Refused,
+    Failed,
+    /// The change may still happen, as after a timeout.
+    Unknown,
 }
 
 #[derive(Serialize)]
@@ -86,7 +67,7 @@ struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     job_id: Option<&'a str>,
     status: u16,
-    outcome: &'static str,
+    outcome: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
 }
@@ -123,19 +104,10 @@ impl AuditLog {
         Ok(Self { server, queue })
     }
 
-    /// Whether a request gets a line.
-    pub(super) fn covers(method: &Method, response: &Response) -> bool {
-        !method.is_safe() || is_refusal(response)
-    }
-
     /// Returns when the operating system has the line, so that it survives a crash of the server.
-    pub(super) fn record(
-        &self,
-        attempt: &Attempt<'_>,
-        response: &Response,
-    ) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn record(&self, entry: &Entry<'_>) -> impl Future<Output = ()> + use<> {
         let (done, written) = oneshot::channel();
-        if let Err(error) = self.queue.try_send((self.line(attempt, response), done)) {
+        if let Err(error) = self.queue.try_send((self.line(entry), done)) {
             divert(&error.into_inner().0, &"its disk is too slow");
         }
         async {
@@ -143,44 +115,27 @@ impl AuditLog {
         }
     }
 
-    fn line(&self, attempt: &Attempt<'_>, response: &Response) -> String {
-        let submitted = response.extensions().get::<Submitted>();
-        let identity = attempt.caller.identity.as_deref();
+    fn line(&self, entry: &Entry<'_>) -> String {
+        let identity = entry.caller.identity.as_deref();
         let line = Line {
             time: OffsetDateTime::now_utc()
                 .format(&Rfc3339)
                 .unwrap_or_default(),
             server: &self.server,
-            address: attempt.address,
-            user: attempt.caller.name(),
+            address: entry.address,
+            user: entry.caller.name(),
             login: identity.map(|identity| identity.method.as_str()),
-            claimed_user: attempt.claimed_user.as_deref().map(cut),
-            method: cut(attempt.method.as_str()),
-            path: cut(attempt.path),
-            context: submitted
-                .map(|job| job.context.as_str())
-                .or(attempt.context)
-                .map(cut),
-            job_id: submitted.and_then(|submitted| submitted.job.as_deref()),
-            status: response.status().as_u16(),
-            outcome: match response.status() {
-                _ if is_refusal(response) => "refused",
-                status if status.is_success() => "ok",
-                // After a timeout the change may still happen.
-                status if status.is_server_error() => "unknown",
-                _ => "failed",
-            },
-            reason: response
-                .extensions()
-                .get::<Refusal>()
-                .map(|refusal| &*refusal.0),
+            claimed_user: entry.claimed_user.as_deref().map(cut),
+            method: cut(entry.method),
+            path: cut(entry.path),
+            context: entry.context.map(cut),
+            job_id: entry.job,
+            status: entry.status,
+            outcome: entry.outcome,
+            reason: entry.reason,
         };
         serde_json::to_string(&line).unwrap_or_default()
     }
-}
-
-fn is_refusal(response: &Response) -> bool {
-    response.status() == StatusCode::FORBIDDEN || response.extensions().get::<Refusal>().is_some()
 }
 
 fn cut(text: &str) -> &str {

@@ -1,16 +1,20 @@
 //! Who sent a request, and whose objects they may use.
 
-use crate::auth::{ANONYMOUS, Identity, Permission, UserName};
+use super::{ANONYMOUS, Identity, Permission, UserName};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The sender of a request. Cheap to clone. The default is the caller of a server without authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
-    pub(super) identity: Option<Arc<Identity>>,
+    pub(crate) identity: Option<Arc<Identity>>,
     /// `use-as-proxy-user`: contexts run as their creator, and each user has a namespace of contexts.
-    pub(super) is_proxied: bool,
+    pub(crate) is_proxied: bool,
 }
+
+/// The caller lacks this permission.
+#[derive(Debug)]
+pub(crate) struct Forbidden(pub(crate) Permission);
 
 impl Caller {
     #[cfg(test)]
@@ -62,6 +66,12 @@ impl Caller {
         identity.is_none_or(|identity| identity.permissions.has(permission))
     }
 
+    pub(crate) fn require(&self, permission: Permission) -> Result<(), Forbidden> {
+        self.has(permission)
+            .then_some(())
+            .ok_or(Forbidden(permission))
+    }
+
     /// Whether this caller may see and change an object that has this owner.
     ///
     /// What was created without a login is shared. With proxy users it is not: a job in such a
@@ -82,12 +92,12 @@ impl Caller {
     }
 
     /// Whether contexts of this caller may be stored under another spelling of the prefix.
-    pub(super) fn has_several_prefixes(&self) -> bool {
+    pub(crate) fn has_several_prefixes(&self) -> bool {
         self.is_proxied && self.user().is_some_and(UserName::ignores_case)
     }
 
     /// The stored name under the spelling that the caller typed, if that is another.
-    pub(super) fn typed_stored_name(&self, name: &str) -> Option<String> {
+    pub(crate) fn typed_stored_name(&self, name: &str) -> Option<String> {
         let typed = self.user()?.as_typed();
         (typed != self.proxy_user()?).then(|| prefix_of(typed) + name)
     }

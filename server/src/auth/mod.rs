@@ -9,7 +9,9 @@
 //!
 //! Nothing here knows a route; `http::access` decides what a user may do.
 
+pub(crate) mod audit;
 mod cache;
+pub(crate) mod caller;
 pub(crate) mod engine_user;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;

@@ -1,106 +1,125 @@
-//! `/binaries`: list, get, delete.
+//! Binaries: list, get, upload and delete.
 
-use super::App;
-use super::access::Caller;
 use super::catalog::change;
-use super::format::instant;
-use super::reader::{record, records};
-use super::reply::{self, Failure, Outcome};
-use axum::http::StatusCode;
+use super::{Error, NAME_BYTES_MAX, Service, upload};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::storage::records::record;
+use bytes::Bytes;
 use doyen_core::jobs::catalog::{ChangeError, Edit};
 use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion};
-use doyen_core::records::transaction::Query;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
-use std::time::Duration;
+use doyen_core::store::transaction::Query;
+use doyen_core::time::Stamp;
+use futures_util::Stream;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Serialize)]
-#[serde(rename_all = "kebab-case")]
-struct BinaryReport<'a> {
-    app_name: &'a str,
-    binary_type: BinaryType,
-    upload_time: String,
+/// What an upload claims to be.
+#[derive(Clone, Copy)]
+pub(crate) struct Format {
+    pub(crate) binary_type: BinaryType,
+    /// Whether it must be a ZIP archive.
+    pub(crate) is_archive: bool,
 }
 
-/// `GET /binaries`: the newest version of each.
-pub(crate) async fn list(app: &App) -> Outcome {
-    let folder = app.layout()?.binaries();
-    let snapshot = app
-        .read(Query::default().with_folder(folder.clone()))
-        .await?;
-    let mut all = Map::new();
-    for binary in records::<BinaryRecord>(&snapshot, &folder, "a binary") {
-        if let Some(newest) = binary.versions.first() {
-            let shown = json!({
-                "binary-type": newest.binary_type,
-                "upload-time": instant(newest.uploaded),
-            });
-            all.insert(binary.name, shown);
-        }
-    }
-    Ok(reply::json(StatusCode::OK, &Value::Object(all)))
+/// The newest version of each binary, by name.
+pub(crate) async fn list(
+    service: &Service,
+    caller: &Caller,
+) -> Result<BTreeMap<String, BinaryVersion>, Error> {
+    caller.require(Permission::BinariesRead)?;
+    let all = service.read_folder(service.layout()?.binaries(), "a binary");
+    let newest = |binary: BinaryRecord| Some((binary.name, binary.versions.into_iter().next()?));
+    Ok(all.await?.into_iter().filter_map(newest).collect())
 }
 
-/// `GET /binaries/<name>`: its newest version.
-pub(crate) async fn get(app: &App, name: &str) -> Outcome {
-    let key = app.layout()?.binary(name);
-    let snapshot = app.read(Query::keys([key.clone()])).await?;
-    let found = record::<BinaryRecord>(&snapshot, &key, "a binary");
-    let Some(newest) = found
-        .as_ref()
-        .and_then(|found| found.value.versions.first())
-    else {
-        let text = format!("Can't find binary with name {name}");
-        return Ok(reply::error(StatusCode::NOT_FOUND, &text));
-    };
-    let report = BinaryReport {
-        app_name: name,
-        binary_type: newest.binary_type,
-        upload_time: instant(newest.uploaded),
-    };
-    Ok(reply::json(StatusCode::OK, &report))
+/// The newest version of a binary.
+pub(crate) async fn get(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<BinaryVersion, Error> {
+    caller.require(Permission::BinariesRead)?;
+    let found = find(service, name).await?;
+    found.ok_or_else(|| Error::NotFound(format!("Can't find binary with name {name}")))
 }
 
-/// The newest version of a binary, for the class path of a job.
-pub(crate) async fn newest(app: &App, name: &str) -> Result<Option<BinaryVersion>, Failure> {
-    let key = app.layout()?.binary(name);
-    let bound = app.settings.gateway_hold;
-    let snapshot = app.read_within(Query::keys([key.clone()]), bound).await?;
+/// The same for a class path, which waits for the store as a write does.
+pub(super) async fn newest(service: &Service, name: &str) -> Result<Option<BinaryVersion>, Error> {
+    service
+        .patiently(service.settings.gateway_hold, || find(service, name))
+        .await
+}
+
+async fn find(service: &Service, name: &str) -> Result<Option<BinaryVersion>, Error> {
+    let key = service.layout()?.binary(name);
+    let snapshot = service.read(Query::keys([key.clone()])).await?;
     let found = record::<BinaryRecord>(&snapshot, &key, "a binary");
     Ok(found.and_then(|found| found.value.versions.into_iter().next()))
 }
 
-/// `DELETE /binaries/<name>`: all its versions, unless a job that is not final uses it.
-pub(crate) async fn delete(app: &App, caller: &Caller, name: &str) -> Outcome {
-    app.check_ready()?;
-    let edit = Edit::delete_binary(name.to_owned());
-    let Err(failed) = change(app, edit, DELETE_TIMEOUT).await? else {
-        return Ok(reply::success(StatusCode::OK, None));
+/// Stores a new version of a binary. `E` is the door's error, for content that does not arrive.
+pub(crate) async fn upload<E: From<Error>>(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    format: Format,
+    content: impl Stream<Item = Result<Bytes, E>>,
+) -> Result<(), E> {
+    caller
+        .require(Permission::BinariesUpload)
+        .map_err(Error::from)?;
+    service.check_ready()?;
+    if name.len() > NAME_BYTES_MAX {
+        let length = name.len();
+        let text = format!("binary name of {length} bytes is too long: at most {NAME_BYTES_MAX}");
+        return Err(Error::Invalid(text).into());
+    }
+    let spooled = upload::spool(service, content, format.is_archive).await?;
+    let shortest = if format.is_archive { 5 } else { 1 };
+    if spooled.bytes < shortest {
+        return Err(upload::wrong_format().into());
+    }
+    let version = BinaryVersion {
+        hash: spooled.hash.clone(),
+        binary_type: format.binary_type,
+        uploaded: Stamp(0),
+        bytes: spooled.bytes,
     };
-    let (status, text) = match failed.error {
-        ChangeError::NotFound => (
-            StatusCode::NOT_FOUND,
-            format!("can't find binary with name {name}"),
-        ),
+    let until = Instant::now() + service.settings.gateway_hold;
+    upload::store(service, &version.hash, spooled, until).await?;
+    // A large object may have taken longer than that.
+    let left = until.saturating_duration_since(Instant::now());
+    let left = left.max(service.settings.short_timeout);
+    let changed = change(service, Edit::upload_binary(name.to_owned(), version), left).await?;
+    changed.map_err(|failed| upload::storage_failure(failed.reason()))?;
+    Ok(())
+}
+
+/// Deletes all versions of a binary, unless a job that has not ended uses it.
+pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
+    caller.require(Permission::BinariesDelete)?;
+    service.check_ready()?;
+    let edit = Edit::delete_binary(name.to_owned());
+    let Err(failed) = change(service, edit, DELETE_TIMEOUT).await? else {
+        return Ok(());
+    };
+    Err(match failed.error {
+        ChangeError::NotFound => Error::NotFound(format!("can't find binary with name {name}")),
         ChangeError::InUse(jobs) => {
             let visible = jobs.iter().filter(|(_, user)| caller.may_access(user));
             let mut ids: Vec<&str> = visible.map(|(id, _)| id.as_str()).collect();
             if ids.len() < jobs.len() {
                 ids.push("jobs of other users");
             }
-            (
-                StatusCode::FORBIDDEN,
-                format!("Binary is in use by job(s): {}", ids.join(", ")),
-            )
+            Error::InUse(format!("Binary is in use by job(s): {}", ids.join(", ")))
         }
-        ChangeError::Unreadable(reason) => return Err(Failure::StoreAway(reason)),
+        ChangeError::Unreadable(reason) => Error::StoreUnavailable(reason),
         _ => {
             tracing::error!(name, "the store did not commit the deletion of a binary");
-            let text = "Failed to delete binary due to internal error. Check logs.";
-            (StatusCode::INTERNAL_SERVER_ERROR, text.to_owned())
+            Error::Internal("Failed to delete binary due to internal error. Check logs.".to_owned())
         }
-    };
-    Ok(reply::error(status, &text))
+    })
 }

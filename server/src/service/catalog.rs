@@ -1,7 +1,6 @@
 //! Runs a change of a binary or data file, which [`Change`] decides.
 
-use super::App;
-use super::reply::Failure;
+use super::{Error, Service};
 use crate::support::task_runner::{TaskStore, run_task};
 use async_trait::async_trait;
 use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
@@ -13,15 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A change that was not made, or may not have been.
-pub(crate) struct FailedChange {
-    pub(crate) error: ChangeError,
+pub(super) struct FailedChange {
+    pub(super) error: ChangeError,
     /// A commit had an unknown outcome.
-    pub(crate) is_in_doubt: bool,
+    pub(super) is_in_doubt: bool,
 }
 
 impl FailedChange {
     /// The store's failure, or the damaged record.
-    pub(crate) fn reason(self) -> String {
+    pub(super) fn reason(self) -> String {
         match self.error {
             ChangeError::Unreadable(why)
             | ChangeError::Uncommitted(why)
@@ -32,13 +31,13 @@ impl FailedChange {
 }
 
 /// Tries a change until it is made, refused, or `timeout` has passed.
-pub(crate) async fn change(
-    app: &App,
+pub(super) async fn change(
+    service: &Service,
     edit: Edit,
     timeout: Duration,
-) -> Result<Result<Changed, FailedChange>, Failure> {
-    let mut change = Change::new(app.layout()?, edit, transaction_id(app), timeout);
-    let outcome = run_task(&mut change, app, ready).await;
+) -> Result<Result<Changed, FailedChange>, Error> {
+    let mut change = Change::new(service.layout()?, edit, transaction_id(service), timeout);
+    let outcome = run_task(&mut change, service, ready).await;
     if let Err(ChangeError::Damaged(error)) = &outcome {
         tracing::error!(error, "a record cannot be read");
     }
@@ -47,13 +46,13 @@ pub(crate) async fn change(
 }
 
 /// A fresh id of a transaction of this server (W4).
-pub(crate) fn transaction_id(app: &App) -> TransactionId {
-    let identity = &app.gateway.view().identity;
+pub(super) fn transaction_id(service: &Service) -> TransactionId {
+    let identity = &service.gateway.view().identity;
     TransactionId(format!("{identity}/http/{}", uuid::Uuid::now_v7()))
 }
 
 #[async_trait]
-impl TaskStore for App {
+impl TaskStore for Service {
     async fn read_for_task(&self, query: Query) -> ReadOutcome {
         match self.try_read(query).await {
             Ok(found) => ReadOutcome::Snapshot(Arc::unwrap_or_clone(found)),

@@ -1,13 +1,8 @@
-//! What `POST /jobs` asks for: class path, class, context.
+//! The class path of a job: names of binaries, and URIs.
 
-use super::App;
-use super::binaries;
-use super::body::cannot_parse;
-use super::reply::{self, Failure};
-use super::request::Params;
-use axum::http::StatusCode;
+use super::{Error, Service, binaries};
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// The most entries of a class path: each is a read, and part of a record.
 const ENTRIES_MAX: usize = 256;
@@ -16,57 +11,19 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// The most bytes of all entries: they travel with a job's configuration and its error (W6).
 const CLASS_PATH_BYTES_MAX: usize = 16 * 1024;
 
-/// What to run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
-    /// The class, or the first argument of an executable.
-    pub(crate) main_class: String,
-    /// Names of binaries and URIs, in order.
-    pub(crate) entries: Vec<String>,
-}
-
-/// The class and the class path, by either style of parameters; the URL wins over the body.
-pub(crate) fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> {
-    let parameter = |name: &str| query.get(name).filter(|value| !value.is_empty());
-    let wanted = if let Some(app_name) = parameter("appName") {
-        let main_class = parameter("classPath")
-            .ok_or_else(|| cannot_parse("classPath parameter is missing!"))?;
-        let mut entries = texts(body.get("dependent-jar-uris"));
-        entries.push(app_name.to_owned());
-        Wanted {
-            main_class: main_class.to_owned(),
-            entries,
-        }
-    } else {
-        let entries = match parameter("cp") {
-            Some(cp) => split(cp),
-            None => texts(body.get("cp")),
-        };
-        if entries.is_empty() {
-            let text = "To start the job appName or cp parameters should be configured!";
-            return Err(cannot_parse(text));
-        }
-        let main_class = parameter("mainClass")
-            .or_else(|| body.get("mainClass").and_then(Value::as_str))
-            .ok_or_else(|| cannot_parse("mainClass parameter is missing!"))?;
-        Wanted {
-            main_class: main_class.to_owned(),
-            entries,
-        }
-    };
-    check_entries(&wanted.entries).map_err(|text| cannot_parse(&text))?;
-    let length = wanted.main_class.len();
-    if length > TEXT_BYTES_MAX {
-        let text = format!("a class's name of {length} bytes: at most {TEXT_BYTES_MAX}");
-        return Err(cannot_parse(&text));
+/// Checks the limits of a job's class and class path.
+pub(crate) fn check(main_class: &str, entries: &[String]) -> Result<(), String> {
+    check_entries(entries)?;
+    let length = main_class.len();
+    match length > TEXT_BYTES_MAX {
+        true => Err(format!(
+            "a class's name of {length} bytes: at most {TEXT_BYTES_MAX}"
+        )),
+        false => Ok(()),
     }
-    Ok(wanted)
 }
 
-/// Bounds a class path.
-///
-/// # Errors
-/// What it may have, in words.
+/// Checks the limits of a class path.
 pub(super) fn check_entries(entries: &[String]) -> Result<(), String> {
     let bytes: usize = entries.iter().map(String::len).sum();
     if entries.len() > ENTRIES_MAX
@@ -83,7 +40,7 @@ pub(super) fn check_entries(entries: &[String]) -> Result<(), String> {
 
 /// A list, or a comma-separated string. Any other value is a name too, as a number may be: it is
 /// looked up, and reported if there is no such binary.
-pub(super) fn texts(value: Option<&Value>) -> Vec<String> {
+pub(crate) fn texts(value: Option<&Value>) -> Vec<String> {
     let text = |item: &Value| match item {
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),
@@ -98,18 +55,19 @@ pub(super) fn texts(value: Option<&Value>) -> Vec<String> {
     }
 }
 
-fn split(text: &str) -> Vec<String> {
+/// The items of a comma-separated list.
+pub(crate) fn split(text: &str) -> Vec<String> {
     text.split(',')
         .map(|item| item.trim().to_owned())
         .filter(|item| !item.is_empty())
         .collect()
 }
 
-/// Fixes the class path: names become the hashes of their newest versions, URIs stay.
-pub(crate) async fn class_path(
-    app: &App,
+/// Resolves the class path: names become the hashes of their newest versions, URIs stay.
+pub(super) async fn resolve(
+    service: &Service,
     entries: &[String],
-) -> Result<Vec<ClassPathEntry>, Failure> {
+) -> Result<Vec<ClassPathEntry>, Error> {
     let mut resolved = Vec::with_capacity(entries.len());
     for entry in entries {
         let scheme = scheme(entry);
@@ -118,7 +76,7 @@ pub(crate) async fn class_path(
             continue;
         }
         // The name of a binary may look like a URI.
-        let newest = binaries::newest(app, entry).await?;
+        let newest = binaries::newest(service, entry).await?;
         let newest = match (newest, scheme.as_deref()) {
             (Some(newest), _) => newest,
             // These two come after binaries, which earlier releases let have such names.
@@ -127,10 +85,7 @@ pub(crate) async fn class_path(
                 continue;
             }
             (None, Some(scheme)) => return Err(unknown_protocol(scheme)),
-            (None, None) => {
-                let text = format!("appName {entry} not found");
-                return Err(reply::error(StatusCode::NOT_FOUND, &text).into());
-            }
+            (None, None) => return Err(Error::NotFound(format!("appName {entry} not found"))),
         };
         resolved.push(ClassPathEntry {
             name: entry.clone(),
@@ -168,52 +123,14 @@ const fn by_uri(name: String) -> ClassPathEntry {
     }
 }
 
-fn unknown_protocol(scheme: &str) -> Failure {
+fn unknown_protocol(scheme: &str) -> Error {
     let class = "java.net.MalformedURLException";
-    let error = JobError::new(class, format!("unknown protocol: {scheme}"));
-    let label = "JOB LOADING FAILED: Malformed URL";
-    reply::exception(StatusCode::BAD_REQUEST, label, &error).into()
+    Error::LoadingFailed(JobError::new(class, format!("unknown protocol: {scheme}")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn class_and_class_path_come_from_either_style_and_the_url_wins() {
-        for (query, body, class, entries) in [
-            ("cp=a,%20b&mainClass=M", json!({}), "M", vec!["a", "b"]),
-            (
-                "",
-                json!({"cp": "a,b", "mainClass": "M"}),
-                "M",
-                vec!["a", "b"],
-            ),
-            (
-                "",
-                json!({"cp": ["a", 7], "mainClass": "M"}),
-                "M",
-                vec!["a", "7"],
-            ),
-            (
-                "cp=u&mainClass=N",
-                json!({"cp": "a", "mainClass": "M"}),
-                "N",
-                vec!["u"],
-            ),
-            (
-                "appName=x&classPath=C&cp=z&mainClass=Y",
-                json!({"dependent-jar-uris": ["d1", "d2"]}),
-                "C",
-                vec!["d1", "d2", "x"],
-            ),
-        ] {
-            let wanted = wanted(&Params::parse(query), body.as_object().unwrap()).unwrap();
-            assert_eq!(wanted.main_class, class, "{query}");
-            assert_eq!(wanted.entries, entries, "{query}");
-        }
-    }
 
     #[test]
     fn class_paths_beyond_their_bounds_are_refused() {
@@ -224,9 +141,11 @@ mod tests {
             (17, 1_000, false),
         ] {
             let cp = vec!["x".repeat(bytes); entries];
-            let body = json!({"cp": cp, "mainClass": "M"});
-            let wanted = wanted(&Params::parse(""), body.as_object().unwrap());
-            assert_eq!(wanted.is_ok(), fits, "{entries} entries of {bytes} bytes");
+            assert_eq!(
+                check("M", &cp).is_ok(),
+                fits,
+                "{entries} entries of {bytes} bytes"
+            );
         }
     }
 

@@ -1,10 +1,12 @@
-//! The seam to the process that decides.
+//! The interface to core, which decides about contexts and jobs.
 
+use super::{Error, Service};
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
+use doyen_core::records::call::CallOutcome;
 use doyen_core::records::context::ContextRecord;
 use std::sync::Arc;
 
@@ -40,5 +42,32 @@ pub trait Gateway: Send + Sync + 'static {
     /// In cluster mode, what the start of a context's driver waits for, as a noun phrase.
     async fn waiting_for(&self, _context: &ContextRecord) -> Option<String> {
         None
+    }
+}
+
+impl Service {
+    /// The error for an answer that any write may get. Any other answer is a bug.
+    pub(super) fn undecided(&self, answer: Answer) -> Error {
+        match answer {
+            Answer::Unknown => {
+                let mut text = "unknown: whether the request was taken is not known; a retry with \
+                                the same Idempotency-Key tells"
+                    .to_owned();
+                if let Some(trouble) = self.metadata.trouble() {
+                    text.push_str("; the store: ");
+                    text.push_str(&trouble);
+                }
+                Error::in_progress(text)
+            }
+            Answer::TooMany { limit } | Answer::Call(CallOutcome::TooMany { limit }) => {
+                Error::unavailable(format!("too many requests: {limit}"))
+            }
+            Answer::NotReady { reason } => Error::not_ready(&reason),
+            Answer::KeyMismatch => Error::KeyMismatch,
+            other => {
+                tracing::error!(?other, "an answer does not fit its request");
+                Error::Internal("Unhandled error".to_owned())
+            }
+        }
     }
 }

@@ -1,73 +1,54 @@
-//! Keys of idempotency: the header, and the two digests that go with a request (rule C5).
+//! Idempotency keys (rule C5).
 
-use super::App;
-use super::reply::{self, Failure};
-use super::request::Asked;
+use super::{Error, Service};
+use crate::auth::caller::Caller;
 use crate::storage::binaries::checked::hex;
-use axum::http::StatusCode;
-use axum::response::Response;
 use doyen_core::input::RequestKey;
-use doyen_core::records::transaction::Query;
+use doyen_core::store::transaction::Query;
 use sha2::{Digest, Sha256};
 
-/// The most bytes of a key.
 const KEY_BYTES_MAX: usize = 255;
 
-/// The key of a request, if it has one.
-pub(crate) fn key_of(
-    asked: &Asked,
+/// A caller's key for one kind of operation. A repeat must have the same `request`.
+pub(crate) fn key(
+    caller: &Caller,
     route: &str,
-    body: &[u8],
-) -> Result<Option<RequestKey>, Failure> {
-    let Some(value) = asked.headers.get("idempotency-key") else {
-        return Ok(None);
-    };
-    let bytes = value.as_bytes();
-    let printable = bytes.iter().all(|byte| (0x20..=0x7E).contains(byte));
-    if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX || !printable {
+    key: &[u8],
+    request: &[&[u8]],
+) -> Result<RequestKey, Error> {
+    let is_printable = key.iter().all(|byte| (0x20..=0x7E).contains(byte));
+    if key.is_empty() || key.len() > KEY_BYTES_MAX || !is_printable {
         let text = format!("Idempotency-Key must be 1 to {KEY_BYTES_MAX} printable characters");
-        return Err(reply::error(StatusCode::BAD_REQUEST, &text).into());
+        return Err(Error::Invalid(text));
     }
-    let method = asked.method.as_str().as_bytes();
-    let path = asked.uri.path().as_bytes();
-    let query = asked.uri.query().unwrap_or("").as_bytes();
-    Ok(Some(RequestKey {
-        digest: digest(&[asked.caller.key_owner().as_bytes(), route.as_bytes(), bytes]),
-        request: digest(&[method, path, query, body]),
-    }))
+    Ok(RequestKey {
+        digest: digest(&[caller.key_owner().as_bytes(), route.as_bytes(), key]),
+        request: digest(request),
+    })
 }
 
-/// What is wrong with a request now says nothing once its key belongs to an object: that is answered again.
-/// The binary of a job may be gone since.
-///
-/// # Errors
-/// The refusal, when the key is free; or the store is away.
-pub(crate) async fn unless_known<T: Default>(
-    app: &App,
+/// Ignores the refusal of a repeat, which must find the object of its key: the binary of a job may
+/// have been deleted since the first request.
+pub(super) async fn unless_known<T: Default>(
+    service: &Service,
     key: Option<&RequestKey>,
-    made: Result<T, Failure>,
-) -> Result<T, Failure> {
-    let (Err(Failure::Answer(_)), Some(key)) = (&made, key) else {
-        return made;
+    checked: Result<T, Error>,
+) -> Result<T, Error> {
+    let is_refused = checked
+        .as_ref()
+        .is_err_and(|error| !matches!(error, Error::StoreUnavailable(_)));
+    let Some(key) = key.filter(|_| is_refused) else {
+        return checked;
     };
-    let record = app.layout()?.idempotency(&key.digest);
-    let found = app.read(Query::keys([record.clone()])).await?;
-    if found.records.contains_key(&record) {
-        Ok(T::default())
-    } else {
-        made
+    let record = service.layout()?.idempotency(&key.digest);
+    let found = service.read(Query::keys([record.clone()])).await?;
+    match found.records.contains_key(&record) {
+        true => Ok(T::default()),
+        false => checked,
     }
 }
 
-/// The 422 of a key that another request has used.
-pub(crate) fn mismatch() -> Response {
-    reply::error(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "this Idempotency-Key was used with another request",
-    )
-}
-
-/// SHA-256 of the parts, parted by a zero byte, as hexadecimal digits.
+/// SHA-256 of the parts, separated by a zero byte, as hexadecimal digits.
 fn digest(parts: &[&[u8]]) -> String {
     let mut hasher = Sha256::new();
     for (index, part) in parts.iter().enumerate() {

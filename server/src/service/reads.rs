@@ -1,26 +1,23 @@
-//! Reads of the store, and what is answered while it is unavailable.
+//! Reads of the store, and waits for it and for the cluster.
 
-use super::App;
-use super::reply::{self, Failure, Outcome, Remembered};
-use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
+use super::{Error, Service};
+use crate::storage::records::records;
 use doyen_core::records::content::Record;
 use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::transaction::{Query, Snapshot};
-use doyen_core::records::{Versioned, decode};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How stale an answer is, in seconds.
-const STALE: HeaderName = HeaderName::from_static("doyen-stale");
+/// Queues may be long and configurations large, so folders are read in pages.
+const RECORDS_PER_READ: usize = 500;
 /// The pause between two tries of a store that fails at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How often a held request checks whether the server has joined.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-impl App {
+impl Service {
     /// Holds a request to a server that has just started: a read until the server knows its cluster,
     /// a write until it is a member. `/healthz` answers before that, and clients take it for ready.
     ///
@@ -45,18 +42,17 @@ impl App {
     }
 
     /// Where this cluster's records lie.
-    pub(crate) fn layout(&self) -> Result<Layout, Failure> {
+    pub(super) fn layout(&self) -> Result<Layout, Error> {
         let view = self.gateway.view();
         let cluster = view.cluster.as_ref();
         cluster.map(Layout::new).ok_or_else(|| {
             let why = view.not_ready.as_deref().unwrap_or("it is starting");
-            let text = format!("this server is in no cluster yet: {why}");
-            reply::unavailable("ERROR", &text, 1).into()
+            Error::unavailable(format!("this server is in no cluster yet: {why}"))
         })
     }
 
     /// Refuses a write while this server takes none (rule F8).
-    pub(crate) fn check_ready(&self) -> Result<(), Failure> {
+    pub(super) fn check_ready(&self) -> Result<(), Error> {
         let view = self.gateway.view();
         if view.takes_calls {
             return Ok(());
@@ -65,12 +61,12 @@ impl App {
             .not_ready
             .as_deref()
             .unwrap_or("it is not a member of the cluster");
-        Err(not_ready(why).into())
+        Err(Error::not_ready(why))
     }
 
     /// One read; its barrier begins now.
-    pub(crate) async fn read(&self, query: Query) -> Result<Arc<Snapshot>, Failure> {
-        self.try_read(query).await.map_err(Failure::StoreAway)
+    pub(super) async fn read(&self, query: Query) -> Result<Arc<Snapshot>, Error> {
+        self.try_read(query).await.map_err(Error::StoreUnavailable)
     }
 
     /// The same, with the reason of a failure.
@@ -82,20 +78,19 @@ impl App {
         }
     }
 
-    /// Reads again and again until `bound` has passed: for requests that must not be answered
-    /// from an older view, and must not fail because the store is away for a moment.
+    /// Repeats an operation until `timeout` has passed, while the store is unavailable.
     pub(crate) async fn patiently<T, R>(
         &self,
-        bound: Duration,
+        timeout: Duration,
         read: impl Fn() -> R,
-    ) -> Result<T, Failure>
+    ) -> Result<T, Error>
     where
-        R: Future<Output = Result<T, Failure>>,
+        R: Future<Output = Result<T, Error>>,
     {
-        let until = Instant::now() + bound;
+        let until = Instant::now() + timeout;
         loop {
             match read().await {
-                Err(Failure::StoreAway(_)) if Instant::now() < until => {
+                Err(Error::StoreUnavailable(_)) if Instant::now() < until => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 other => return other,
@@ -103,96 +98,45 @@ impl App {
         }
     }
 
-    /// One read, patiently.
-    pub(crate) async fn read_within(
+    /// One read, which waits for a store that is unavailable.
+    pub(super) async fn read_within(
         &self,
         query: Query,
-        bound: Duration,
-    ) -> Result<Arc<Snapshot>, Failure> {
-        self.patiently(bound, || self.read(query.clone())).await
+        timeout: Duration,
+    ) -> Result<Arc<Snapshot>, Error> {
+        self.patiently(timeout, || self.read(query.clone())).await
     }
-}
 
-/// The 503 of a server that takes no calls now.
-pub(crate) fn not_ready(why: &str) -> Response {
-    reply::unavailable(
-        "ERROR",
-        &format!("this server takes no calls now: {why}"),
-        1,
-    )
-}
+    /// All records of a small folder.
+    pub(super) async fn read_folder<T: Record>(
+        &self,
+        folder: Key,
+        what: &'static str,
+    ) -> Result<Vec<T>, Error> {
+        let snapshot = self
+            .read(Query::default().with_folder(folder.clone()))
+            .await?;
+        Ok(records(&snapshot, &folder, what))
+    }
 
-/// The record under this key, if it is there and can be read; one that cannot is reported.
-pub(crate) fn record<T: Record>(
-    snapshot: &Snapshot,
-    key: &Key,
-    what: &'static str,
-) -> Option<Versioned<T>> {
-    let stored = snapshot.records.get(key)?;
-    decode(key, what, stored)
-        .inspect_err(|error| tracing::error!(%error, "skipping a record"))
-        .ok()
-}
-
-/// The records of a folder; those that cannot be read are reported and left out.
-pub(crate) fn records<T: Record>(snapshot: &Snapshot, folder: &Key, what: &'static str) -> Vec<T> {
-    snapshot
-        .in_folder(folder)
-        .filter_map(|(key, _)| record(snapshot, key, what))
-        .map(|versioned| versioned.value)
-        .collect()
-}
-
-/// Answers a read: from the store; when it is away for `read-deadline`, from the last answer of
-/// this resource; without one, the store gets the rest of `short-timeout`, then it is a 503.
-pub(crate) async fn answer<F, R>(app: &App, resource: &str, handler: F) -> Response
-where
-    F: Fn() -> R,
-    R: Future<Output = Outcome>,
-{
-    let start = Instant::now();
-    loop {
-        let reason = match handler().await {
-            Ok(response) => return fresh(app, resource, response),
-            Err(Failure::Answer(response)) => return *response,
-            Err(Failure::StoreAway(reason)) => reason,
-        };
-        let waited = start.elapsed();
-        if waited >= app.settings.read_deadline
-            && let Some((bytes, read_at)) = app.answers.last(resource)
-        {
-            tracing::debug!(resource, reason, "answering from an older read");
-            let answer = reply::json_bytes(StatusCode::OK, bytes);
-            return stale(answer, read_at.elapsed());
+    /// What `keep` makes of each record of these folders, which are read page by page.
+    pub(super) async fn read_pages<T: Record, U>(
+        &self,
+        folders: Vec<Key>,
+        what: &'static str,
+        keep: impl Fn(T) -> U,
+    ) -> Result<Vec<U>, Error> {
+        let mut found = Vec::new();
+        let mut pages = Some(folders.into_iter().fold(Query::default(), |query, folder| {
+            query.with_page(folder, RECORDS_PER_READ)
+        }));
+        while let Some(query) = pages {
+            let snapshot = self.read(query.clone()).await?;
+            for folder in query.pages.keys() {
+                found.extend(records(&snapshot, folder, what).into_iter().map(&keep));
+            }
+            pages = query.next_pages(&snapshot);
         }
-        if waited >= app.settings.short_timeout {
-            return reply::store_away(&reason);
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        Ok(found)
     }
-}
-
-/// Remembers a good answer; marks it when this server is not a member (rule F8).
-fn fresh(app: &App, resource: &str, response: Response) -> Response {
-    if response.status() == StatusCode::OK
-        && let Some(Remembered(bytes)) = response.extensions().get()
-    {
-        app.answers.remember(resource, bytes.clone());
-    }
-    let view = app.gateway.view();
-    if view.ready {
-        return response;
-    }
-    stale(
-        response,
-        Duration::from_millis(view.store_age_ms.unwrap_or(0)),
-    )
-}
-
-fn stale(mut response: Response, age: Duration) -> Response {
-    let seconds = age.as_millis().div_ceil(1_000).max(1);
-    if let Ok(value) = HeaderValue::from_str(&seconds.to_string()) {
-        response.headers_mut().insert(STALE, value);
-    }
-    response
 }

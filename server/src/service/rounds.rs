@@ -16,7 +16,7 @@ const KEYS_MAX: usize = 64;
 type Found = Result<Arc<Snapshot>, Arc<str>>;
 
 /// The store's records, for all requests of this server.
-pub(crate) struct Rounds {
+pub(super) struct Rounds {
     metadata: Arc<dyn MetaDataDao>,
     turns: Mutex<Turns>,
 }

@@ -1,8 +1,7 @@
 //! The live contexts and jobs of the whole cluster, counted in the store when a scrape asks.
 
-use crate::api::reader::records;
-use crate::api::reply::Failure;
-use crate::api::{App, job_list};
+use super::{Error, Service, jobs};
+use crate::storage::records::records;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::context::ContextState::{Restarting, Running, Started, Stopping};
 use doyen_core::records::job::JobState;
@@ -18,41 +17,39 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const REUSED_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Default)]
-pub(super) struct Workload {
+pub(crate) struct Workload {
     /// The number of contexts in each state that is not terminal.
-    pub(super) contexts: [(&'static str, usize); 4],
-    pub(super) restarts: u64,
-    pub(super) consecutive_restarts_max: u32,
-    pub(super) running_jobs: usize,
-    pub(super) queued_jobs: usize,
-    pub(super) longest_wait: Duration,
+    pub(crate) contexts: [(&'static str, usize); 4],
+    pub(crate) restarts: u64,
+    pub(crate) consecutive_restarts_max: u32,
+    pub(crate) running_jobs: usize,
+    pub(crate) queued_jobs: usize,
+    pub(crate) longest_wait: Duration,
 }
 
 /// The last count and its time.
 #[derive(Default)]
 pub(super) struct WorkloadCache(Mutex<Option<(Instant, Option<Workload>)>>);
 
-impl WorkloadCache {
-    /// `None` if the store cannot be read. Concurrent scrapes share one count.
-    pub(super) async fn get(&self, app: &App) -> Option<Workload> {
-        let mut last = self.0.lock().await;
-        if let Some((at, workload)) = &*last
-            && at.elapsed() < REUSED_FOR
-        {
-            return workload.clone();
-        }
-        let workload = timeout(READ_TIMEOUT, count(app)).await;
-        let workload = workload.ok().and_then(Result::ok);
-        *last = Some((Instant::now(), workload.clone()));
-        workload
+/// `None` if the store cannot be read. Concurrent scrapes share one count.
+pub(crate) async fn get(service: &Service) -> Option<Workload> {
+    let mut last = service.workload.0.lock().await;
+    if let Some((at, workload)) = &*last
+        && at.elapsed() < REUSED_FOR
+    {
+        return workload.clone();
     }
+    let workload = timeout(READ_TIMEOUT, count(service)).await;
+    let workload = workload.ok().and_then(Result::ok);
+    *last = Some((Instant::now(), workload.clone()));
+    workload
 }
 
-async fn count(app: &App) -> Result<Workload, Failure> {
-    let folder = app.layout()?.contexts();
+async fn count(service: &Service) -> Result<Workload, Error> {
+    let folder = service.layout()?.contexts();
     let query = Query::default().with_folder(folder.clone());
-    let snapshot = app.read(query).await?;
-    let jobs = job_list::live(app).await?;
+    let snapshot = service.read(query).await?;
+    let jobs = jobs::list::all_live(service).await?;
     let contexts: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
     let mut workload = Workload {
         contexts: [Started, Running, Stopping, Restarting].map(|state| {

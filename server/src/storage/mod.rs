@@ -5,3 +5,5 @@ pub mod binaries;
 #[cfg(feature = "server")]
 pub(crate) mod logs;
 pub mod metadata;
+#[cfg(feature = "server")]
+pub(crate) mod records;

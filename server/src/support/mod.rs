@@ -6,9 +6,13 @@ pub(crate) mod encoding;
 pub(crate) mod errors;
 #[cfg(feature = "server")]
 pub mod exit;
+#[cfg(feature = "server")]
+pub(crate) mod lock;
 pub(crate) mod named_file;
 pub mod rotated;
 #[cfg(feature = "server")]
 pub(crate) mod task_runner;
 #[cfg(feature = "server")]
 pub mod text;
+#[cfg(feature = "server")]
+pub(crate) mod time;

@@ -1,4 +1,4 @@
-//! Times as answers print them.
+//! Times as responses print them.
 
 use doyen_core::time::Stamp;
 use time::OffsetDateTime;

@@ -1,6 +1,10 @@
 //! A server's background tasks. Core decides; these carry out its steps.
 
+pub(crate) mod callbacks;
 pub(crate) mod log_cleanup;
 pub(crate) mod lost_drivers;
 pub(crate) mod recorder;
+mod supervisor;
 pub(crate) mod sweep;
+
+pub(crate) use supervisor::Supervisor;

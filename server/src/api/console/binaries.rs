@@ -1,15 +1,13 @@
 //! The binaries page, with forms to upload a binary and to submit a job.
 
-use super::contexts::{self, Listed};
+use super::contexts;
 use super::widgets::{self, card, table, text, time, url};
 use crate::api::App;
-use crate::api::access::Caller;
-use crate::api::reader::records;
-use crate::api::reply::Failure;
 use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::contexts::Listed;
+use crate::service::{Error, binaries};
 use doyen_core::records::context::ContextState;
-use doyen_core::records::job::BinaryRecord;
-use doyen_core::records::transaction::Query;
 use indicatif::HumanBytes;
 use maud::{Markup, html};
 
@@ -23,22 +21,21 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("Python file", "text/x-python", "py"),
 ];
 
-pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Failure> {
-    let folder = app.layout()?.binaries();
-    let query = Query::default().with_folder(folder.clone());
-    let snapshot = app.read_within(query, app.settings.short_timeout).await?;
+pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
+    let list = || binaries::list(&app.service, caller);
+    let binaries = app
+        .service
+        .patiently(app.settings.short_timeout, list)
+        .await?;
     let contexts = contexts::live(app, caller).await?;
-    let mut binaries: Vec<BinaryRecord> = records(&snapshot, &folder, "a binary");
-    binaries.sort_by(|a, b| a.name.cmp(&b.name));
-    let rows = binaries.iter().filter_map(|binary| {
-        let newest = binary.versions.first()?;
-        Some([
-            html! { strong { (binary.name) } },
+    let rows = binaries.iter().map(|(name, newest)| {
+        [
+            html! { strong { (name) } },
             text(&format!("{:?}", newest.binary_type)),
             text(&HumanBytes(newest.bytes).to_string()),
             time(newest.uploaded),
-            actions(&binary.name, caller),
-        ])
+            actions(name, caller),
+        ]
     });
     let columns = ["Name", "Type", "Size", "Uploaded", ""];
     let rows = table(columns, rows, "No binary has been uploaded.");

@@ -4,9 +4,11 @@ use super::contexts;
 use super::journal::{History, Move};
 use super::widgets::{badge, card, code, facts, table, text, time};
 use crate::api::App;
-use crate::api::access::Caller;
-use crate::api::cluster::is_shown_as;
 use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::Error;
+use crate::service::cluster::{self, is_shown_as};
+use crate::service::contexts::Listed;
 use doyen_core::gossip::Status;
 use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::output::{ClusterEvent, TakenBy};
@@ -15,11 +17,9 @@ use maud::{Markup, html};
 
 const EVENTS_SHOWN: usize = 20;
 
-pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
-    let (view, history) = (
-        app.gateway.view(),
-        app.services.console.journal.history(caller),
-    );
+pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
+    let view = cluster::view(&app.service, caller).await?;
+    let history = app.extras.console.journal.history(caller);
     // The page must also work without the store.
     let contexts = contexts::live(app, caller).await.unwrap_or_default();
     let moves = history.moves.iter().map(|moved| {
@@ -49,7 +49,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
         ("Gossip", text(gossip)),
         (
             "Split-brain strategy",
-            text(&app.services.strategy.to_string()),
+            text(&app.extras.strategy.to_string()),
         ),
         ("Cluster id", code(cluster)),
     ]);
@@ -57,7 +57,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
     let drivers = drivers(&view, &contexts, caller);
     let moves = table(["Seen at", "Epoch", "New holder", "Cause"], moves, none);
     let events = table(["Time", "Event"], events.take(EVENTS_SHOWN), none);
-    html! {
+    Ok(html! {
         h1 { "Cluster" }
         div id="cluster" data-live {
             (summary)
@@ -66,7 +66,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
             (card("Drivers", &drivers))
             (card("Recent events", &events))
         }
-    }
+    })
 }
 
 /// The configured servers that are not members.
@@ -75,7 +75,7 @@ pub(super) fn absent<'a>(app: &'a App, view: &ClusterView) -> Vec<&'a Address> {
         let mut members = view.members.iter();
         members.any(|member| member.role == Role::Server && member.identity.address == *seed)
     };
-    let seeds = app.services.console.seeds.iter();
+    let seeds = app.extras.seeds.iter();
     seeds.filter(|seed| !is_member(seed)).collect()
 }
 
@@ -111,13 +111,13 @@ fn servers(app: &App, view: &ClusterView) -> Markup {
     table(columns, members.chain(absent), "No member is known yet.")
 }
 
-fn drivers(view: &ClusterView, contexts: &[contexts::Listed], caller: &Caller) -> Markup {
+fn drivers(view: &ClusterView, contexts: &[Listed], caller: &Caller) -> Markup {
     let drivers = view.members.iter().filter_map(|member| {
         let name = member.context.as_deref()?;
         let mut candidates = contexts.iter();
         let found = candidates.find(|context| is_shown_as(&context.record.name, name));
         let context = match found {
-            Some(context) => context.link(),
+            Some(context) => contexts::link(context),
             None if caller.has(Permission::AllUsers) => text(name),
             None => return None,
         };

@@ -1,9 +1,8 @@
 //! What surrounds every page: the navigation, the style sheet, the script and the security headers.
 
 use super::Page;
-use super::widgets::body_of;
-use crate::api::access::rules;
-use crate::api::request::Asked;
+use crate::api::http::access::rules;
+use crate::api::http::request::ApiRequest;
 use crate::auth::Permission;
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -43,8 +42,13 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Replaces the body of `response` with a whole page.
-pub(super) fn page(page: Page, asked: &Asked, content: &Markup, response: Response) -> Response {
-    let mut response = response.map(|_| Body::from(document(page, asked, content).into_string()));
+pub(super) fn page(
+    page: Page,
+    request: &ApiRequest,
+    content: &Markup,
+    response: Response,
+) -> Response {
+    let mut response = response.map(|_| Body::from(document(page, request, content).into_string()));
     let headers = [
         (CONTENT_TYPE, "text/html; charset=UTF-8"),
         (CONTENT_SECURITY_POLICY, POLICY.as_str()),
@@ -60,7 +64,11 @@ pub(super) fn page(page: Page, asked: &Asked, content: &Markup, response: Respon
 }
 
 /// An error of the API as a page.
-pub(super) async fn failure(wanted: Page, asked: &Asked, mut response: Response) -> Response {
+pub(super) async fn failure(
+    wanted: Page,
+    request: &ApiRequest,
+    mut response: Response,
+) -> Response {
     let status = response.status();
     let text = message(&mut response).await;
     let permission = response.headers().get("doyen-required-permission");
@@ -77,30 +85,34 @@ pub(super) async fn failure(wanted: Page, asked: &Asked, mut response: Response)
             }
         }
     };
-    page(wanted, asked, &content, response)
+    page(wanted, request, &content, response)
 }
 
 /// Takes the text out of an error response.
-pub(super) async fn message(response: &mut Response) -> String {
-    let text = body_of(response).await;
+async fn message(response: &mut Response) -> String {
+    let body = axum::body::to_bytes(std::mem::take(response.body_mut()), usize::MAX).await;
+    let text = String::from_utf8_lossy(&body.unwrap_or_default()).into_owned();
     let json: Value = serde_json::from_str(&text).unwrap_or_default();
     json["result"].as_str().map_or(text, str::to_owned)
 }
 
-fn document(page: Page, asked: &Asked, content: &Markup) -> Markup {
+fn document(page: Page, request: &ApiRequest, content: &Markup) -> Markup {
     let current = match page {
         Page::Context => Page::Contexts,
         Page::Job => Page::Jobs,
         other => other,
     };
-    let caller = &asked.caller;
+    let caller = &request.caller;
     let is_offered = |section: Page| {
         let required = rules::permission(section.operation());
         section == Page::Overview || required.is_none_or(|required| caller.has(required))
     };
     let section = SECTIONS.iter().find(|(section, ..)| *section == current);
     let section_title = section.map_or("", |(_, title, _)| *title);
-    let title = asked.segments.get(1).map_or(section_title, String::as_str);
+    let title = request
+        .segments
+        .get(1)
+        .map_or(section_title, String::as_str);
     let events = caller.has(Permission::EventsRead).then_some("/events");
     html! {
         (DOCTYPE)

@@ -1,22 +1,26 @@
 //! The page of one job: state, progress, result, configuration and log.
 
-use super::jobs::{context_link, kill, progress};
+use super::jobs::{context_link, kill};
 use super::widgets::{self, badge, card, code, facts, text, time, url};
-use crate::api::access::Caller;
-use crate::api::job_config::{Nested, shown_to};
-use crate::api::reply::Failure;
-use crate::api::{App, jobs};
+use crate::api::App;
+use crate::api::rest::jobs::indented;
 use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::{Error, jobs};
+use crate::storage::records::error_of;
 use doyen_core::records::job::Payload;
 use maud::{Markup, html};
 use serde_json::Value;
 
-pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup, Failure> {
-    let found = app.patiently(app.settings.short_timeout, || jobs::find(app, id));
-    let job = found.await?.ok_or_else(|| jobs::no_such_job(id))?;
+pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup, Error> {
+    let record = || jobs::record(&app.service, caller, id);
+    let job = app
+        .service
+        .patiently(app.settings.short_timeout, record)
+        .await?;
     let is_live = !job.state.is_final();
-    let live_context = is_live.then(|| job.context.clone());
-    let progress = progress(app, live_context.as_slice()).await?;
+    let progress = jobs::progress(&app.service, std::slice::from_ref(&job)).await?;
+    let progress = progress.get(&job.id);
     let end = job.ended.or_else(|| is_live.then(widgets::now));
     let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));
     let binaries: Vec<&str> = job
@@ -30,8 +34,14 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         ("Started", time(job.started)),
         ("Ended", job.ended.map(time).unwrap_or_default()),
         ("Duration", text(&duration.unwrap_or_default())),
-        ("Stages", widgets::progress(progress.get(id), "stages")),
-        ("Tasks", widgets::progress(progress.get(id), "tasks")),
+        (
+            "Stages",
+            widgets::progress(progress.map(|progress| progress.stages), "stages"),
+        ),
+        (
+            "Tasks",
+            widgets::progress(progress.map(|progress| progress.tasks), "tasks"),
+        ),
         (
             "Attempt",
             html! { @if let Some(attempt) = job.attempt() { (attempt) } },
@@ -39,12 +49,6 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         ("Class path", text(&binaries.join(", "))),
         ("Id", code(id)),
     ]);
-    let config = match &job.config {
-        Payload::Inline(text) if !job.sync => {
-            Payload::Inline(shown_to(caller, &job, text.clone())?)
-        }
-        other => other.clone(),
-    };
     let path = url("/jobs/", id);
     Ok(html! {
         div id="job" data-live {
@@ -56,12 +60,12 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
             (summary)
         }
         div id="outcome" data-live {
-            @if let Some(error) = jobs::error_of(&job) { (widgets::error("Error", &error)) }
+            @if let Some(error) = error_of(&job) { (widgets::error("Error", &error)) }
             @if let Some(result) = &job.result { (card("Result", &json(result, &path))) }
         }
         @if caller.has(Permission::JobsLog) { (widgets::log(&path, id)) }
         // As in the API, the configuration of a synchronous job is not shown.
-        @if !job.sync { (card("Configuration", &json(&config, &format!("{path}/config")))) }
+        @if !job.sync { (card("Configuration", &json(&job.config, &format!("{path}/config")))) }
     })
 }
 
@@ -70,9 +74,7 @@ fn json(payload: &Payload, path: &str) -> Markup {
     let Payload::Inline(raw) = payload else {
         return html! { p class="empty" { "Too large to show here. " a href=(path) { "Open as JSON" } } };
     };
-    // Parsing a `Value` limits the depth, which `Nested` does not.
-    let pretty = serde_json::from_str::<Value>(raw)
-        .and_then(|_| serde_json::from_str(raw))
-        .and_then(|value| serde_json::to_string_pretty(&Nested(value)));
+    // Parsing a `Value` limits the depth, which `indented` does not.
+    let pretty = serde_json::from_str::<Value>(raw).and_then(|_| indented(raw));
     html! { pre tabindex="0" { (pretty.as_deref().unwrap_or(raw.as_str())) } }
 }

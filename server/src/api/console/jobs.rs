@@ -1,43 +1,27 @@
 //! The list of jobs, with the filters and the cursor of `GET /jobs`.
 
 use super::widgets::{self, badge, card, table, text, url};
-use crate::api::access::Caller;
-use crate::api::reply::Failure;
-use crate::api::request::{Asked, Params};
-use crate::api::{App, job_list};
+use crate::api::App;
+use crate::api::http::reply::Failure;
+use crate::api::http::request::{ApiRequest, Params};
+use crate::api::rest::jobs::list::parse;
 use crate::auth::Permission;
-use crate::storage::logs::status::{ProgressRecord, progress_key};
-use axum::http::HeaderMap;
-use doyen_core::identity::ContextId;
-use doyen_core::records::transaction::Query;
+use crate::auth::caller::Caller;
+use crate::service::jobs::list::JobQuery;
+use crate::service::{Error, jobs};
+use crate::storage::logs::status::Progress;
+use crate::support::time::{duration, instant};
+use doyen_core::records::job::JobRecord;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 const JOBS_PER_PAGE: usize = 25;
 const RECENT_JOBS: usize = 6;
 const FILTERS: [&str; 5] = ["status", "context", "user", "since", "until"];
 const STATUSES: [&str; 5] = ["RUNNING", "QUEUED", "FINISHED", "ERROR", "KILLED"];
 
-/// What a row needs of the API's report.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Report {
-    job_id: String,
-    start_time: String,
-    class_path: String,
-    context: String,
-    context_id: ContextId,
-    duration: String,
-    status: String,
-}
-
-pub(super) async fn page(app: &App, asked: &Asked) -> Result<Markup, Failure> {
+pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
     // A form also sends its empty fields, which the API would take for filters.
-    let given = |name: &str| asked.query.get(name).filter(|value| !value.is_empty());
+    let given = |name: &str| request.query.get(name).filter(|value| !value.is_empty());
     let mut filters = String::new();
     for name in FILTERS {
         filters.extend(given(name).map(|value| url(&format!("{name}="), value) + "&"));
@@ -47,8 +31,12 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Markup, Failure> {
         "limit={JOBS_PER_PAGE}&{filters}{}",
         cursor.as_deref().unwrap_or_default()
     );
-    let listed = app.patiently(app.settings.short_timeout, || list(app, asked, &query));
-    let (rows, next) = listed.await?;
+    let query = parse(&Params::parse(&query))?;
+    let list = || list(app, &request.caller, &query);
+    let (rows, next) = app
+        .service
+        .patiently(app.settings.short_timeout, list)
+        .await?;
     let status = given("status").unwrap_or_default();
     let first_page = format!("/console/jobs?{filters}");
     Ok(html! {
@@ -81,97 +69,72 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Markup, Failure> {
 }
 
 /// A card with the last jobs that match a query, if the caller may read jobs.
-pub(super) async fn recent(app: &App, asked: &Asked, filter: &str) -> Result<Markup, Failure> {
-    if !asked.caller.has(Permission::JobsRead) {
+pub(super) async fn recent(
+    app: &App,
+    caller: &Caller,
+    mut query: JobQuery,
+) -> Result<Markup, Error> {
+    if !caller.has(Permission::JobsRead) {
         return Ok(html! {});
     }
-    let (rows, next) = list(app, asked, &format!("limit={RECENT_JOBS}&{filter}")).await?;
+    query.limit = RECENT_JOBS;
+    let (rows, next) = list(app, caller, &query).await?;
+    let context = query
+        .criteria
+        .context
+        .map(|context| url("context=", &context));
+    let since = query.since.map(|since| url("&since=", &instant(since)));
+    let all: String = context.into_iter().chain(since).collect();
     let content = html! {
         (rows)
-        @if next.is_some() { p class="more" { a href={ "/console/jobs?" (filter) } { "All jobs" } } }
+        @if next.is_some() { p class="more" { a href={ "/console/jobs?" (all) } { "All jobs" } } }
     };
     Ok(card("Recent jobs", &content))
 }
 
-/// The table for `GET /jobs?query`, and the cursor of the next page.
-async fn list(app: &App, asked: &Asked, query: &str) -> Result<(Markup, Option<String>), Failure> {
-    let request = Asked {
-        method: asked.method.clone(),
-        uri: asked.uri.clone(),
-        segments: Vec::new(),
-        query: Params::parse(query),
-        headers: HeaderMap::new(),
-        caller: asked.caller.clone(),
-    };
-    let mut response = job_list::list(app, &request).await?;
-    let body = widgets::body_of(&mut response).await;
-    let next = response.headers().get("doyen-next-cursor");
-    let next = next.and_then(|next| next.to_str().ok()).map(str::to_owned);
-    let jobs: Vec<Report> = serde_json::from_str(&body)
-        .map_err(|error| Failure::StoreAway(format!("the list of jobs is unreadable: {error}")))?;
-    let mut contexts = Vec::new();
-    for job in jobs.iter().filter(|job| job.status == "RUNNING") {
-        contexts.push(job.context_id.clone());
-    }
-    let progress = progress(app, &contexts).await?;
-    let rows = jobs.iter().map(|job| row(job, &progress, &asked.caller));
+/// The table of one page, and the cursor of the next.
+async fn list(
+    app: &App,
+    caller: &Caller,
+    query: &JobQuery,
+) -> Result<(Markup, Option<String>), Error> {
+    let page = jobs::list::list(&app.service, caller, query).await?;
+    let progress = jobs::progress(&app.service, &page.jobs).await?;
+    let rows = page
+        .jobs
+        .iter()
+        .map(|job| row(job, progress.get(&job.id), caller));
     let columns = ["Job", "Status", "Context", "Started", "Duration", ""];
-    Ok((table(columns, rows, "No jobs."), next))
+    Ok((table(columns, rows, "No jobs."), page.next))
 }
 
-fn row(job: &Report, progress: &BTreeMap<String, Value>, caller: &Caller) -> [Markup; 6] {
-    let is_live = matches!(job.status.as_str(), "RUNNING" | "QUEUED");
+fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup; 6] {
+    let (id, is_live) = (
+        job.id.as_str(),
+        matches!(job.status(), "RUNNING" | "QUEUED"),
+    );
     let duration = match is_live {
         true => html! {
-            div { (elapsed(&job.start_time).unwrap_or_default()) }
-            (widgets::progress(progress.get(&job.job_id), "tasks"))
+            div { (widgets::duration(widgets::now().0.saturating_sub(job.started.0))) }
+            (widgets::progress(progress.map(|progress| progress.tasks), "tasks"))
         },
-        false => text(&job.duration.replace("secs", "s")),
+        false => text(&duration(job.started, job.ended).replace("secs", "s")),
     };
     [
         html! {
-            a class="job" href=(url("/console/jobs/", &job.job_id)) {
-                span { (job.class_path) } small { (job.job_id) }
-            }
+            a class="job" href=(url("/console/jobs/", id)) { span { (job.main_class) } small { (id) } }
         },
-        badge(&job.status),
-        context_link(&job.context, caller),
-        widgets::iso_time(&job.start_time),
+        badge(job.status()),
+        context_link(&job.context_name, caller),
+        widgets::time(job.started),
         duration,
-        html! { @if is_live { div class="actions" { (kill(&job.job_id, caller)) } } },
+        html! { @if is_live { div class="actions" { (kill(id, caller)) } } },
     ]
-}
-
-fn elapsed(start: &str) -> Option<String> {
-    let elapsed = OffsetDateTime::now_utc() - OffsetDateTime::parse(start, &Rfc3339).ok()?;
-    let millis = u64::try_from(elapsed.whole_milliseconds()).ok()?;
-    Some(widgets::duration(millis))
-}
-
-/// The progress of the running jobs of these contexts, by job id.
-pub(super) async fn progress(
-    app: &App,
-    contexts: &[ContextId],
-) -> Result<BTreeMap<String, Value>, Failure> {
-    let mut progress = BTreeMap::new();
-    if contexts.is_empty() {
-        return Ok(progress);
-    }
-    let layout = app.layout()?;
-    let query = Query::keys(contexts.iter().map(|id| progress_key(&layout, id)));
-    let snapshot = app.read(query).await?;
-    for stored in snapshot.records.values() {
-        if let Ok(record) = stored.value.read::<ProgressRecord>() {
-            let jobs = record.jobs.iter();
-            progress.extend(jobs.map(|(id, counts)| (id.to_string(), json!(counts))));
-        }
-    }
-    Ok(progress)
 }
 
 pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {
     match name {
-        "" | "<<ad-hoc>>" => text("ad hoc"),
+        "" => text("ad hoc"),
         _ if !caller.has(Permission::ContextsRead) => text(name),
         _ => html! { a href=(url("/console/contexts/", name)) { (name) } },
     }

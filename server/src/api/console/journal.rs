@@ -1,8 +1,8 @@
 //! The latest cluster events that this server has seen, in memory.
 
 use super::widgets::now;
-use crate::api::access::Caller;
 use crate::auth::Permission;
+use crate::auth::caller::Caller;
 use doyen_core::identity::Identity;
 use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_core::records::singleton::Epoch;

@@ -17,13 +17,12 @@ mod widgets;
 pub(crate) use journal::Journal;
 
 use super::App;
-use super::access::{Connection, owners};
-use super::operation::Operation;
-use super::reply::{self, Failure};
-use super::request::Asked;
+use super::http::access::Connection;
+use super::http::operation::Operation;
+use super::http::reply::Failure;
+use super::http::request::ApiRequest;
 use axum::http::Method;
 use axum::response::Response;
-use doyen_core::identity::Address;
 use maud::Markup;
 use std::sync::Arc;
 
@@ -31,8 +30,6 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct Console {
     pub(crate) journal: Arc<Journal>,
-    /// The servers that should be members.
-    pub(crate) seeds: Vec<Address>,
     /// How many jobs run at once in one context.
     pub(crate) slots: u32,
 }
@@ -50,8 +47,8 @@ pub(super) enum Page {
 
 impl Page {
     /// The page that a request asks for.
-    pub(super) fn of(asked: &Asked) -> Option<Self> {
-        let segments: Vec<&str> = asked.segments.iter().map(String::as_str).collect();
+    pub(super) fn of(request: &ApiRequest) -> Option<Self> {
+        let segments: Vec<&str> = request.segments.iter().map(String::as_str).collect();
         let page = match segments.as_slice() {
             [] | ["console"] => Self::Overview,
             ["console", "cluster"] => Self::Cluster,
@@ -62,7 +59,7 @@ impl Page {
             ["console", "binaries"] => Self::Binaries,
             _ => return None,
         };
-        (asked.method == Method::GET).then_some(page)
+        (request.method == Method::GET).then_some(page)
     }
 
     const fn operation(self) -> Operation {
@@ -81,42 +78,39 @@ impl Page {
 pub(super) async fn get(
     app: &App,
     page: Page,
-    asked: &mut Asked,
+    request: &mut ApiRequest,
     connection: &Connection,
 ) -> Response {
     // Without `console`, the path is that of the API.
-    if !asked.segments.is_empty() {
-        asked.segments.remove(0);
+    if !request.segments.is_empty() {
+        request.segments.remove(0);
     }
-    let access = &app.services.access;
-    let admitted = access.admit(page.operation(), asked, connection).await;
+    let access = &app.extras.access;
+    let admitted = access.admit(page.operation(), request, connection).await;
     // Every user who is logged in gets the overview, with the parts that they may read.
-    let is_open = page == Page::Overview && asked.caller.name().is_some();
+    let is_open = page == Page::Overview && request.caller.name().is_some();
     let content = match admitted {
         Err(refusal) if !is_open => Err(refusal),
-        _ => content(app, page, asked).await,
+        _ => content(app, page, request).await,
     };
-    let failure = match content {
-        Ok(content) => return frame::page(page, asked, &content, Response::default()),
-        Err(Failure::Answer(response)) => *response,
-        Err(Failure::StoreAway(reason)) => reply::store_away(&reason),
-    };
-    frame::failure(page, asked, failure).await
+    match content {
+        Ok(content) => frame::page(page, request, &content, Response::default()),
+        Err(failure) => frame::failure(page, request, failure.into_response()).await,
+    }
 }
 
-async fn content(app: &App, page: Page, asked: &Asked) -> Result<Markup, Failure> {
+async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, Failure> {
     if page.operation().needs_cluster() {
-        app.wait_until_joined(false).await;
+        app.service.wait_until_joined(false).await;
     }
-    // No response is cached under the empty name, so a page never gets stale JSON.
-    let named = owners::named_object(app, page.operation(), asked, "").await?;
-    match page {
-        Page::Overview => Ok(overview::page(app, asked).await),
-        Page::Cluster => Ok(cluster::page(app, &asked.caller).await),
-        Page::Contexts => contexts::list_page(app, &asked.caller).await,
-        Page::Context => contexts::page(app, asked, &named).await,
-        Page::Jobs => jobs::page(app, asked).await,
-        Page::Job => job::page(app, &asked.caller, named.name()).await,
-        Page::Binaries => binaries::page(app, &asked.caller).await,
-    }
+    let (caller, name) = (&request.caller, request.segment(1));
+    Ok(match page {
+        Page::Overview => overview::page(app, caller).await,
+        Page::Cluster => cluster::page(app, caller).await?,
+        Page::Contexts => contexts::list_page(app, caller).await?,
+        Page::Context => contexts::page(app, caller, name).await?,
+        Page::Jobs => jobs::page(app, request).await?,
+        Page::Job => job::page(app, caller, name).await?,
+        Page::Binaries => binaries::page(app, caller).await?,
+    })
 }

@@ -1,19 +1,19 @@
 //! The overview: what is wrong, since when, and what to do about it.
 
-use super::contexts::{self, Listed};
 use super::widgets::{self, time};
-use super::{cluster, frame, jobs};
-use crate::api::access::Caller;
-use crate::api::reply::Failure;
-use crate::api::request::Asked;
-use crate::api::{App, job_list};
+use super::{cluster, contexts, jobs};
+use crate::api::App;
 use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::Error;
+use crate::service::cluster::health;
+use crate::service::contexts::{Listed, ended};
+use crate::service::jobs::list::{JobQuery, Load, own_load};
 use doyen_core::identity::Role;
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::context::ContextState;
 use doyen_core::time::Stamp;
 use doyen_core::view::ClusterView;
-use doyen_runtime::store::Reach;
 use maud::{Markup, html};
 
 /// The death of a context, or a warning about a peer, is a problem for so long.
@@ -49,19 +49,17 @@ impl Problem {
 struct Work {
     live: Vec<Listed>,
     ended: Vec<Listed>,
-    running: usize,
-    queued: usize,
+    load: Load,
     recent: Markup,
 }
 
 /// It is shown also while the store is unavailable.
-pub(super) async fn page(app: &App, asked: &Asked) -> Markup {
-    let work = match work(app, asked).await {
-        Ok(work) => Ok(work),
-        Err(Failure::StoreAway(reason)) => Err(reason),
-        Err(Failure::Answer(mut response)) => Err(frame::message(&mut response).await),
-    };
-    let (view, caller) = (app.gateway.view(), &asked.caller);
+pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
+    let work = work(app, caller).await.map_err(|error| match error {
+        Error::StoreUnavailable(reason) => reason,
+        other => other.to_string(),
+    });
+    let view = app.service.own_view();
     let mut problems = of_server(app, &view, work.as_ref().err());
     let sees_cluster = caller.has(Permission::ClusterRead);
     if sees_cluster {
@@ -93,8 +91,8 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Markup {
                         (tile("Active contexts", &work.live.len().to_string(), "contexts"))
                     }
                     @if caller.has(Permission::JobsRead) {
-                        (tile("Running jobs", &work.running.to_string(), "jobs?status=RUNNING"))
-                        (tile("Queued jobs", &work.queued.to_string(), "jobs?status=QUEUED"))
+                        (tile("Running jobs", &work.load.running.to_string(), "jobs?status=RUNNING"))
+                        (tile("Queued jobs", &work.load.queued.to_string(), "jobs?status=QUEUED"))
                     }
                 }
             }
@@ -107,27 +105,26 @@ fn tile(label: &str, value: &str, page: &str) -> Markup {
     html! { a class="card tile" href={ "/console/" (page) } { span { (label) } strong { (value) } } }
 }
 
-async fn work(app: &App, asked: &Asked) -> Result<Work, Failure> {
-    let caller = &asked.caller;
+/// The parts that the caller may not read are empty.
+async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
     let mut work = Work {
         live: contexts::live(app, caller).await?,
-        ended: contexts::ended(app, caller).await?.contexts,
-        running: 0,
-        queued: 0,
-        recent: jobs::recent(app, asked, "").await?,
+        ended: Vec::new(),
+        load: Load::default(),
+        recent: jobs::recent(app, caller, JobQuery::default()).await?,
     };
-    for job in job_list::live(app).await? {
-        if caller.may_access(&job.user) {
-            work.running += usize::from(job.status() == "RUNNING");
-            work.queued += usize::from(job.status() == "QUEUED");
-        }
+    if caller.has(Permission::ContextsRead) {
+        work.ended = ended::list(&app.service, caller).await?.contexts;
+    }
+    if caller.has(Permission::JobsRead) {
+        work.load = own_load(&app.service, caller).await?;
     }
     Ok(work)
 }
 
 /// What `/readyz` tells everybody.
 fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<Problem> {
-    let mut problems = Vec::new();
+    let (mut problems, health) = (Vec::new(), health(&app.service));
     if !view.ready {
         let why = view.not_ready.as_deref().unwrap_or("it is not a member");
         let remedy = "Use another server, and check this one's cluster port, store and log.";
@@ -135,7 +132,7 @@ fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<
         problems.push(Problem::bad(&what, None, remedy));
     }
     if let Some(error) = read_error {
-        let why = app.metadata.trouble().unwrap_or_else(|| error.clone());
+        let why = health.store.unwrap_or_else(|| error.clone());
         let last_success = |age: u64| Stamp(widgets::now().0.saturating_sub(age));
         let remedy = "Check the store and the network to it. Running jobs continue.";
         let what = format!("The store cannot be read: {why}");
@@ -145,7 +142,7 @@ fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<
             remedy,
         ));
     }
-    if let Reach::Lost(why) | Reach::NotYet(why) = app.binaries.reach() {
+    if let Some(why) = health.binaries {
         let remedy = "Check the binary store. Uploads and new jobs may fail until it is back.";
         let what = format!("The binary store is unavailable: {why}");
         problems.push(Problem::bad(&what, None, remedy));
@@ -158,7 +155,7 @@ fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<
 }
 
 fn of_members(app: &App, view: &ClusterView, caller: &Caller) -> Vec<Problem> {
-    let history = app.services.console.journal.history(caller);
+    let history = app.extras.console.journal.history(caller);
     let mut problems = Vec::new();
     let servers = view.members.iter().filter(|m| m.role == Role::Server);
     for server in servers.filter(|server| !server.reachable) {
@@ -203,7 +200,8 @@ fn of_contexts(work: &Work) -> Vec<Problem> {
     for context in &work.live {
         if context.record.state == ContextState::Restarting {
             let cause = context.record.restarts().cause;
-            let what = html! { "The context " (context.link()) " is restarting: " (cause) };
+            let what =
+                html! { "The context " (contexts::link(context)) " is restarting: " (cause) };
             problems.push(Problem::warning(
                 what,
                 None,
@@ -217,7 +215,7 @@ fn of_contexts(work: &Work) -> Vec<Problem> {
         let has_died = record.state != ContextState::Finished;
         if has_died && !is_replaced && record.ended.is_some_and(is_recent) {
             let cause = contexts::cause_of_end(record);
-            let what = html! { "The context " (context.link()) " died: " (cause) };
+            let what = html! { "The context " (contexts::link(context)) " died: " (cause) };
             let remedy = "Read its log, then create it again or give it a restart policy.";
             problems.push(Problem::warning(what, record.ended, remedy));
         }

@@ -1,29 +1,17 @@
 //! Pieces that several pages use. Maud escapes every value that is spliced into them.
 
-use crate::api::format::instant;
-use axum::response::Response;
+use crate::storage::logs::status::Counts;
+use crate::support::time::instant;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-/// The console embeds only responses of a bounded size; this is a safety net.
-const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// `prefix` and a name, as one segment of a path or one value of a query.
 pub(super) fn url(prefix: &str, name: &str) -> String {
     format!("{prefix}{}", utf8_percent_encode(name, RESERVED))
-}
-
-/// Takes the body out of a response of the API.
-pub(super) async fn body_of(response: &mut Response) -> String {
-    let body = std::mem::take(response.body_mut());
-    match axum::body::to_bytes(body, BODY_BYTES_MAX).await {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) => format!("the response cannot be shown: {error}"),
-    }
 }
 
 pub(super) fn now() -> Stamp {
@@ -32,11 +20,7 @@ pub(super) fn now() -> Stamp {
 }
 
 pub(super) fn time(stamp: Stamp) -> Markup {
-    iso_time(&instant(stamp))
-}
-
-/// A time of the API, to the second.
-pub(super) fn iso_time(iso: &str) -> Markup {
+    let iso = &instant(stamp);
     let shown = iso.get(..19).unwrap_or(iso).replace('T', " ");
     html! { time datetime=(iso) title=(iso) { (shown) } }
 }
@@ -119,13 +103,17 @@ pub(super) fn meter(value: u64, max: u64, label: &str) -> Markup {
 }
 
 /// The `progress` of a job's report: `unit` is `tasks` or `stages`.
-pub(super) fn progress(progress: Option<&Value>, unit: &str) -> Markup {
-    let Some(progress) = progress else {
+pub(super) fn progress(counts: Option<Counts>, unit: &str) -> Markup {
+    let Some(Counts {
+        completed,
+        total,
+        failed,
+        ..
+    }) = counts
+    else {
         return html! {};
     };
-    let count = |name: &str| progress[unit][name].as_u64().unwrap_or(0);
-    let (completed, total) = (count("completed"), count("total"));
-    let label = match count("failed") {
+    let label = match failed {
         0 => format!("{completed} of {total} {unit}"),
         failed => format!("{completed} of {total} {unit}, {failed} failed"),
     };

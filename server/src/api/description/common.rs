@@ -1,13 +1,13 @@
 //! What several operations share: logins, general errors and recurring parameters.
 
-use super::description::{Description, JSON, TEXT, boolean, string};
-use crate::api::access::rules::permission;
-use crate::api::operation::Operation;
-use crate::api::upload::NAME_BYTES_MAX;
+use super::{Description, JSON, TEXT, boolean, string};
+use crate::api::http::access::rules::permission;
+use crate::api::http::operation::Operation;
+use crate::service::NAME_BYTES_MAX;
 use axum::http::Method;
 use serde_json::{Value, json};
 
-pub(super) fn security_schemes() -> Value {
+pub(crate) fn security_schemes() -> Value {
     json!({
         "bearer": {
             "type": "http", "scheme": "bearer",
@@ -22,12 +22,12 @@ pub(super) fn security_schemes() -> Value {
 }
 
 /// Any one of the schemes, or none at a server without authentication.
-pub(super) fn security() -> Value {
+pub(crate) fn security() -> Value {
     json!([{"bearer": []}, {"basic": []}, {"certificate": []}, {}])
 }
 
 /// Adds the id, and the responses that do not come from the operation's own handler.
-pub(super) fn complete(own: Description, operation: Operation, method: &Method) -> Description {
+pub(crate) fn complete(own: Description, operation: Operation, method: &Method) -> Description {
     let mut id = format!("{operation:?}");
     id[..1].make_ascii_lowercase();
     let seconds = json!({"type": "integer", "minimum": 0});
@@ -64,12 +64,12 @@ pub(super) fn complete(own: Description, operation: Operation, method: &Method) 
 }
 
 /// A name or id in a path. The limit is in bytes, so it is lower for text that is not ASCII.
-pub(super) fn name() -> Value {
+pub(crate) fn name() -> Value {
     json!({"type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX})
 }
 
 impl Description {
-    pub(super) fn idempotency_key(self) -> Self {
+    pub(crate) fn idempotency_key(self) -> Self {
         self.parameter(json!({
             "name": "Idempotency-Key", "in": "header",
             "schema": {"type": "string", "pattern": "^[ -~]+$", "minLength": 1, "maxLength": 255},
@@ -79,13 +79,13 @@ impl Description {
     }
 
     /// An optional body of JSON or HOCON.
-    pub(super) fn configuration(self, object: Value, text: &str) -> Self {
+    pub(crate) fn configuration(self, object: Value, text: &str) -> Self {
         let hocon = json!({"type": "string", "description": "HOCON"});
         self.body(&[(JSON, object), (TEXT, hocon)], false, text)
     }
 
     /// The parameters of spark-jobserver's two resets.
-    pub(super) fn reset(self) -> Self {
+    pub(crate) fn reset(self) -> Self {
         self.parameter(json!({
             "name": "reset", "in": "query", "required": true,
             "schema": {"type": "string", "enum": ["reboot"]},
@@ -96,7 +96,7 @@ impl Description {
     }
 
     /// The parameters and the response of a log.
-    pub(super) fn log(self) -> Self {
+    pub(crate) fn log(self) -> Self {
         let offset = json!({"type": "integer", "format": "int64"});
         let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
         let state = json!({"type": "string", "enum": ["open", "complete", "truncated"]});

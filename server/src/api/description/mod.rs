@@ -1,5 +1,7 @@
 //! A builder for the description of one operation.
 
+pub(super) mod common;
+
 use serde_json::{Map, Value, json};
 
 pub(super) const JSON: &str = "application/json";

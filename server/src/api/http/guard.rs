@@ -1,8 +1,8 @@
 //! Checks of the `Host` and `Origin` headers.
 
-use super::App;
 use super::reply;
 use super::server::Peer;
+use crate::api::App;
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,

@@ -1,42 +1,161 @@
-//! The shapes of answers.
+//! The forms of responses, and the response to each error of the service.
 
+use crate::auth::Permission;
+use crate::service::Error;
 use axum::body::{Body, Bytes};
-use axum::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
+use axum::http::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
+    X_CONTENT_TYPE_OPTIONS,
+};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use doyen_core::records::job::JobError;
 use serde::Serialize;
+use std::borrow::Cow;
+use utoipa::ToSchema;
 
-/// Why a handler has no ordinary answer.
+/// The class of the exception for a URI that cannot be loaded.
+pub(crate) const MALFORMED_URL: &str = "java.net.MalformedURLException";
+
+/// Why a handler has no ordinary response.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// It has this answer instead.
-    Answer(Box<Response>),
-    /// The store did not answer; says why, for logs.
-    StoreAway(String),
+    /// The door itself refuses the request, with this response.
+    Response(Box<Response>),
+    Service(Error),
 }
 
-/// What a handler gives.
+/// What a handler returns.
 pub(crate) type Outcome = Result<Response, Failure>;
 
 impl From<Response> for Failure {
     fn from(response: Response) -> Self {
-        Self::Answer(Box::new(response))
+        Self::Response(Box::new(response))
     }
 }
 
-/// The body of a JSON answer, kept beside the response so that it may be remembered.
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Service(error)
+    }
+}
+
+impl Failure {
+    pub(crate) fn into_response(self) -> Response {
+        match self {
+            Self::Response(response) => *response,
+            Self::Service(error) => of_error(error),
+        }
+    }
+}
+
+/// The statuses, labels and classes are spark-jobserver's.
+pub(crate) fn of_error(failure: Error) -> Response {
+    let (bad, internal) = (StatusCode::BAD_REQUEST, StatusCode::INTERNAL_SERVER_ERROR);
+    let text = failure.to_string();
+    let thrown = |label, class| exception(internal, label, JobError::new(class, &*text));
+    match failure {
+        Error::Forbidden(permission) => forbidden(permission),
+        Error::NotFound(_) => error(StatusCode::NOT_FOUND, &text),
+        Error::NotTheOwner(_) => Refusal::of_other_user(error(StatusCode::NOT_FOUND, &text)),
+        Error::Invalid(_) => error(bad, &text),
+        Error::KeyMismatch => error(StatusCode::UNPROCESSABLE_ENTITY, &text),
+        Error::InUse(_) => error(StatusCode::FORBIDDEN, &text),
+        Error::Full(_) => error(StatusCode::INSUFFICIENT_STORAGE, &text),
+        Error::CallbackScheme => thrown("ERROR", "java.lang.IllegalArgumentException"),
+        Error::ContextStopping => error(StatusCode::CONFLICT, &text),
+        Error::NoSlots(_) => unavailable("NO SLOTS AVAILABLE", &text, 1),
+        Error::ValidationFailed(cause) => exception(bad, "VALIDATION FAILED", cause),
+        Error::LoadingFailed(cause) if cause.error_class == MALFORMED_URL => {
+            exception(bad, "JOB LOADING FAILED: Malformed URL", cause)
+        }
+        Error::LoadingFailed(cause) => exception(bad, "JOB LOADING FAILED", cause),
+        Error::ContextFailed(cause) => exception(internal, "ERROR", cause),
+        Error::TimedOut(_) => thrown("ERROR", "akka.pattern.AskTimeoutException"),
+        Error::Unavailable { retry_after, .. } => unavailable("ERROR", &text, retry_after),
+        Error::StoreUnavailable(_) => unavailable("ERROR", &text, 1),
+        Error::UploadFailed(_) => thrown("Storage Failure", "java.io.IOException"),
+        Error::Internal(_) => error(internal, &text),
+    }
+}
+
+/// The body of a JSON response, kept beside it so that it may be cached.
 #[derive(Clone, Debug)]
 pub(crate) struct Remembered(pub(crate) Bytes);
 
-#[derive(Serialize)]
-struct Envelope<'a, T> {
-    status: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    result: Option<T>,
+/// Marks a response as a refusal for the audit log, with a reason that the caller is not told.
+#[derive(Clone)]
+pub(crate) struct Refusal(pub(crate) Cow<'static, str>);
+
+impl Refusal {
+    pub(crate) fn mark(mut response: Response, reason: impl Into<Cow<'static, str>>) -> Response {
+        response.extensions_mut().insert(Self(reason.into()));
+        response
+    }
+
+    pub(crate) fn of_other_user(response: Response) -> Response {
+        Self::mark(response, "the object belongs to another user")
+    }
 }
 
-/// An answer of these bytes of JSON.
+/// The request was carried out.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Success<'a> {
+    #[schema(pattern = "^SUCCESS$")]
+    status: &'static str,
+    /// What was done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    result: Option<&'a str>,
+    /// Parts of the request that had no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    warnings: Option<Vec<String>>,
+}
+
+/// The request was refused or has failed.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ErrorResponse {
+    /// `ERROR`, or a more specific label such as `VALIDATION FAILED` or `NO SLOTS AVAILABLE`.
+    status: &'static str,
+    result: ErrorReason,
+}
+
+/// A message, or an exception.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum ErrorReason {
+    Message(String),
+    Exception(Exception),
+}
+
+/// An exception of a job, a driver or the server.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Exception {
+    message: String,
+    error_class: String,
+    /// The stack trace, or the end of an executable's output.
+    stack: String,
+}
+
+impl From<JobError> for Exception {
+    fn from(
+        JobError {
+            message,
+            error_class,
+            stack,
+        }: JobError,
+    ) -> Self {
+        Self {
+            message,
+            error_class,
+            stack,
+        }
+    }
+}
+
+/// A response of these bytes of JSON.
 pub(crate) fn json_bytes(status: StatusCode, bytes: Bytes) -> Response {
     let mut response = Response::new(Body::from(bytes.clone()));
     *response.status_mut() = status;
@@ -46,7 +165,7 @@ pub(crate) fn json_bytes(status: StatusCode, bytes: Bytes) -> Response {
     response
 }
 
-/// A JSON answer, compact.
+/// A JSON response, compact.
 pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
     match serde_json::to_vec(value) {
         Ok(bytes) => json_bytes(status, Bytes::from(bytes)),
@@ -62,66 +181,71 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
 
 /// `{"status":"SUCCESS"}`, with a message if there is one.
 pub(crate) fn success(status: StatusCode, result: Option<&str>) -> Response {
-    let envelope = Envelope {
+    success_with(status, result, Vec::new())
+}
+
+pub(crate) fn success_with(
+    status: StatusCode,
+    result: Option<&str>,
+    warnings: Vec<String>,
+) -> Response {
+    let body = Success {
         status: "SUCCESS",
         result,
+        warnings: Some(warnings).filter(|warnings| !warnings.is_empty()),
     };
-    json(status, &envelope)
+    json(status, &body)
 }
 
-/// `{"status":"<label>"}`.
-pub(crate) fn status_only(label: &str) -> Response {
-    let envelope = Envelope::<()> {
-        status: label,
-        result: None,
-    };
-    json(StatusCode::OK, &envelope)
+fn labelled(code: StatusCode, status: &'static str, result: ErrorReason) -> Response {
+    json(code, &ErrorResponse { status, result })
 }
 
-/// The plain error shape under a label.
-pub(crate) fn labelled(status: StatusCode, label: &str, result: &str) -> Response {
-    let envelope = Envelope {
-        status: label,
-        result: Some(result),
-    };
-    json(status, &envelope)
+/// An error with a message.
+pub(crate) fn error(status: StatusCode, message: &str) -> Response {
+    labelled(status, "ERROR", ErrorReason::Message(message.to_owned()))
 }
 
-/// The plain error shape.
-pub(crate) fn error(status: StatusCode, result: &str) -> Response {
-    labelled(status, "ERROR", result)
-}
-
-/// The error shape that carries an exception.
-pub(crate) fn exception(status: StatusCode, label: &str, error: &JobError) -> Response {
-    let envelope = Envelope {
-        status: label,
-        result: Some(error),
-    };
-    json(status, &envelope)
-}
-
-/// An internal request that had no answer in time.
-pub(crate) fn ask_timeout(message: &str) -> Response {
-    let error = JobError::new("akka.pattern.AskTimeoutException", message);
-    exception(StatusCode::INTERNAL_SERVER_ERROR, "ERROR", &error)
+/// An error with an exception.
+pub(crate) fn exception(status: StatusCode, label: &'static str, error: JobError) -> Response {
+    labelled(status, label, ErrorReason::Exception(error.into()))
 }
 
 /// A 503 with `Retry-After` in seconds.
-pub(crate) fn unavailable(label: &str, result: &str, retry_after: u32) -> Response {
-    let mut response = labelled(StatusCode::SERVICE_UNAVAILABLE, label, result);
-    let seconds = HeaderValue::from(retry_after);
-    response.headers_mut().insert(RETRY_AFTER, seconds);
+pub(crate) fn unavailable(label: &'static str, message: &str, retry_after: u32) -> Response {
+    let message = ErrorReason::Message(message.to_owned());
+    let mut response = labelled(StatusCode::SERVICE_UNAVAILABLE, label, message);
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, retry_after.into());
     response
 }
 
-/// A 503 since the store is out of reach.
-pub(crate) fn store_away(reason: &str) -> Response {
-    let text = format!("the store is out of reach: {reason}");
-    unavailable("ERROR", &text, 1)
+fn forbidden(lacking: Permission) -> Response {
+    let text = "The supplied authentication is not authorized to access this resource";
+    let mut response = self::text(StatusCode::FORBIDDEN, text);
+    let name = HeaderValue::from_static(lacking.name());
+    response
+        .headers_mut()
+        .insert("doyen-required-permission", name);
+    Refusal::mark(response, format!("lacks the permission {}", lacking.name()))
 }
 
-/// A generic answer of the HTTP layer, in plain text.
+/// A response that proxies pass on as it comes, and that browsers never take for HTML.
+pub(crate) fn streamed(content_type: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    let headers = [
+        (CONTENT_TYPE, content_type),
+        (CACHE_CONTROL, "no-store"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
+    response
+}
+
+/// A generic response of the HTTP layer, in plain text.
 pub(crate) fn text(status: StatusCode, body: &str) -> Response {
     let mut response = Response::new(Body::from(body.to_owned()));
     *response.status_mut() = status;
@@ -156,7 +280,7 @@ pub(crate) fn bad_parameter(name: &str, reason: &str) -> Response {
     text(StatusCode::BAD_REQUEST, &body)
 }
 
-/// The body is over its bound.
+/// The body is over its limit.
 pub(crate) fn too_large(limit: u64, bound: &str) -> Response {
     let body = format!(
         "The request content was malformed:\n\

@@ -1,13 +1,17 @@
 //! A request as the handlers see it: path and query decoded once, parameters typed.
 
-use super::access::Caller;
 use super::reply::{self, Failure};
+use crate::auth::caller::Caller;
+use crate::service::idempotency;
+use crate::service::selection::Criteria;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use doyen_core::input::RequestKey;
 use percent_encoding::percent_decode_str;
+use std::str::FromStr;
 use std::time::Duration;
 
-/// A request but for its body, taken apart.
-pub(crate) struct Asked {
+/// A request without its body.
+pub(crate) struct ApiRequest {
     /// The method, after `_method`.
     pub(crate) method: Method,
     /// As it came, for digests and the `Location` header.
@@ -20,6 +24,33 @@ pub(crate) struct Asked {
     pub(crate) headers: HeaderMap,
     /// Who sent it.
     pub(crate) caller: Caller,
+}
+
+impl ApiRequest {
+    /// A segment of the path.
+    pub(crate) fn segment(&self, index: usize) -> &str {
+        self.segments.get(index).map_or("", String::as_str)
+    }
+
+    /// The header `Idempotency-Key`. A repeat must have the same method, path, query and body.
+    pub(crate) fn key(&self, route: &str, body: &[u8]) -> Result<Option<RequestKey>, Failure> {
+        let Some(key) = self.headers.get("idempotency-key") else {
+            return Ok(None);
+        };
+        let (path, query) = (self.uri.path(), self.uri.query().unwrap_or(""));
+        let request = [
+            self.method.as_str().as_bytes(),
+            path.as_bytes(),
+            query.as_bytes(),
+            body,
+        ];
+        Ok(Some(idempotency::key(
+            &self.caller,
+            route,
+            key.as_bytes(),
+            &request,
+        )?))
+    }
 }
 
 /// Query parameters in order.
@@ -46,6 +77,23 @@ impl Params {
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
+    /// The filters `status`, `context` and `user`.
+    pub(crate) fn criteria(&self) -> Criteria {
+        let statuses = |list: &str| list.split(',').map(str::to_uppercase).collect();
+        Criteria {
+            statuses: self.get("status").map(statuses),
+            context: self.get("context").map(str::to_owned),
+            user: self.get("user").map(str::to_owned),
+        }
+    }
+
+    /// A parameter of any type; `what` describes that in the error.
+    pub(crate) fn parsed<T: FromStr>(&self, name: &str, what: &str) -> Result<Option<T>, Failure> {
+        let refuse = |text| reply::bad_parameter(name, &format!("'{text}' is not {what}")).into();
+        let parse = |text| T::from_str(text).map_err(|_| refuse(text));
+        self.get(name).map(parse).transpose()
+    }
+
     /// A boolean parameter.
     pub(crate) fn boolean(&self, name: &str) -> Result<Option<bool>, Failure> {
         let Some(text) = self.get(name) else {
@@ -63,13 +111,7 @@ impl Params {
 
     /// A parameter that is a 32-bit number.
     pub(crate) fn integer(&self, name: &str) -> Result<Option<i32>, Failure> {
-        let Some(text) = self.get(name) else {
-            return Ok(None);
-        };
-        text.parse().map(Some).map_err(|_| {
-            let reason = format!("'{text}' is not a valid 32-bit signed integer value");
-            reply::bad_parameter(name, &reason).into()
-        })
+        self.parsed(name, "a valid 32-bit signed integer value")
     }
 
     /// A parameter in seconds; a negative one counts as none at all.

@@ -1,5 +1,6 @@
 //! Bounds, times and defaults of the HTTP interface, as plain values.
 
+use crate::service;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -76,6 +77,25 @@ impl HttpSettings {
             allowed_origins: Vec::new(),
             host_names: Vec::new(),
             warnings: Vec::new(),
+        }
+    }
+
+    pub(crate) fn of_service(&self) -> service::Settings {
+        let body_bytes_max = usize::try_from(self.max_content_length).unwrap_or(usize::MAX);
+        service::Settings {
+            // The JSON of a HOCON text may be longer than the text, since keys are written out.
+            payload_bytes_max: body_bytes_max.saturating_mul(4),
+            request_timeout: self.request_timeout,
+            short_timeout: self.short_timeout,
+            sync_timeout: self.sync_timeout,
+            context_creation_timeout: self.context_creation_timeout,
+            context_deletion_timeout: self.context_deletion_timeout,
+            gateway_hold: self.gateway_hold,
+            read_deadline: self.read_deadline,
+            store_lost_after: self.store_lost_after,
+            retention: self.retention,
+            context_defaults: self.context_defaults.clone(),
+            spool_dir: self.spool_dir.clone(),
         }
     }
 }

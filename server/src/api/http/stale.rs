@@ -1,22 +1,85 @@
-//! What this server remembers: the last answers to reads, for while the store is unavailable
-//! (rule B3), and where jobs lie.
+//! Answers reads from an earlier response while the store is unavailable (rule B3).
 
-use crate::storage::logs::status::progress_key;
+use super::reply::{self, Failure, Outcome, Remembered};
+use super::request::ApiRequest;
+use crate::api::App;
+use crate::service::Error;
 use axum::body::Bytes;
-use doyen_core::identity::{ContextId, JobId};
-use doyen_core::records::Versioned;
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::Stored;
+use axum::http::uri::PathAndQuery;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+/// How stale an answer is, in seconds.
+const STALE: HeaderName = HeaderName::from_static("doyen-stale");
+/// The pause between two tries of a store that fails at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The most answers that are remembered.
 const ANSWERS_MAX: usize = 256;
 /// The most bytes of one remembered answer; larger ones are not worth the memory.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
 /// The most bytes of all remembered answers: a server at rest is below 20 MiB.
 const ALL_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Runs a read. After `read-deadline` without the store, the response is this caller's last one for
+/// the same URI. If there is none, it is a 503 after `short-timeout`.
+pub(crate) async fn read<R>(app: &App, request: &ApiRequest, handler: impl Fn() -> R) -> Response
+where
+    R: Future<Output = Outcome>,
+{
+    let resource = request
+        .uri
+        .path_and_query()
+        .map_or("/", PathAndQuery::as_str);
+    let resource = &*request.caller.cache_key(resource);
+    let start = Instant::now();
+    loop {
+        let reason = match handler().await {
+            Ok(response) => return fresh(app, resource, response),
+            Err(Failure::Service(Error::StoreUnavailable(reason))) => reason,
+            Err(failure) => return failure.into_response(),
+        };
+        let waited = start.elapsed();
+        if waited >= app.settings.read_deadline
+            && let Some((bytes, read_at)) = app.answers.last(resource)
+        {
+            tracing::debug!(resource, reason, "answering from an older read");
+            let answer = reply::json_bytes(StatusCode::OK, bytes);
+            return stale(answer, read_at.elapsed());
+        }
+        if waited >= app.settings.short_timeout {
+            return reply::of_error(Error::StoreUnavailable(reason));
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Remembers a good answer; marks it when this server is not a member (rule F8).
+fn fresh(app: &App, resource: &str, response: Response) -> Response {
+    if response.status() == StatusCode::OK
+        && let Some(Remembered(bytes)) = response.extensions().get()
+    {
+        app.answers.remember(resource, bytes.clone());
+    }
+    let view = app.service.own_view();
+    if view.ready {
+        return response;
+    }
+    stale(
+        response,
+        Duration::from_millis(view.store_age_ms.unwrap_or(0)),
+    )
+}
+
+fn stale(mut response: Response, age: Duration) -> Response {
+    let seconds = age.as_millis().div_ceil(1_000).max(1);
+    if let Ok(value) = HeaderValue::from_str(&seconds.to_string()) {
+        response.headers_mut().insert(STALE, value);
+    }
+    response
+}
 
 /// Answers by resource; the one that was written longest ago goes first.
 #[derive(Default)]
@@ -40,8 +103,7 @@ impl AnswerCache {
         }
         let mut inner = self.lock();
         if let Some((known, at)) = inner.answers.get_mut(resource)
-            && known.as_ptr() == answer.as_ptr()
-            && known.len() == answer.len()
+            && *known == answer
         {
             // The same bytes again: only their age is new.
             *at = Instant::now();
@@ -80,105 +142,9 @@ impl Inner {
     }
 }
 
-/// How many jobs' places are remembered.
-const PLACES_MAX: usize = 2_048;
-
-/// Where a job lies while it is not final, and what was last said of it.
-pub(crate) struct JobPlace {
-    /// The key of its record.
-    pub(crate) live: Key,
-    /// The key of its context's record of progress.
-    pub(crate) progress: Key,
-    /// The report of the live record, with the write that it was made from.
-    report: Mutex<Option<Versioned<Bytes>>>,
-}
-
-impl JobPlace {
-    pub(crate) fn new(layout: &Layout, context: &ContextId, job: &JobId) -> Self {
-        Self {
-            live: layout.job(context, job),
-            progress: progress_key(layout, context),
-            report: Mutex::default(),
-        }
-    }
-
-    /// The report of this record, if it was made already.
-    pub(crate) fn report_of(&self, stored: &Stored) -> Option<Bytes> {
-        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        let report = report.as_ref().filter(|report| report.is_of(stored));
-        report.map(|report| report.value.clone())
-    }
-
-    /// Keeps the report that was made from this record.
-    pub(crate) fn keep_report(&self, report: Bytes, stored: &Stored) {
-        let report = Versioned {
-            value: report,
-            version: stored.version,
-            created: stored.created,
-            modified: stored.modified,
-            written_by: stored.written_by.clone(),
-        };
-        *self.report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
-    }
-}
-
-/// The places of jobs that were asked for: whoever polls a job need not look for it each time.
-#[derive(Default)]
-pub(crate) struct JobPlaces(Mutex<BTreeMap<String, Arc<JobPlace>>>);
-
-impl JobPlaces {
-    /// The place of a job, which never changes; `None` when it is not remembered.
-    pub(crate) fn of(&self, job: &str) -> Option<Arc<JobPlace>> {
-        self.lock().get(job).cloned()
-    }
-
-    /// Forgets the place of a job that is there no more.
-    pub(crate) fn forget(&self, job: &str) {
-        self.lock().remove(job);
-    }
-
-    /// Remembers a place; the first id, which is the oldest, goes when there are too many.
-    pub(crate) fn remember(&self, job: &str, place: &Arc<JobPlace>) {
-        let mut places = self.lock();
-        if places.contains_key(job) {
-            return;
-        }
-        places.insert(job.to_owned(), Arc::clone(place));
-        if places.len() > PLACES_MAX {
-            places.pop_first();
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<JobPlace>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_core::identity::ClusterId;
-    use doyen_core::records::transaction::{TransactionId, Version};
-    use doyen_core::time::Stamp;
-
-    #[test]
-    fn a_report_stands_until_its_record_is_written_again() {
-        let layout = Layout::new(&ClusterId::new("c"));
-        let place = JobPlace::new(&layout, &ContextId::new("x"), &JobId::new("j"));
-        let mut stored = Stored {
-            value: "{}".into(),
-            version: Version(0),
-            created: Stamp(1),
-            modified: Stamp(1),
-            written_by: TransactionId("t/1".to_owned()),
-        };
-        assert_eq!(place.report_of(&stored), None);
-        let report = Bytes::from_static(b"{}");
-        place.keep_report(report.clone(), &stored);
-        assert_eq!(place.report_of(&stored), Some(report));
-        (stored.version, stored.written_by) = (Version(1), TransactionId("t/2".to_owned()));
-        assert_eq!(place.report_of(&stored), None);
-    }
 
     #[test]
     fn it_keeps_the_latest_answers_within_its_bounds() {

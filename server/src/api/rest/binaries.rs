@@ -1,10 +1,24 @@
-//! The operations of `/binaries` and `/data`.
+//! `/binaries`.
 
-use super::common::name;
-use super::description::{Description, JSON, TEXT, array, binary, schema, string};
-use serde_json::json;
+use crate::api::App;
+use crate::api::description::common::name;
+use crate::api::description::{Description, binary, schema};
+use crate::api::http::body::Bounded;
+use crate::api::http::reply::{self, Outcome};
+use crate::api::http::request::ApiRequest;
+use crate::service::binaries::{self, Format};
+use crate::support::time::instant;
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use doyen_core::records::job::{self, BinaryVersion};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
 
-const BYTES: &str = "application/octet-stream";
+const ACCEPTED_TYPES: &str = "set Content-Type to application/java-archive, \
+    application/python-wheel, application/python-egg, application/zip, text/x-python or \
+    application/x-executable";
 const BINARY_TYPES: [&str; 7] = [
     "application/java-archive",
     "application/python-wheel",
@@ -15,22 +29,131 @@ const BINARY_TYPES: [&str; 7] = [
     "application/x-executable",
 ];
 
+/// The newest version of a binary.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Binary {
+    /// Its name. Absent in the list, where the name is the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    app_name: Option<String>,
+    binary_type: BinaryType,
+    #[schema(format = DateTime)]
+    upload_time: String,
+}
+
+#[derive(Serialize, ToSchema)]
+enum BinaryType {
+    Jar,
+    Egg,
+    Wheel,
+    Executable,
+}
+
+/// The binaries by name.
+#[derive(Serialize, ToSchema)]
+pub(super) struct BinaryList(BTreeMap<String, Binary>);
+
+impl Binary {
+    fn new(app_name: Option<String>, version: &BinaryVersion) -> Self {
+        Self {
+            app_name,
+            binary_type: match version.binary_type {
+                // Only the entry of a class path can be a URI.
+                job::BinaryType::Jar | job::BinaryType::Uri => BinaryType::Jar,
+                job::BinaryType::Egg => BinaryType::Egg,
+                job::BinaryType::Wheel => BinaryType::Wheel,
+                job::BinaryType::Executable => BinaryType::Executable,
+            },
+            upload_time: instant(version.uploaded),
+        }
+    }
+}
+
+pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let all = binaries::list(&app.service, &request.caller).await?;
+    let all = all
+        .into_iter()
+        .map(|(name, newest)| (name, Binary::new(None, &newest)));
+    Ok(reply::json(StatusCode::OK, &BinaryList(all.collect())))
+}
+
+pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
+    let name = request.segment(1);
+    let newest = binaries::get(&app.service, &request.caller, name).await?;
+    Ok(reply::json(
+        StatusCode::OK,
+        &Binary::new(Some(name.to_owned()), &newest),
+    ))
+}
+
+pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let (binary_type, is_archive) = binary_type(&request.headers).map_err(|content_type| {
+        let text = format!("Unsupported binary type {content_type}: {ACCEPTED_TYPES}");
+        reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text)
+    })?;
+    let (name, format) = (
+        request.segment(1),
+        Format {
+            binary_type,
+            is_archive,
+        },
+    );
+    binaries::upload(&app.service, &request.caller, name, format, content).await?;
+    Ok(reply::success(StatusCode::CREATED, None))
+}
+
+/// The type that the content type names, and whether it is a ZIP archive; else the content type as
+/// it is refused. Python that is no wheel is stored as `Egg`, which every release can read.
+fn binary_type(headers: &HeaderMap) -> Result<(job::BinaryType, bool), String> {
+    let given = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
+    let mut parts = given.unwrap_or("application/octet-stream").split(';');
+    let media = parts.next().unwrap_or("").trim().to_ascii_lowercase();
+    let parameters: Vec<&str> = parts.map(str::trim).filter(|p| !p.is_empty()).collect();
+    let only_charset = parameters.iter().all(|parameter| {
+        let name = parameter.split('=').next().unwrap_or("").trim();
+        name.eq_ignore_ascii_case("charset")
+    });
+    let shown = [&[media.as_str()], parameters.as_slice()]
+        .concat()
+        .join("; ");
+    match media.as_str() {
+        _ if !only_charset => Err(shown),
+        "application/java-archive" | "application/x-java-archive" => {
+            Ok((job::BinaryType::Jar, true))
+        }
+        "application/python-egg" | "application/python-archive" | "application/zip" => {
+            Ok((job::BinaryType::Egg, true))
+        }
+        "text/x-python" | "application/x-python" => Ok((job::BinaryType::Egg, false)),
+        "application/python-wheel" => Ok((job::BinaryType::Wheel, true)),
+        "application/x-executable" => Ok((job::BinaryType::Executable, false)),
+        _ => Err(shown),
+    }
+}
+
+pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
+    binaries::delete(&app.service, &request.caller, request.segment(1)).await?;
+    Ok(reply::success(StatusCode::OK, None))
+}
+
 fn of_binary(summary: &str) -> Description {
     Description::new("binaries", summary).path("name", &name(), "The binary's name.")
 }
 
-pub(super) fn list_binaries() -> Description {
+pub(super) fn describe_list() -> Description {
     let text = "The newest version of each.";
     Description::new("binaries", "List the binaries").json(200, &schema("BinaryList"), text)
 }
 
-pub(super) fn get_binary() -> Description {
+pub(super) fn describe_get() -> Description {
     of_binary("Get a binary's type and upload time")
         .json(200, &schema("Binary"), "Its newest version.")
         .error(404, "There is no such binary.")
 }
 
-pub(super) fn upload_binary() -> Description {
+pub(super) fn describe_upload() -> Description {
     let content = BINARY_TYPES.map(|media| (media, binary()));
     of_binary("Upload a new version of a binary")
         .body(
@@ -52,57 +175,9 @@ pub(super) fn upload_binary() -> Description {
         .error(500, "The binary store has failed.")
 }
 
-pub(super) fn delete_binary() -> Description {
+pub(super) fn describe_delete() -> Description {
     of_binary("Delete all versions of a binary")
         .success(200, "It is deleted.")
         .error(403, "A job that has not ended uses it.")
         .error(404, "There is no such binary.")
-}
-
-fn of_data_file(summary: &str) -> Description {
-    Description::new("data", summary).path("name", &name(), "The name that the upload returned.")
-}
-
-pub(super) fn list_data() -> Description {
-    let names = array(&string());
-    Description::new("data", "List the data files").json(200, &names, "Their names, oldest first.")
-}
-
-pub(super) fn reset_data() -> Description {
-    Description::new("data", "Delete all data files")
-        .details("Another value of `reset` gets 200 with the text `ERROR`, as in spark-jobserver.")
-        .reset()
-        .content(200, TEXT, &string(), "Done; with `sync=false`, begun.")
-}
-
-pub(super) fn get_data() -> Description {
-    of_data_file("Download a data file")
-        .content(200, BYTES, &binary(), "Its content.")
-        .error(404, "There is no such file.")
-}
-
-pub(super) fn upload_data() -> Description {
-    let prefix = json!({"type": "string", "minLength": 1, "maxLength": 200});
-    let text = "The prefix of the file's name, without `..`, slashes or control characters.";
-    Description::new("data", "Upload a data file for jobs")
-        .path("name", &prefix, text)
-        .body(&[(BYTES, binary())], false, "The content, of any type.")
-        .json(200, &schema("StoredData"), "It is stored.")
-        .links(
-            200,
-            &["getData", "deleteData"],
-            "name",
-            "$response.body#/result/filename",
-        )
-        .error(400, "The prefix is not allowed.")
-        .error(507, "There are too many data files.")
-}
-
-pub(super) fn delete_data() -> Description {
-    let text = "It is deleted. The body is `OK`, which as in spark-jobserver is labelled as JSON.";
-    of_data_file("Delete a data file")
-        .empty(200, text)
-        .detail(200, "content", JSON, json!({}))
-        .error(400, "There is no such file.")
-        .error(404, "The name is too long.")
 }

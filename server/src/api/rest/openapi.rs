@@ -1,25 +1,18 @@
 //! `GET /openapi.json`: the OpenAPI 3.1 document, generated from the table of operations.
 
-mod common;
-mod contexts;
-mod description;
-mod files;
-mod jobs;
-mod monitoring;
-
-use super::callbacks::CallbackState;
-use super::contexts::ContextReport;
-use super::jobs::JobReport;
-use super::operation::{OPERATIONS, Operation};
-use super::schemas::Schemas;
-use super::{App, reply};
+use super::jobs::report::JobReport;
+use super::jobs::submit::JobOutcome;
+use super::{binaries, cluster, contexts, data, events, jobs, metrics};
+use crate::api::description::{Description, common};
+use crate::api::http::operation::{OPERATIONS, Operation};
+use crate::api::http::reply::{self, ErrorResponse, Success};
+use crate::storage::logs::status::ObjectList;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::Response;
-use description::{Description, schema};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
-use utoipa::{OpenApi, PartialSchema};
+use utoipa::OpenApi;
 
 const INTRODUCTION: &str = "\
 The REST API of Doyen, a highly available Spark job server. It is a superset of spark-jobserver's.
@@ -28,7 +21,26 @@ Every server serves every operation. After a lost connection or a 503, repeat th
 server; with an `Idempotency-Key`, a repeat creates nothing twice. A login is needed only if the \
 server is configured for one.";
 
-pub(crate) fn get(_app: &App) -> Response {
+/// The types of the responses; those that they refer to come along.
+#[derive(OpenApi)]
+#[openapi(components(schemas(
+    binaries::Binary,
+    binaries::BinaryList,
+    cluster::Cluster,
+    cluster::Readiness,
+    contexts::ContextConfig,
+    contexts::ContextReport<'_>,
+    data::StoredData,
+    jobs::KillOutcome,
+    ErrorResponse,
+    JobOutcome<'_>,
+    JobReport<'_>,
+    ObjectList,
+    Success<'_>,
+)))]
+struct Schemas;
+
+pub(super) fn get() -> Response {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| document().to_string().into());
     reply::json_bytes(StatusCode::OK, DOCUMENT.clone())
 }
@@ -40,12 +52,6 @@ fn document() -> Value {
         paths[*path][method.as_str().to_lowercase()] = description.build();
     }
     let mut components = json!(Schemas::openapi().components);
-    let schemas = &mut components["schemas"];
-    schemas["CallbackState"] = json!(CallbackState::schema());
-    schemas["Context"] = json!(ContextReport::schema());
-    schemas["Job"] = json!(JobReport::schema());
-    // It is added to a report that is already serialised.
-    schemas["Job"]["properties"]["progress"] = schema("Progress");
     components["securitySchemes"] = common::security_schemes();
     json!({
         "openapi": "3.1.0",
@@ -57,44 +63,49 @@ fn document() -> Value {
         },
         "security": common::security(),
         "paths": paths,
-        "webhooks": {"jobEnded": {"post": jobs::callback().build()}},
+        "webhooks": {"jobEnded": {"post": jobs::openapi::callback().build()}},
         "components": components,
     })
 }
 
 fn describe(operation: Operation) -> Description {
     match operation {
-        Operation::ListBinaries => files::list_binaries(),
-        Operation::GetBinary => files::get_binary(),
-        Operation::UploadBinary => files::upload_binary(),
-        Operation::DeleteBinary => files::delete_binary(),
-        Operation::ListContexts => contexts::list(),
-        Operation::ResetContexts => contexts::reset(),
-        Operation::GetContext => contexts::get(),
-        Operation::CreateContext => contexts::create(),
-        Operation::DeleteContext => contexts::delete(),
-        Operation::GetContextConfig => contexts::config(),
-        Operation::GetContextLog => contexts::log(),
-        Operation::ListNamedObjects => contexts::list_objects(),
-        Operation::DropNamedObject => contexts::drop_object(),
-        Operation::ListJobs => jobs::list(),
-        Operation::SubmitJob => jobs::submit(),
-        Operation::GetJob => jobs::get(),
-        Operation::KillJob => jobs::kill(),
-        Operation::GetJobConfig => jobs::config(),
-        Operation::GetJobLog => jobs::log(),
-        Operation::ListData => files::list_data(),
-        Operation::ResetData => files::reset_data(),
-        Operation::GetData => files::get_data(),
-        Operation::UploadData => files::upload_data(),
-        Operation::DeleteData => files::delete_data(),
-        Operation::Events => monitoring::events(),
-        Operation::Health | Operation::Live => monitoring::live(),
-        Operation::Ready => monitoring::ready(),
-        Operation::Metrics => monitoring::prometheus(),
-        Operation::Metricz => monitoring::metrics(),
-        Operation::OpenApi => monitoring::openapi(),
-        Operation::GetCluster => monitoring::cluster(),
-        Operation::Leave => monitoring::leave(),
+        Operation::ListBinaries => binaries::describe_list(),
+        Operation::GetBinary => binaries::describe_get(),
+        Operation::UploadBinary => binaries::describe_upload(),
+        Operation::DeleteBinary => binaries::describe_delete(),
+        Operation::ListContexts => contexts::openapi::list(),
+        Operation::ResetContexts => contexts::openapi::reset(),
+        Operation::GetContext => contexts::openapi::get(),
+        Operation::CreateContext => contexts::openapi::create(),
+        Operation::DeleteContext => contexts::openapi::delete(),
+        Operation::GetContextConfig => contexts::openapi::config(),
+        Operation::GetContextLog => contexts::openapi::log(),
+        Operation::ListNamedObjects => contexts::openapi::list_objects(),
+        Operation::DropNamedObject => contexts::openapi::drop_object(),
+        Operation::ListJobs => jobs::openapi::list(),
+        Operation::SubmitJob => jobs::openapi::submit(),
+        Operation::GetJob => jobs::openapi::get(),
+        Operation::KillJob => jobs::openapi::kill(),
+        Operation::GetJobConfig => jobs::openapi::config(),
+        Operation::GetJobLog => jobs::openapi::log(),
+        Operation::ListData => data::describe_list(),
+        Operation::ResetData => data::describe_reset(),
+        Operation::GetData => data::describe_get(),
+        Operation::UploadData => data::describe_upload(),
+        Operation::DeleteData => data::describe_delete(),
+        Operation::Events => events::describe(),
+        Operation::Health | Operation::Live => cluster::describe_live(),
+        Operation::Ready => cluster::describe_ready(),
+        Operation::Metrics => metrics::describe_prometheus(),
+        Operation::Metricz => metrics::describe_metrics(),
+        Operation::OpenApi => describe_openapi(),
+        Operation::GetCluster => cluster::describe_get(),
+        Operation::Leave => cluster::describe_leave(),
     }
+}
+
+fn describe_openapi() -> Description {
+    let document = json!({"type": "object"});
+    Description::new("monitoring", "Get this document").json(200, &document, "OpenAPI 3.1.")
 }

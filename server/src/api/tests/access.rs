@@ -1,8 +1,8 @@
 //! Owners in races and while the store is unavailable. Whole-program tests cover the rest of access control.
 
 use super::support::{World, context, job, parse};
-use crate::api::access::{Access, Policy};
-use crate::api::{Http, HttpSettings, Services, router_with};
+use crate::api::http::access::{Access, Policy};
+use crate::api::{Extras, Http, HttpSettings, router_with};
 use crate::auth::Logins;
 use crate::auth::settings::LoginSettings;
 use crate::auth::tokens;
@@ -39,11 +39,11 @@ fn with_logins(folder: &Path) -> (World, [String; 2]) {
         binaries: world.objects.clone(),
         settings,
     };
-    let services = Services {
+    let services = Extras {
         access: Access::new(Some(logins.ok().unwrap()), None, Policy::default()),
-        ..Services::default()
+        ..Extras::default()
     };
-    world.router = router_with(http, services);
+    world.router = router_with(http, services, crate::service::Extras::default());
     (world, [alice, bob])
 }
 

@@ -1,7 +1,7 @@
 //! What all routes share, the probes and `/cluster`.
 
 use super::support::{World, context, loopback};
-use crate::api::server::Peer;
+use crate::api::http::server::Peer;
 use axum::body::Body;
 use axum::http::Request;
 use doyen_core::output::Answer;

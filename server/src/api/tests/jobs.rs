@@ -370,7 +370,7 @@ async fn pages_hold_each_wanted_job_once_over_hours_and_states() {
         world.put_job(&one);
         jobs.push(one);
     }
-    let time = |index: usize| crate::api::format::instant(jobs[index].started);
+    let time = |index: usize| crate::support::time::instant(jobs[index].started);
     let between = format!("since={}&until={}", time(40), time(9));
     let by_id = format!("context={}", contexts[0].id);
     let those = |is_wanted: fn(&usize) -> bool| (0..60).filter(is_wanted).collect::<Vec<_>>();

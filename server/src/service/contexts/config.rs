@@ -1,31 +1,53 @@
-//! `GET /contexts/<name>/config`: what a context really got, with secrets masked.
+//! The settings that a context really got.
 
-use super::access::owners::Named;
-use super::reply::{self, Outcome};
-use super::{App, contexts, job_config};
+use super::names::{self, Usage};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
 use crate::config::spark_settings::masked;
-use axum::http::StatusCode;
+use crate::service::{Error, Service, payload};
+use doyen_core::identity::ContextId;
 use doyen_core::records::job::Payload;
 use doyen_core::records::orphans::settings_object;
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
 
-/// The merged settings, and what the driver has reported of its Spark, if it has.
-pub(crate) async fn get(app: &App, named: &Named<'_>) -> Outcome {
-    let Some((context, _)) = named.find(app).await? else {
-        return Ok(contexts::unknown(named.name()));
-    };
-    let reported = Payload::Object(settings_object(&context.id));
-    let reported = job_config::payload(app, &reported).await?;
-    let mut answer: Map<String, Value> = reported
-        .and_then(|text| serde_json::from_str(&text).ok())
-        .unwrap_or_default();
+/// Secrets are masked.
+pub(crate) struct Config {
+    pub(crate) id: ContextId,
+    pub(crate) name: String,
+    /// The request's settings, merged with the server's.
+    pub(crate) settings: Value,
+    pub(crate) reported: Reported,
+}
+
+/// What the driver has reported of its Spark; empty until it has.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Reported {
+    pub(crate) spark_version: Option<String>,
+    pub(crate) scala_version: Option<String>,
+    pub(crate) spark_conf: Option<BTreeMap<String, Value>>,
+    /// The server's warnings come first.
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Config, Error> {
+    caller.require(Permission::ContextsRead)?;
+    let (context, _) = names::find(service, caller, name, Usage::Read).await?;
+    let reported = payload::load(service, &Payload::Object(settings_object(&context.id))).await?;
+    let reported = reported.and_then(|text| serde_json::from_str(&text).ok());
+    let mut reported: Reported = reported.unwrap_or_default();
     let settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
-    let lists = [settings.pointer("/doyen/warnings"), answer.get("warnings")];
-    let lists = lists.into_iter().flatten().filter_map(Value::as_array);
-    let warnings: Vec<Value> = lists.flatten().cloned().collect();
-    answer.insert("id".into(), json!(context.id));
-    answer.insert("name".into(), json!(context.name));
-    answer.insert("settings".into(), masked("", &settings));
-    answer.insert("warnings".into(), warnings.into());
-    Ok(reply::json(StatusCode::OK, &answer))
+    let own = settings
+        .pointer("/doyen/warnings")
+        .and_then(Value::as_array);
+    let own = own.into_iter().flatten().filter_map(Value::as_str);
+    reported.warnings.splice(..0, own.map(str::to_owned));
+    Ok(Config {
+        id: context.id,
+        name: context.name,
+        settings: masked("", &settings),
+        reported,
+    })
 }

@@ -1,16 +1,12 @@
-//! `PUT /contexts?reset=reboot`: stops every context, then starts those of the configuration.
+//! Stops all contexts of a caller.
 
-use super::reader::records;
-use super::reply::{self, Failure, Outcome};
-use super::request::Asked;
-use super::{App, configured_contexts, contexts};
-use axum::http::StatusCode;
-use doyen_core::identity::CallId;
-use doyen_core::input::NewCall;
+use super::{Stop, configured};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::{Error, Service};
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome};
+use doyen_core::records::call::CallOutcome;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::transaction::Query;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,52 +15,46 @@ use std::time::{Duration, Instant};
 const STOPS_AT_ONCE: usize = 32;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) async fn put(app: &Arc<App>, asked: &Asked) -> Outcome {
-    match asked.query.get("reset") {
-        Some("reboot") => {}
-        Some(_) => {
-            let text = "the only value of the parameter `reset` is `reboot`";
-            return Ok(reply::error(StatusCode::BAD_REQUEST, text));
-        }
-        // As in spark-jobserver.
-        None => {
-            let text = "Request is missing required query parameter 'reset'";
-            return Ok(reply::text(StatusCode::NOT_FOUND, text));
-        }
-    }
-    let is_sync = asked.query.boolean("sync")? != Some(false);
-    let folder = app.layout()?.contexts();
-    let query = Query::default().with_folder(folder.clone());
-    let snapshot = app.read_within(query, app.settings.gateway_hold).await?;
-    let mut live: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
-    live.retain(|context| asked.caller.may_access(&context.user));
-    let stopping = stop_all(Arc::clone(app), live, asked.caller.owner().to_owned());
-    if !is_sync {
-        tokio::spawn(async move {
-            for name in stopping.await {
-                tracing::warn!(name, "a reset did not stop this context in time");
-            }
-        });
-        return Ok(reply::success(
-            StatusCode::OK,
-            Some("Context reset requested"),
-        ));
-    }
-    let left = stopping.await;
-    configured_contexts::start(app);
+/// Stops the contexts, and then starts those of the configuration.
+pub(crate) async fn reset(service: &Arc<Service>, caller: &Caller) -> Result<(), Error> {
+    let live = of_caller(service, caller).await?;
+    let left = stop_all(Arc::clone(service), live, caller.owner().to_owned()).await;
+    configured::start(service);
     if left.is_empty() {
-        return Ok(reply::success(StatusCode::OK, Some("Context reset")));
+        return Ok(());
     }
-    let text = format!("these contexts did not stop in time: {}", left.join(", "));
-    Ok(reply::error(StatusCode::INTERNAL_SERVER_ERROR, &text))
+    let left = left.join(", ");
+    Err(Error::Internal(format!(
+        "these contexts did not stop in time: {left}"
+    )))
+}
+
+/// Stops them in the background and, as spark-jobserver does, starts none.
+pub(crate) async fn begin(service: &Arc<Service>, caller: &Caller) -> Result<(), Error> {
+    let live = of_caller(service, caller).await?;
+    let stopping = stop_all(Arc::clone(service), live, caller.owner().to_owned());
+    tokio::spawn(async move {
+        for name in stopping.await {
+            tracing::warn!(name, "a reset did not stop this context in time");
+        }
+    });
+    Ok(())
+}
+
+async fn of_caller(service: &Service, caller: &Caller) -> Result<Vec<ContextRecord>, Error> {
+    caller.require(Permission::ContextsReset)?;
+    let live = service.patiently(service.settings.gateway_hold, || super::all_live(service));
+    let mut live = live.await?;
+    live.retain(|context| caller.may_access(&context.user));
+    Ok(live)
 }
 
 /// Returns the names of the contexts that have not ended.
-async fn stop_all(app: Arc<App>, live: Vec<ContextRecord>, user: String) -> Vec<String> {
+async fn stop_all(service: Arc<Service>, live: Vec<ContextRecord>, user: String) -> Vec<String> {
     let stops = stream::iter(live).map(|context| {
-        let (app, user) = (Arc::clone(&app), user.clone());
+        let (service, user) = (Arc::clone(&service), user.clone());
         async move {
-            let stopped = stop(&app, &context, user).await;
+            let stopped = stop(&service, &context, user).await;
             (!matches!(stopped, Ok(true))).then_some(context.name)
         }
     });
@@ -72,20 +62,10 @@ async fn stop_all(app: Arc<App>, live: Vec<ContextRecord>, user: String) -> Vec<
     left.into_iter().flatten().collect()
 }
 
-async fn stop(app: &App, context: &ContextRecord, user: String) -> Result<bool, Failure> {
-    let deadline = Instant::now() + app.settings.context_creation_timeout;
-    let call = NewCall {
-        id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user,
-        route: "DELETE /contexts".to_owned(),
-        key: None,
-        operation: CallOperation::DeleteContext {
-            name: context.name.clone(),
-        },
-        wait: app.settings.context_deletion_timeout,
-    };
+async fn stop(service: &Service, context: &ContextRecord, user: String) -> Result<bool, Error> {
+    let deadline = Instant::now() + service.settings.context_creation_timeout;
     let pin = Some(context.id.clone());
-    match app.gateway.call_pinned(call, pin).await {
+    match super::ask_to_stop(service, &user, &context.name, pin, Stop::Gracefully).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
         }
@@ -95,8 +75,10 @@ async fn stop(app: &App, context: &ContextRecord, user: String) -> Result<bool, 
         _ => return Ok(false),
     }
     while Instant::now() < deadline {
-        let find = || contexts::find(app, &context.name);
-        let found = app.patiently(app.settings.gateway_hold, find).await?;
+        let find = || super::find(service, &context.name);
+        let found = service
+            .patiently(service.settings.gateway_hold, find)
+            .await?;
         if found.is_none_or(|(now, _)| now.id != context.id || now.state.is_final()) {
             return Ok(true);
         }

@@ -1,27 +1,18 @@
-//! `/data`: files that clients upload for jobs. Their records are in the metadata store and their
+//! Data files, which clients upload for jobs. Their records are in the metadata store and their
 //! content is in the binary store, so every server serves every file.
 
 mod changes;
 
-use super::App;
-use super::access::Refusal;
-use super::body::Bounded;
-use super::reader::{self, record};
-use super::reply::{self, Failure, Outcome};
-use super::request::Asked;
-use super::upload;
-use axum::body::{Body, Bytes};
-use axum::http::header::{
-    CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
-};
-use axum::http::{HeaderValue, StatusCode};
-use axum::response::Response;
+use super::{Error, Service, upload};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::storage::records::record;
+use bytes::Bytes;
 use doyen_core::records::data::{DATA_OBJECT, DataRecord};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{Stream, StreamExt, stream};
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,36 +20,36 @@ use std::time::Instant;
 const PREFIX_BYTES_MAX: usize = 200;
 const PAGE_RECORDS: usize = 1_000;
 
-/// `GET /data`: the names, oldest first.
-pub(crate) async fn list(app: &Arc<App>, asked: &Asked) -> Outcome {
-    let names = || async {
-        let files = all(app, asked).await?;
-        let names: Vec<&str> = files.iter().map(|(_, file)| file.name.as_str()).collect();
-        Ok(reply::json(StatusCode::OK, &names))
-    };
-    let resource = asked.caller.cache_key("/data");
-    Ok(reader::answer(app, &resource, names).await)
+/// The names of the caller's files, oldest first.
+pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<String>, Error> {
+    caller.require(Permission::DataRead)?;
+    let files = all(service, caller).await?;
+    Ok(files.into_iter().map(|(_, file)| file.name).collect())
 }
 
-/// `POST /data/<prefix>`.
-pub(crate) async fn post(app: &Arc<App>, prefix: &str, asked: &Asked, body: Body) -> Outcome {
-    let body = Bounded::upload(app, &asked.headers, body)?;
-    app.check_ready()?;
-    if let Err(why) = check_prefix(prefix) {
+/// Stores a file, and returns its name. `E` is the door's error, for content that does not arrive.
+pub(crate) async fn upload<E: From<Error>>(
+    service: &Service,
+    caller: &Caller,
+    prefix: &str,
+    content: impl Stream<Item = Result<Bytes, E>>,
+) -> Result<String, E> {
+    caller
+        .require(Permission::DataUpload)
+        .map_err(Error::from)?;
+    service.check_ready()?;
+    check_prefix(prefix).map_err(|why| {
         let shown = &prefix[..prefix.floor_char_boundary(PREFIX_BYTES_MAX)];
-        let text = format!("Failed to store data file '{shown}'. {why}");
-        return Ok(reply::error(StatusCode::BAD_REQUEST, &text));
-    }
-    changes::check_room(app).await?;
-    let spooled = upload::spool(app, body, false).await?;
+        Error::Invalid(format!("Failed to store data file '{shown}'. {why}"))
+    })?;
+    changes::check_room(service).await?;
+    let spooled = upload::spool(service, content, false).await?;
     let object = format!("{}-{DATA_OBJECT}{}", spooled.hash, uuid::Uuid::now_v7());
-    let user = asked.caller.owner().to_owned();
+    let user = caller.owner().to_owned();
     let file = DataRecord::new(prefix.to_owned(), object, spooled.bytes, user);
-    let until = Instant::now() + app.settings.gateway_hold;
-    upload::store(app, &file.object, spooled, until).await?;
-    let name = changes::add(app, file).await?;
-    let body = json!({"result": {"filename": name}});
-    Ok(reply::json(StatusCode::OK, &body))
+    let until = Instant::now() + service.settings.gateway_hold;
+    upload::store(service, &file.object, spooled, until).await?;
+    Ok(changes::add(service, file).await?)
 }
 
 /// Clients may use a name as that of a local file, so it must not read as a path.
@@ -73,32 +64,24 @@ fn check_prefix(prefix: &str) -> Result<(), String> {
     }
 }
 
-/// `GET /data/<name>`: the content.
-pub(crate) async fn get(app: &Arc<App>, name: &str, asked: &Asked) -> Outcome {
-    let missing = || reply::error(StatusCode::NOT_FOUND, &format!("No such data file {name}"));
-    let (_, file) = find(app, name, asked, missing).await?;
-    let content = match app.binaries.get(&file.object).await {
-        Ok(content) => content,
+/// The length of a file, and its content.
+pub(crate) async fn read(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<(u64, Content), Error> {
+    caller.require(Permission::DataRead)?;
+    let (_, file) = find(service, caller, name).await?;
+    match service.binaries.get(&file.object).await {
+        Ok(content) => Ok((file.bytes, one_piece_behind(content).boxed())),
         Err(error @ BinaryError::NotFound(_)) => {
             // It may have been deleted just now.
-            find(app, name, asked, missing).await?;
+            find(service, caller, name).await?;
             let text = format!("the content of data file {name} is lost: {error}; upload it again");
-            return Ok(reply::error(StatusCode::INTERNAL_SERVER_ERROR, &text));
+            Err(Error::Internal(text))
         }
-        Err(error) => return Err(Failure::StoreAway(error.to_string())),
-    };
-    let mut response = Response::new(Body::from_stream(one_piece_behind(content)));
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_LENGTH, file.bytes.into());
-    // A browser must not run an upload as a page of this server.
-    for (header, value) in [
-        (CONTENT_TYPE, "application/octet-stream"),
-        (CONTENT_DISPOSITION, "attachment"),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-    ] {
-        headers.insert(header, HeaderValue::from_static(value));
+        Err(error) => Err(Error::StoreUnavailable(error.to_string())),
     }
-    Ok(response)
 }
 
 /// Damage shows only after the last piece. That piece is held back until then, or the client would
@@ -115,77 +98,53 @@ fn one_piece_behind(content: Content) -> impl Stream<Item = Result<Bytes, Binary
     })
 }
 
-/// `DELETE /data/<name>`.
-pub(crate) async fn delete(app: &Arc<App>, name: &str, asked: &Asked) -> Outcome {
-    app.check_ready()?;
-    let missing = || {
-        let text = format!("Unable to delete data file '{name}'. GET /data lists the names.");
-        reply::error(StatusCode::BAD_REQUEST, &text)
-    };
-    let file = find(app, name, asked, missing).await?;
-    changes::remove(app, &[file]).await?;
-    // As in spark-jobserver: labelled as JSON, which it is not.
-    Ok(reply::json_bytes(StatusCode::OK, Bytes::from_static(b"OK")))
+pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
+    caller.require(Permission::DataDelete)?;
+    service.check_ready()?;
+    let file = find(service, caller, name).await?;
+    changes::remove(service, &[file]).await
 }
 
-/// `PUT /data?reset=reboot`: deletes all files of the caller.
-pub(crate) async fn reset(app: &Arc<App>, asked: &Asked) -> Outcome {
-    let sync = asked.query.boolean("sync")?.unwrap_or(true);
-    match asked.query.get("reset") {
-        Some("reboot") => app.check_ready()?,
-        // Both as in spark-jobserver.
-        Some(_) => return Ok(reply::text(StatusCode::OK, "ERROR")),
-        None => {
-            let text = "Request is missing required query parameter 'reset'";
-            return Ok(reply::text(StatusCode::NOT_FOUND, text));
-        }
-    }
-    let limit = app.settings.gateway_hold;
-    let files = app.patiently(limit, || all(app, asked)).await?;
-    if sync {
-        changes::remove(app, &files).await?;
-        return Ok(reply::success(StatusCode::OK, Some("Data reset")));
-    }
-    let app = Arc::clone(app);
-    tokio::spawn(async move {
-        if changes::remove(&app, &files).await.is_err() {
-            tracing::error!("the store failed during PUT /data?reset: repeat the request");
-        }
-    });
-    Ok(reply::success(StatusCode::OK, Some("Data reset requested")))
+/// Finds all files of the caller. The future that it returns deletes them.
+pub(crate) async fn reset(
+    service: &Arc<Service>,
+    caller: &Caller,
+) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
+    caller.require(Permission::DataReset)?;
+    service.check_ready()?;
+    let files = service.patiently(service.settings.gateway_hold, || all(service, caller));
+    let (files, service) = (files.await?, Arc::clone(service));
+    Ok(async move { changes::remove(&service, &files).await })
 }
 
-/// The file of this name. Another user's gets the same response as one that does not exist.
-async fn find(
-    app: &App,
-    name: &str,
-    asked: &Asked,
-    missing: impl Fn() -> Response,
-) -> Result<(Key, DataRecord), Failure> {
-    let key = app.layout()?.data_file(name).ok_or_else(&missing)?;
+async fn find(service: &Service, caller: &Caller, name: &str) -> Result<(Key, DataRecord), Error> {
+    let missing = || Error::NotFound(format!("No such data file {name}"));
+    let key = service.layout()?.data_file(name).ok_or_else(missing)?;
     let query = Query::keys([key.clone()]);
-    let found = app.read_within(query, app.settings.short_timeout).await?;
+    let found = service
+        .read_within(query, service.settings.short_timeout)
+        .await?;
     let file = record::<DataRecord>(&found, &key, "a data file").map(|file| file.value);
-    let file = file.filter(|file| file.name == name).ok_or_else(&missing)?;
-    if !asked.caller.may_access(&file.user) {
-        return Err(Refusal::mark(missing(), "the object belongs to another user").into());
+    let file = file.filter(|file| file.name == name).ok_or_else(missing)?;
+    match caller.may_access(&file.user) {
+        true => Ok((key, file)),
+        false => Err(missing().of_other_user()),
     }
-    Ok((key, file))
 }
 
 /// All files that the caller may access.
-async fn all(app: &App, asked: &Asked) -> Result<Vec<(Key, DataRecord)>, Failure> {
-    let folder = app.layout()?.data_files();
+async fn all(service: &Service, caller: &Caller) -> Result<Vec<(Key, DataRecord)>, Error> {
+    let folder = service.layout()?.data_files();
     let mut files = Vec::new();
     let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
     while let Some(query) = next {
-        let found = app.read(query.clone()).await?;
+        let found = service.read(query.clone()).await?;
         for (key, _) in found.in_folder(&folder) {
             let file = record::<DataRecord>(&found, key, "a data file");
             files.extend(file.map(|file| (key.clone(), file.value)));
         }
         next = query.next_pages(&found);
     }
-    files.retain(|(_, file)| asked.caller.may_access(&file.user));
+    files.retain(|(_, file)| caller.may_access(&file.user));
     Ok(files)
 }

@@ -1,100 +1,110 @@
-//! `GET /events`: transitions of jobs and contexts as server-sent events.
+//! The state changes of jobs and contexts, as they happen.
 
-use super::transitions::{Event, Subject, frame, missed};
-use super::{Follower, streamed};
-use crate::api::App;
-use crate::api::job_filter::Selection;
-use crate::api::reply;
-use crate::api::reply::{Failure, Outcome};
-use crate::api::request::Asked;
-use axum::body::{Body, Bytes};
-use futures_util::{StreamExt, stream};
-use std::convert::Infallible;
+mod transitions;
+
+pub(super) use transitions::Transitions;
+
+use super::followers::Follower;
+use super::selection::{Criteria, Selection};
+use super::{Error, Service};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::JobRecord;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
-use tokio::time::{Instant, sleep_until};
 
-/// Below the idle timeouts of the usual proxies.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-
-pub(crate) async fn events(app: &Arc<App>, asked: &Asked) -> Outcome {
-    let filter = Filter::of(asked)?;
-    let observer = &app.services.observer;
-    let subscriber = Subscriber {
-        follower: observer.admit()?,
-        events: observer.transitions.subscribe(app).await?,
-        filter,
-    };
-    let rest = stream::unfold(subscriber, |mut subscriber| async move {
-        Some((subscriber.next().await?, subscriber))
-    });
-    let body = stream::iter([frame("ready", &serde_json::json!({}))]).chain(rest);
-    let body = Body::from_stream(body.map(Ok::<_, Infallible>));
-    Ok(streamed("text/event-stream", body))
+/// The records have no configuration, result, class path or stack trace.
+pub(crate) enum Event {
+    Job(Box<JobRecord>),
+    Context(Box<ContextRecord>),
+    /// Events were lost, for this reason.
+    Missed(&'static str),
 }
 
-struct Subscriber {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Job,
+    Context,
+}
+
+/// Which events a subscriber wants.
+pub(crate) struct EventQuery {
+    pub(crate) criteria: Criteria,
+    pub(crate) kind: Option<Kind>,
+    /// The id of one job.
+    pub(crate) job: Option<String>,
+}
+
+pub(crate) struct Subscription {
     follower: Follower,
     events: Receiver<Arc<Event>>,
-    filter: Filter,
+    selection: Selection,
+    kind: Option<Kind>,
+    job: Option<String>,
 }
 
-impl Subscriber {
-    async fn next(&mut self) -> Option<Bytes> {
-        let keep_alive = Instant::now() + KEEP_ALIVE_INTERVAL;
+/// Every change after this returns is reported.
+pub(crate) async fn subscribe(
+    service: &Arc<Service>,
+    caller: &Caller,
+    query: EventQuery,
+) -> Result<Subscription, Error> {
+    caller.require(Permission::EventsRead)?;
+    let EventQuery {
+        criteria,
+        kind,
+        job,
+    } = query;
+    let caller = caller.clone();
+    Ok(Subscription {
+        follower: service.extras.followers.admit()?,
+        events: service.transitions.subscribe(service).await?,
+        selection: Selection { caller, criteria },
+        kind,
+        job,
+    })
+}
+
+impl Subscription {
+    /// `None` when the server stops. Cancelling this loses no event.
+    pub(crate) async fn next(&mut self) -> Option<Arc<Event>> {
         loop {
             let event = tokio::select! {
                 biased;
                 () = self.follower.stopped() => return None,
-                () = sleep_until(keep_alive) => return Some(Bytes::from_static(b": keep-alive\n\n")),
                 event = self.events.recv() => event,
             };
             match event {
-                Ok(event) if self.filter.admits(&event) => return Some(event.frame.clone()),
+                Ok(event) if self.admits(&event) => return Some(event),
                 Ok(_) => {}
-                Err(RecvError::Lagged(_)) => return Some(missed("the client reads too slowly")),
+                Err(RecvError::Lagged(_)) => {
+                    return Some(Arc::new(Event::Missed("the client reads too slowly")));
+                }
                 Err(RecvError::Closed) => return None,
             }
         }
     }
-}
-
-struct Filter {
-    selection: Selection,
-    kind: Option<String>,
-    job: Option<String>,
-}
-
-impl Filter {
-    fn of(asked: &Asked) -> Result<Self, Failure> {
-        let kind = asked.query.get("type");
-        if let Some(kind) = kind.filter(|kind| !matches!(*kind, "job" | "context")) {
-            let reason = format!("'{kind}' is neither job nor context");
-            return Err(reply::bad_parameter("type", &reason).into());
-        }
-        Ok(Self {
-            selection: Selection::of(asked),
-            kind: kind.map(str::to_owned),
-            job: asked.query.get("job").map(str::to_owned),
-        })
-    }
 
     fn admits(&self, event: &Event) -> bool {
-        let Some(Subject {
-            job,
-            context,
-            context_name,
-            user,
-            status,
-        }) = &event.subject
-        else {
-            return true;
-        };
-        let job = job.as_ref().map(|job| job.as_str());
-        let kind = job.map_or("context", |_| "job");
-        self.selection.admits(status, context, context_name, user)
-            && self.kind.as_ref().is_none_or(|wanted| wanted == kind)
-            && (self.job.is_none() || self.job.as_deref() == job)
+        let selection = &self.selection;
+        match event {
+            Event::Missed(_) => true,
+            Event::Job(job) => {
+                self.kind != Some(Kind::Context)
+                    && self.job.as_deref().is_none_or(|id| id == job.id.as_str())
+                    && selection.admits(job.status(), &job.context, &job.context_name, &job.user)
+            }
+            Event::Context(context) => {
+                self.kind != Some(Kind::Job)
+                    && self.job.is_none()
+                    && selection.admits(
+                        context.state.name(),
+                        &context.id,
+                        &context.name,
+                        &context.user,
+                    )
+            }
+        }
     }
 }

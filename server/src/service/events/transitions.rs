@@ -3,14 +3,11 @@
 //! One task does this for all subscribers of a server, and only while there are any. A notification
 //! names a record and the task reads it, so a state that lasts for less than a read may be skipped.
 
-use super::held;
-use crate::api::format::instant;
-use crate::api::jobs::JobReport;
-use crate::api::reader::{record, records};
-use crate::api::reply::Failure;
-use crate::api::{App, job_list};
-use axum::body::Bytes;
-use doyen_core::identity::{ContextId, JobId};
+use super::Event;
+use crate::service::jobs::list::{all_live, without_payloads};
+use crate::service::{Error, Service};
+use crate::storage::records::{record, records};
+use crate::support::lock::lock;
 use doyen_core::records::Versioned;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord};
@@ -18,7 +15,6 @@ use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::transaction::{Change, Query};
 use doyen_core::time::Stamp;
 use futures_util::{FutureExt, StreamExt};
-use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -41,31 +37,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A process stamps an end with the store's time as it last knew it.
 const STAMP_LAG_MS: u64 = 60_000;
 
-/// An event, rendered once for all subscribers.
-pub(super) struct Event {
-    pub(super) frame: Bytes,
-    /// `None` for what concerns every subscriber.
-    pub(super) subject: Option<Subject>,
-}
-
-/// What subscribers filter by.
-pub(super) struct Subject {
-    pub(super) job: Option<JobId>,
-    pub(super) context: ContextId,
-    pub(super) context_name: String,
-    pub(super) user: String,
-    pub(super) status: &'static str,
-}
-
-pub(super) fn frame(name: &str, data: &impl Serialize) -> Bytes {
-    let data = serde_json::to_string(data).unwrap_or_default();
-    format!("event: {name}\ndata: {data}\n\n").into()
-}
-
-pub(super) fn missed(reason: &str) -> Bytes {
-    frame("missed", &serde_json::json!({ "reason": reason }))
-}
-
 #[derive(Clone)]
 struct Channel {
     events: broadcast::Sender<Arc<Event>>,
@@ -75,35 +46,35 @@ struct Channel {
 
 /// The channel of the task, while it runs.
 #[derive(Default)]
-pub(super) struct Transitions(Mutex<Option<Channel>>);
+pub(crate) struct Transitions(Mutex<Option<Channel>>);
 
 impl Transitions {
     pub(super) async fn subscribe(
         &self,
-        app: &Arc<App>,
-    ) -> Result<broadcast::Receiver<Arc<Event>>, Failure> {
-        let layout = app.layout()?;
+        service: &Arc<Service>,
+    ) -> Result<broadcast::Receiver<Arc<Event>>, Error> {
+        let layout = service.layout()?;
         let (events, mut is_ready) = {
-            let mut running = held(&self.0);
-            let channel = running.get_or_insert_with(|| Tracker::start(app, layout));
+            let mut running = lock(&self.0);
+            let channel = running.get_or_insert_with(|| Tracker::start(service, layout));
             (channel.events.subscribe(), channel.is_ready.subscribe())
         };
         let ready = is_ready.wait_for(|is_ready| *is_ready);
-        match timeout(app.settings.short_timeout, ready).await {
+        match timeout(service.settings.short_timeout, ready).await {
             Ok(Ok(_)) => Ok(events),
-            _ => Err(Failure::StoreAway("it cannot be watched".into())),
+            _ => Err(Error::StoreUnavailable("it cannot be watched".into())),
         }
     }
 
     fn end_if_unused(&self) -> bool {
-        let mut running = held(&self.0);
+        let mut running = lock(&self.0);
         running.take_if(|channel| channel.events.receiver_count() == 0);
         running.is_none()
     }
 }
 
 struct Tracker {
-    app: Arc<App>,
+    service: Arc<Service>,
     layout: Layout,
     channel: Channel,
     /// The last status of what has not ended, by the key that its final record will have.
@@ -118,13 +89,13 @@ struct Tracker {
 }
 
 impl Tracker {
-    fn start(app: &Arc<App>, layout: Layout) -> Channel {
+    fn start(service: &Arc<Service>, layout: Layout) -> Channel {
         let channel = Channel {
             events: broadcast::Sender::new(EVENTS_MAX),
             is_ready: watch::Sender::new(false),
         };
         let tracker = Self {
-            app: Arc::clone(app),
+            service: Arc::clone(service),
             layout,
             channel: channel.clone(),
             live: BTreeMap::new(),
@@ -134,13 +105,13 @@ impl Tracker {
             is_changed: BTreeSet::new(),
             must_list: false,
         };
-        tokio::spawn(tracker.run());
+        service.extras.tasks.spawn("events", tracker.run());
         channel
     }
 
     async fn run(mut self) {
         let mut changes = self
-            .app
+            .service
             .metadata
             .watch()
             .await
@@ -162,7 +133,7 @@ impl Tracker {
             if outcome.is_err() {
                 sleep(IDLE_INTERVAL).await;
             }
-            if self.app.services.observer.transitions.end_if_unused() {
+            if self.service.transitions.end_if_unused() {
                 return;
             }
         }
@@ -189,12 +160,12 @@ impl Tracker {
         matches!(folder, "job" | "done" | "context" | "ended").then_some(folder)
     }
 
-    async fn read_changed(&mut self) -> Result<(), Failure> {
+    async fn read_changed(&mut self) -> Result<(), Error> {
         let keys: Vec<Key> = self.changed.iter().take(KEYS_PER_READ).cloned().collect();
         if keys.is_empty() {
             return Ok(());
         }
-        let found = self.app.read(Query::keys(keys.iter().cloned())).await?;
+        let found = self.service.read(Query::keys(keys.iter().cloned())).await?;
         self.changed.drain(..keys.len());
         for key in &keys {
             self.is_changed.remove(key);
@@ -218,11 +189,11 @@ impl Tracker {
     }
 
     /// Learns the current states: at the start, and after notifications were lost.
-    async fn list(&mut self) -> Result<(), Failure> {
+    async fn list(&mut self) -> Result<(), Error> {
         let folder = self.layout.contexts();
         let query = Query::default().with_folder(folder.clone());
-        let contexts = self.app.read(query).await?;
-        let jobs = job_list::live(&self.app).await?;
+        let contexts = self.service.read(query).await?;
+        let jobs = all_live(&self.service).await?;
         let mut gone: BTreeSet<Key> = self.live.keys().cloned().collect();
         for context in records::<ContextRecord>(&contexts, &folder, "a context") {
             gone.remove(&self.layout.ended(&context.id));
@@ -235,9 +206,7 @@ impl Tracker {
         gone.into_iter().for_each(|key| self.queue(key));
         self.must_list = false;
         if self.channel.is_ready.send_replace(true) {
-            let frame = missed("the server lost notifications of the store");
-            let subject = None;
-            let _ = self.channel.events.send(Arc::new(Event { frame, subject }));
+            self.send(Event::Missed("the server lost notifications of the store"));
         } else {
             self.since = Stamp(contexts.stamp.0.saturating_sub(STAMP_LAG_MS));
         }
@@ -261,67 +230,26 @@ impl Tracker {
         is_news && *self.channel.is_ready.borrow()
     }
 
-    fn see_job(&mut self, mut job: JobRecord) {
-        #[derive(Serialize)]
-        struct Data<'a> {
-            #[serde(flatten)]
-            report: JobReport,
-            user: &'a str,
-        }
+    fn see_job(&mut self, job: JobRecord) {
         let ended = (job.state.is_final()).then(|| job.ended.unwrap_or(job.started));
-        if !job.is_listed() || !self.is_news(self.layout.done(&job.id), job.status(), ended) {
-            return;
+        if job.is_listed() && self.is_news(self.layout.done(&job.id), job.status(), ended) {
+            let mut job = without_payloads(job);
+            (job.error, job.class_path) = (job.error.map(brief), Vec::new());
+            self.send(Event::Job(Box::new(job)));
         }
-        job.error = job.error.map(brief);
-        let (report, user) = (JobReport::of(&job), job.user.as_str());
-        let frame = frame("job", &Data { report, user });
-        let subject = Some(Subject {
-            status: job.status(),
-            job: Some(job.id),
-            context: job.context,
-            context_name: job.context_name,
-            user: job.user,
-        });
-        let _ = self.channel.events.send(Arc::new(Event { frame, subject }));
     }
 
-    fn see_context(&mut self, context: ContextRecord) {
-        #[derive(Serialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Data<'a> {
-            id: &'a str,
-            name: &'a str,
-            state: &'a str,
-            user: &'a str,
-            start_time: String,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            end_time: Option<String>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            error: Option<JobError>,
-        }
-        let status = context.state.name();
+    fn see_context(&mut self, mut context: ContextRecord) {
         let ended = (context.state.is_final()).then(|| context.ended.unwrap_or(context.started));
-        if !self.is_news(self.layout.ended(&context.id), status, ended) {
-            return;
+        if self.is_news(self.layout.ended(&context.id), context.state.name(), ended) {
+            (context.error, context.settings) = (context.error.map(brief), String::new());
+            self.send(Event::Context(Box::new(context)));
         }
-        let data = Data {
-            id: context.id.as_str(),
-            name: &context.name,
-            state: status,
-            user: &context.user,
-            start_time: instant(context.started),
-            end_time: ended.map(instant),
-            error: context.error.map(brief),
-        };
-        let frame = frame("context", &data);
-        let subject = Some(Subject {
-            job: None,
-            context: context.id,
-            context_name: context.name,
-            user: context.user,
-            status,
-        });
-        let _ = self.channel.events.send(Arc::new(Event { frame, subject }));
+    }
+
+    fn send(&self, event: Event) {
+        // It fails only if nobody listens.
+        let _ = self.channel.events.send(Arc::new(event));
     }
 }
 

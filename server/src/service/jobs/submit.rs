@@ -1,157 +1,158 @@
-//! `POST /jobs`, ad-hoc contexts included.
+//! Submits a job, to a context that exists or to an ad-hoc one.
 
-use super::access::{Submitted, owners};
-use super::context_settings::Layer;
-use super::contexts::{GOES_ON_RETRY, common, context_not_found};
-use super::jobs::{JobReport, error_of, with_result};
-use super::reply::{self, Failure, Outcome};
-use super::request::Asked;
-use super::upload::NAME_BYTES_MAX;
-use super::{App, body, callbacks, context_settings, idempotency, job_request};
-use crate::storage::binaries::checked::name_of;
-use axum::body::{Body, Bytes};
-use axum::http::StatusCode;
-use axum::http::header::{HeaderValue, WARNING};
-use axum::response::Response;
-use doyen_core::identity::{CallId, JobId};
-use doyen_core::input::{NewAdhoc, NewJob};
+use super::callback;
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::contexts::names::{self, Usage};
+use crate::service::contexts::settings::{self, Layer};
+use crate::service::{Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload};
+use doyen_core::identity::{CallId, ContextId, JobId};
+use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::callback::CallbackRecord;
-use doyen_core::records::job::{
-    INLINE_BYTES_MAX, JobError, JobRecord, JobRefusal, JobState, Payload,
-};
-use doyen_runtime::store::Content;
-use futures_util::{StreamExt, stream};
-use serde::Serialize;
+use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 
-const SETTINGS_IGNORED: HeaderValue = HeaderValue::from_static(
-    "299 doyen \"context settings are ignored: the job runs in a context that exists\"",
-);
+/// A job to run.
+pub(crate) struct Submission<'a> {
+    pub(crate) main_class: &'a str,
+    /// Names of binaries, and URIs.
+    pub(crate) class_path: &'a [String],
+    /// JSON.
+    pub(crate) config: String,
+    /// The door's share of memory for `config`. It is released before the wait for the job.
+    pub(crate) memory: Option<OwnedSemaphorePermit>,
+    pub(crate) context: Target<'a>,
+    /// Whether to wait for the job's end, and not only for its acceptance.
+    pub(crate) sync: bool,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) key: Option<RequestKey>,
+    pub(crate) callback_url: Option<&'a str>,
+}
 
-/// Submits a job and answers as its request wants.
-pub(crate) async fn post(app: &Arc<App>, asked: &Asked, body: Body) -> Outcome {
-    let posted = body::text(app, &asked.headers, body).await?;
-    let key = idempotency::key_of(asked, "POST /jobs", &posted.bytes)?;
-    let (configuration, text) = body::job_configuration(app, &posted).await?;
-    let share = posted.into_share();
-    let callback = callbacks::wanted(app, &asked.query)?;
-    let wanted = job_request::wanted(&asked.query, &configuration.settings)?;
-    let sync = asked.query.boolean("sync")?.unwrap_or(false);
-    let wait = asked.query.seconds("timeout")?;
-    // A job that is only to be taken is taken at once, or later when its driver is cut off: then
-    // patience makes a success of what would be a failure.
-    let usual = match sync {
-        true => app.settings.sync_timeout,
-        false => app.settings.gateway_hold,
-    };
-    // Whoever waits longer is answered by the request timeout, and must not occupy the gateway. A little less
-    // lets the answer name the job.
-    let longest = app.settings.request_timeout * 39 / 40;
-    let wait = wait.unwrap_or(usual).min(longest);
-    app.check_ready()?;
-    let named = asked.query.get("context").filter(|name| !name.is_empty());
-    let block = match named {
-        Some(_) => None,
-        None => Some(Layer::of_block(&configuration.settings)?),
-    };
-    let ignores_settings =
-        named.is_some() && context_settings::are_given(&asked.query, &configuration.settings);
-    drop(configuration);
+/// Where a job runs.
+pub(crate) enum Target<'a> {
+    Context(&'a str),
+    /// In a context of its own, with these settings.
+    AdHoc(Layer),
+}
+
+/// A submission that has reached core.
+pub(crate) struct Submitted {
+    /// The stored name of its context, for the audit log.
+    pub(crate) context: String,
+    /// Its job, also if the wait for that has timed out.
+    pub(crate) job: Option<JobId>,
+    pub(crate) outcome: Result<Taken, Error>,
+}
+
+pub(crate) enum Taken {
+    /// It is stored, and is validated or queued.
+    Accepted(Box<JobRecord>),
+    Ended(Box<JobRecord>),
+}
+
+pub(crate) async fn submit(
+    service: &Service,
+    caller: &Caller,
+    job: Submission<'_>,
+) -> Result<Submitted, Error> {
+    caller.require(Permission::JobsStart)?;
+    class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
+    let callback = job.callback_url.map(|url| callback::check(service, url));
+    let callback = callback.transpose()?;
+    let wait = timeout(service, &job);
+    service.check_ready()?;
+    let key = job.key.as_ref();
     // Both read the store, and so they share one read.
-    let (class_path, stored_name) = tokio::join!(
-        job_request::class_path(app, &wanted.entries),
-        owners::context_of_job(app, &asked.caller, named, key.as_ref())
+    let (class_path, context) = tokio::join!(
+        class_path::resolve(service, job.class_path),
+        context(service, caller, job.context, job.main_class, key)
     );
-    let class_path = idempotency::unless_known(app, key.as_ref(), class_path).await?;
-    let (context_name, pin, adhoc) = match block {
-        None => stored_name.map(|named| (named.name().to_owned(), named.pin(), None))?,
-        Some(block) => {
-            let (name, adhoc) = own_context(app, asked, &wanted.main_class, block).await?;
-            (name, None, Some(adhoc))
-        }
+    let class_path = idempotency::unless_known(service, key, class_path).await?;
+    let (context_name, pin, adhoc) = context?;
+    let request = Request {
+        main_class: job.main_class,
+        context_name: &context_name,
+        adhoc: adhoc.as_ref().map(|adhoc| adhoc.call.clone()),
+        wait,
     };
-    let own_context = adhoc.as_ref().map(|adhoc| adhoc.call.clone());
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
-    let config = payload(app, &id, text).await?;
-    callbacks::store(app, &id, callback.as_ref()).await?;
-    // A request may wait long, and must not hold it meanwhile.
-    drop(share);
-    let job = NewJob {
+    let config = payload::store(service, &id, job.config).await?;
+    callback::store(service, &id, callback.as_ref()).await?;
+    drop(job.memory);
+    let new = NewJob {
         id: id.clone(),
         context_name: context_name.clone(),
         adhoc,
-        main_class: wanted.main_class.clone(),
+        main_class: job.main_class.to_owned(),
         class_path,
         config: config.clone(),
-        sync,
-        user: asked.caller.owner().to_owned(),
-        key,
+        sync: job.sync,
+        user: caller.owner().to_owned(),
+        key: job.key,
         wait,
     };
-    let answer = app.gateway.submit_pinned(job, pin).await;
-    tidy(app, &id, config, callback, &answer).await;
-    let asked_for = AskedFor {
-        main_class: &wanted.main_class,
-        context_name: &context_name,
-        own_context,
-        wait,
+    let answer = service.gateway.submit_pinned(new, pin).await;
+    clean_up(service, &id, config, callback, &answer).await;
+    let (job, context) = match &answer {
+        Answer::JobAccepted(job) | Answer::JobDone(job) => (Some(&job.id), &job.context_name),
+        Answer::JobWaiting { job } => (Some(job), &context_name),
+        _ => (None, &context_name),
     };
-    let submitted = Submitted::of(&answer, &context_name);
-    let mut response = answered(app, &asked_for, answer).await;
-    response.extensions_mut().insert(submitted);
-    if ignores_settings {
-        response.headers_mut().insert(WARNING, SETTINGS_IGNORED);
-    }
-    Ok(response)
+    Ok(Submitted {
+        context: context.clone(),
+        job: job.cloned(),
+        outcome: request.outcome(service, answer),
+    })
 }
 
-/// The context that is made for the job, and its name.
-async fn own_context(
-    app: &App,
-    asked: &Asked,
+fn timeout(service: &Service, job: &Submission<'_>) -> Duration {
+    // A job is accepted at once, unless its driver is unreachable: then a longer wait may succeed.
+    let default = match job.sync {
+        true => service.settings.sync_timeout,
+        false => service.settings.gateway_hold,
+    };
+    // A little less than the request timeout, so that the error can name the job.
+    let max = service.settings.request_timeout * 39 / 40;
+    job.timeout.unwrap_or(default).min(max)
+}
+
+/// The stored name of the job's context, with its pin if it exists, or with how to create it.
+async fn context(
+    service: &Service,
+    caller: &Caller,
+    target: Target<'_>,
     main_class: &str,
-    block: Layer,
-) -> Result<(String, NewAdhoc), Failure> {
-    let from_query = Layer::of_query(&asked.query, context_settings::of_job)?;
-    let settings =
-        context_settings::settled(app, block.for_caller(&asked.caller), from_query).await?;
+    key: Option<&RequestKey>,
+) -> Result<(String, Option<ContextId>, Option<NewAdhoc>), Error> {
+    let settings = match target {
+        Target::AdHoc(settings) => settings::resolve(service, settings.for_caller(caller)).await?,
+        Target::Context(name) => {
+            let named = names::of_job(service, caller, name, key).await?;
+            let pin = named.pin();
+            return Ok((named.name, pin, None));
+        }
+    };
     let chosen = settings.proxy_user.map(|user| format!("{user}~"));
-    let prefix = asked.caller.context_prefix().or(chosen).unwrap_or_default();
+    let prefix = caller.context_prefix().or(chosen).unwrap_or_default();
     let mut name = format!("{prefix}{}-{main_class}", uuid::Uuid::new_v4());
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
     let adhoc = NewAdhoc {
         call: CallId::new(uuid::Uuid::now_v7().to_string()),
         settings: settings.text,
-        wait: app.settings.context_creation_timeout,
+        wait: service.settings.context_creation_timeout,
     };
-    Ok((name, adhoc))
-}
-
-/// The posted configuration: in the record, or as an object of the binary store when large.
-async fn payload(app: &App, id: &JobId, text: String) -> Result<Payload, Failure> {
-    if text.len() <= INLINE_BYTES_MAX {
-        return Ok(Payload::Inline(text));
-    }
-    let name = name_of(&format!("config-{id}"), text.as_bytes());
-    let content: Content = stream::iter([Ok(Bytes::from(text))]).boxed();
-    match app.binaries.put(&name, content).await {
-        Ok(_) => Ok(Payload::Object(name)),
-        Err(error) => {
-            tracing::error!(%error, name, "a job's configuration cannot be stored");
-            let text = "Failed to save job config";
-            Err(reply::error(StatusCode::INTERNAL_SERVER_ERROR, text).into())
-        }
-    }
+    Ok((name, None, Some(adhoc)))
 }
 
 /// Removes the configuration and the callback of a job that was not taken, or not under this id. What
-/// fails here is only a little waste: it is swept with other objects without an owner. An ad-hoc context that got
-/// no job stops by itself.
-async fn tidy(
-    app: &Arc<App>,
+/// stays is swept later. An ad-hoc context that got no job stops by itself.
+async fn clean_up(
+    service: &Service,
     id: &JobId,
     config: Payload,
     callback: Option<CallbackRecord>,
@@ -165,132 +166,84 @@ async fn tidy(
         _ => false,
     };
     if let Some(callback) = callback.filter(|_| !taken) {
-        callbacks::not_taken(app, id, callback, answer).await;
+        callback::not_taken(service, id, callback, answer).await;
     }
     if let Payload::Object(name) = config
         && !taken
     {
-        let app = app.clone();
+        let binaries = Arc::clone(&service.binaries);
         tokio::spawn(async move {
-            if let Err(error) = app.binaries.delete(&name).await {
+            if let Err(error) = binaries.delete(&name).await {
                 tracing::warn!(%error, name, "an unused configuration was not removed");
             }
         });
     }
 }
 
-/// What the answers name.
-struct AskedFor<'a> {
+/// What the errors of a submission name.
+struct Request<'a> {
     main_class: &'a str,
     context_name: &'a str,
-    /// The call of the context that was to be made for it.
-    own_context: Option<CallId>,
+    /// The operation that was to create its context.
+    adhoc: Option<CallId>,
     wait: Duration,
 }
 
-/// The answer to a submission.
-async fn answered(app: &App, asked: &AskedFor<'_>, answer: Answer) -> Response {
-    match answer {
-        Answer::JobAccepted(job) => reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job)),
-        Answer::JobDone(job) => done(app, &job).await,
-        Answer::JobRefused(refusal) => refused(asked, refusal),
-        Answer::ContextNotFound => context_not_found(asked.context_name),
-        Answer::CallInProgress { .. } if asked.own_context.is_none() => {
-            let name = asked.context_name;
-            let text = format!(
+impl Request<'_> {
+    fn outcome(&self, service: &Service, answer: Answer) -> Result<Taken, Error> {
+        let name = self.context_name;
+        Err(match (answer, &self.adhoc) {
+            (Answer::JobAccepted(job), _) => return Ok(Taken::Accepted(job)),
+            (Answer::JobDone(job), _) => return Ok(Taken::Ended(job)),
+            (Answer::JobRefused(refusal), _) => self.refused(refusal),
+            (Answer::ContextNotFound, _) => Usage::Write.not_found(name),
+            (Answer::JobWaiting { job }, _) => Error::TimedOut(format!(
+                "Ask timed out after [{} ms]: job {job} goes on; ask GET /jobs/{job}",
+                self.wait.as_millis()
+            )),
+            (Answer::JobNotFound, _) => Error::unavailable(
+                "the job was refused; another request of its Idempotency-Key got the reason",
+            ),
+            (Answer::CallInProgress { .. }, None) => Error::in_progress(format!(
                 "context {name} is restarting, or its driver does not respond; submit the job again"
-            );
-            reply::unavailable("ERROR", &text, GOES_ON_RETRY)
-        }
-        Answer::JobWaiting { job } => reply::ask_timeout(&format!(
-            "Ask timed out after [{} ms]: job {job} goes on; ask GET /jobs/{job}",
-            asked.wait.as_millis()
-        )),
-        Answer::JobNotFound => {
-            let text = "the job was refused; another request of its Idempotency-Key got the reason";
-            reply::unavailable("ERROR", text, 1)
-        }
-        other => match &asked.own_context {
-            Some(own) => context_failed(app, asked.context_name, own, other),
-            None => common(app, other),
-        },
+            )),
+            (Answer::CallInProgress { context }, Some(own)) => {
+                // The context of an earlier request with this key has another name.
+                let is_ours = own.as_str() == context.as_str();
+                let name = if is_ours { name } else { context.as_str() };
+                Error::in_progress(format!(
+                    "in progress: ad-hoc context {name} is still starting"
+                ))
+            }
+            (Answer::Call(CallOutcome::ContextFailed { error, .. }), Some(_)) => {
+                // spark-jobserver wraps the cause.
+                let message = format!("{}: {}", error.error_class, error.message);
+                Error::ContextFailed(JobError {
+                    stack: error.stack,
+                    ..JobError::new("java.lang.RuntimeException", message)
+                })
+            }
+            (other, Some(_)) => contexts::failure(service, name, other),
+            (other, None) => service.undecided(other),
+        })
     }
-}
 
-/// The context that was to be made for the job is not there.
-fn context_failed(app: &App, name: &str, own: &CallId, answer: Answer) -> Response {
-    match answer {
-        Answer::Call(CallOutcome::ContextFailed { error, .. }) => {
-            // The predecessor wraps the cause.
-            let message = format!("{}: {}", error.error_class, error.message);
-            let wrapped = JobError {
-                stack: error.stack,
-                ..JobError::new("java.lang.RuntimeException", message)
-            };
-            reply::exception(StatusCode::INTERNAL_SERVER_ERROR, "ERROR", &wrapped)
+    fn refused(&self, refusal: JobRefusal) -> Error {
+        match refusal {
+            JobRefusal::NoSlots { max } => {
+                let name = self.adhoc.as_ref().map_or(self.context_name, |_| "ad-hoc");
+                Error::NoSlots(format!(
+                    "Too many running jobs ({max}) for job context '{name}'"
+                ))
+            }
+            JobRefusal::ValidationFailed { error } => Error::ValidationFailed(error),
+            JobRefusal::ClassNotFound => {
+                Error::NotFound(format!("classPath {} not found", self.main_class))
+            }
+            JobRefusal::LoadingFailed { error } => Error::LoadingFailed(error),
+            JobRefusal::WrongType => Error::Invalid("Invalid job type for this context".to_owned()),
+            JobRefusal::ContextStopping => Error::ContextStopping,
+            JobRefusal::ContextGone => Usage::Write.not_found(self.context_name),
         }
-        Answer::CallInProgress { context } => {
-            // That of an earlier request of this key has another name.
-            let ours = own.as_str() == context.as_str();
-            let which = if ours { name } else { context.as_str() };
-            let text = format!("in progress: ad-hoc context {which} is still starting");
-            reply::unavailable("ERROR", &text, GOES_ON_RETRY)
-        }
-        other => super::contexts::unsettled(app, name, other),
-    }
-}
-
-/// A job that was waited for and is over.
-async fn done(app: &App, job: &JobRecord) -> Response {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Failed<'a> {
-        job_id: &'a str,
-        status: &'static str,
-        result: JobError,
-    }
-    if job.state == JobState::Finished {
-        let object = serde_json::json!({"jobId": job.id.as_str()}).to_string();
-        // An absent result is `[]`.
-        return with_result(app, &object, job.result.as_ref(), Some("[]")).await;
-    }
-    let failed = Failed {
-        job_id: job.id.as_str(),
-        status: job.state.name(),
-        result: error_of(job).unwrap_or_default(),
-    };
-    reply::json(StatusCode::OK, &failed)
-}
-
-fn refused(asked: &AskedFor<'_>, refusal: JobRefusal) -> Response {
-    let bad = StatusCode::BAD_REQUEST;
-    match refusal {
-        JobRefusal::NoSlots { max } => {
-            let name = match &asked.own_context {
-                Some(_) => "ad-hoc",
-                None => asked.context_name,
-            };
-            let text = format!("Too many running jobs ({max}) for job context '{name}'");
-            reply::unavailable("NO SLOTS AVAILABLE", &text, 1)
-        }
-        JobRefusal::ValidationFailed { error } => {
-            reply::exception(bad, "VALIDATION FAILED", &error)
-        }
-        JobRefusal::ClassNotFound => {
-            let text = format!("classPath {} not found", asked.main_class);
-            reply::error(StatusCode::NOT_FOUND, &text)
-        }
-        JobRefusal::LoadingFailed { error } => {
-            let label = match error.error_class.as_str() {
-                "java.net.MalformedURLException" => "JOB LOADING FAILED: Malformed URL",
-                _ => "JOB LOADING FAILED",
-            };
-            reply::exception(bad, label, &error)
-        }
-        JobRefusal::WrongType => reply::error(bad, "Invalid job type for this context"),
-        JobRefusal::ContextStopping => {
-            reply::error(StatusCode::CONFLICT, "Context stop in progress")
-        }
-        JobRefusal::ContextGone => context_not_found(asked.context_name),
     }
 }

@@ -1,101 +1,99 @@
-//! `GET /jobs/<id>/log` and `GET /contexts/<name>/log`.
+//! Reads and follows the log of a job or a context.
 //!
-//! With `from`, the body is exactly the log's bytes, so that a client can count them and resume at
+//! With `from`, the content is exactly the log's bytes, so that a client can count them and resume at
 //! any server. Without it the reader is a person, and notes in the text say what is missing.
-//! A response that cannot be continued is aborted: one that ends normally is whole.
+//! Content that cannot be continued ends with an error: if it ends normally, it is whole.
 
-use super::log_reader::{self, LogState, LogView, Owner, POLL_INTERVAL, SharedView};
-use super::{Follower, streamed};
-use crate::api::access::owners::Named;
-use crate::api::reply;
-use crate::api::reply::{Failure, Outcome};
-use crate::api::request::{Asked, Params};
-use crate::api::{App, contexts, jobs};
+mod view;
+
+pub(super) use view::LogCache;
+pub(crate) use view::LogState;
+
+use super::contexts::names::{self, Usage};
+use super::followers::Follower;
+use super::{Error, Service, jobs};
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
 use crate::storage::logs::log::note;
-use axum::body::{Body, Bytes};
-use axum::http::{HeaderName, HeaderValue};
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use std::io;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-const OFFSET: HeaderName = HeaderName::from_static("doyen-log-offset");
-const END: HeaderName = HeaderName::from_static("doyen-log-end");
-const STATE: HeaderName = HeaderName::from_static("doyen-log-state");
+use view::{LogView, Owner, POLL_INTERVAL, SharedView};
 
 /// After so long without the store, a follower is better off at another server.
 const STORE_PATIENCE: Duration = Duration::from_secs(30);
 
-pub(crate) async fn job_log(app: &Arc<App>, id: &str, asked: &Asked) -> Outcome {
-    let range = Range::of(&asked.query)?;
-    let found = app.patiently(app.settings.short_timeout, || jobs::find(app, id));
-    match found.await? {
-        Some(job) => respond(app, Owner::Job(job.id), range).await,
-        None => Ok(jobs::no_such_job(id)),
-    }
-}
-
-pub(crate) async fn context_log(app: &Arc<App>, named: &Named<'_>, asked: &Asked) -> Outcome {
-    let range = Range::of(&asked.query)?;
-    let found = app.patiently(app.settings.short_timeout, || named.find(app));
-    match found.await? {
-        Some((context, _)) => respond(app, Owner::Context(context.id), range).await,
-        None => Ok(contexts::unknown(named.name())),
-    }
-}
-
 /// The part of a log that a client asks for.
 #[derive(Clone, Copy)]
-struct Range {
+pub(crate) struct Range {
     /// Negative: counted from the end.
-    from: Option<i64>,
-    size: Option<u64>,
-    follow: bool,
+    pub(crate) from: Option<i64>,
+    pub(crate) size: Option<u64>,
+    pub(crate) follow: bool,
 }
 
-impl Range {
-    fn of(query: &Params) -> Result<Self, Failure> {
-        Ok(Self {
-            from: number(
-                query,
-                "from",
-                "a byte offset, negative to count from the end",
-            )?,
-            size: number(query, "size", "a number of bytes")?,
-            follow: query.boolean("follow")?.unwrap_or(false),
-        })
-    }
+/// A part of a log. All but its content is as of the time when it was opened.
+pub(crate) struct Log {
+    /// The offset of the content's first byte.
+    pub(crate) offset: u64,
+    /// The length of the whole log.
+    pub(crate) end: u64,
+    pub(crate) state: LogState,
+    pub(crate) content: BoxStream<'static, Result<Bytes, Error>>,
 }
 
-fn number<T: FromStr>(query: &Params, name: &str, what: &str) -> Result<Option<T>, Failure> {
-    let refuse = |text| reply::bad_parameter(name, &format!("'{text}' is not {what}")).into();
-    let parse = |text| T::from_str(text).map_err(|_| refuse(text));
-    query.get(name).map(parse).transpose()
+pub(crate) async fn of_job(
+    service: &Arc<Service>,
+    caller: &Caller,
+    id: &str,
+    range: Range,
+) -> Result<Log, Error> {
+    caller.require(Permission::JobsLog)?;
+    let find = || jobs::find_own(service, caller, id);
+    let job = service
+        .patiently(service.settings.short_timeout, find)
+        .await?;
+    open(service, Owner::Job(job.id), range).await
 }
 
-async fn respond(app: &Arc<App>, owner: Owner, range: Range) -> Outcome {
-    let observer = &app.services.observer;
+pub(crate) async fn of_context(
+    service: &Arc<Service>,
+    caller: &Caller,
+    name: &str,
+    range: Range,
+) -> Result<Log, Error> {
+    caller.require(Permission::ContextsLog)?;
+    let find = || names::find(service, caller, name, Usage::Read);
+    let (context, _) = service
+        .patiently(service.settings.short_timeout, find)
+        .await?;
+    open(service, Owner::Context(context.id), range).await
+}
+
+async fn open(service: &Arc<Service>, owner: Owner, range: Range) -> Result<Log, Error> {
     let following = match range.follow {
-        true => Some((observer.admit()?, observer.logs.follow(&owner))),
+        true => Some((
+            service.extras.followers.admit()?,
+            service.logs.follow(&owner),
+        )),
         false => None,
     };
-    let view = || log_reader::view(app, &owner);
-    let view = app.patiently(app.settings.short_timeout, view).await?;
+    let view = || view::view(service, &owner);
+    let view = service
+        .patiently(service.settings.short_timeout, view)
+        .await?;
     let (start, end) = (view.record.start(), view.record.end());
     let offset = match range.from.unwrap_or(0) {
         from if from < 0 => end.saturating_add_signed(from),
         from => from.unsigned_abs(),
     };
     let offset = offset.max(start);
-    let state = match view.state {
-        LogState::Open => "open",
-        LogState::Complete => "complete",
-        LogState::Truncated => "truncated",
-    };
+    let state = view.state;
     let mut reader = Reader {
-        app: Arc::clone(app),
+        service: Arc::clone(service),
         owner,
         view,
         offset,
@@ -105,25 +103,21 @@ async fn respond(app: &Arc<App>, owner: Owner, range: Range) -> Outcome {
         following,
     };
     let dropped = (reader.adds_notes && start > 0).then(|| dropped(start).slice(1..));
-    // Until the first bytes are there, a failure can still have its status.
+    // Until the first bytes are there, a failure is still an error of the request.
     let first = match offset < end {
         true => reader.next().await?,
         false => None,
     };
     let rest = stream::try_unfold(reader, |mut reader| async move {
-        match reader.next().await {
-            Ok(bytes) => Ok(bytes.map(|bytes| (bytes, reader))),
-            Err(_) => Err(io::Error::other("the log cannot be continued here")),
-        }
+        Ok(reader.next().await?.map(|bytes| (bytes, reader)))
     });
-    let body = stream::iter(dropped.into_iter().chain(first).map(Ok)).chain(rest);
-    let mut response = streamed("text/plain; charset=UTF-8", Body::from_stream(body));
-    response.headers_mut().extend([
-        (OFFSET, HeaderValue::from(offset)),
-        (END, HeaderValue::from(end)),
-        (STATE, HeaderValue::from_static(state)),
-    ]);
-    Ok(response)
+    let content = stream::iter(dropped.into_iter().chain(first).map(Ok));
+    Ok(Log {
+        offset,
+        end,
+        state,
+        content: content.chain(rest).boxed(),
+    })
 }
 
 fn dropped(bytes: u64) -> Bytes {
@@ -131,9 +125,9 @@ fn dropped(bytes: u64) -> Bytes {
     note(&format!("{bytes} bytes were dropped here: {why}")).into()
 }
 
-/// One response. It holds one segment at most, however long the log and however slow the client.
+/// It holds one segment at most, however long the log and however slow the client.
 struct Reader {
-    app: Arc<App>,
+    service: Arc<Service>,
     owner: Owner,
     view: Arc<LogView>,
     offset: u64,
@@ -144,7 +138,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         while self.left > 0 {
             let (start, end) = (self.view.record.start(), self.view.record.end());
             if self.offset < start.min(self.stop_at) {
@@ -168,28 +162,30 @@ impl Reader {
     }
 
     /// The client has fallen behind what is kept.
-    fn skip_to(&mut self, start: u64) -> Result<Bytes, Failure> {
+    fn skip_to(&mut self, start: u64) -> Result<Bytes, Error> {
         if !self.adds_notes {
             let text = "that part of the log was dropped just now; ask again";
-            return Err(reply::unavailable("ERROR", text, 1).into());
+            return Err(Error::unavailable(text));
         }
         Ok(dropped(start - std::mem::replace(&mut self.offset, start)))
     }
 
     /// `None` if the view was out of date, and has been replaced.
-    async fn read(&mut self) -> Result<Option<Bytes>, Failure> {
-        let (app, owner) = (&self.app, &self.owner);
+    async fn read(&mut self) -> Result<Option<Bytes>, Error> {
+        let (service, owner) = (&self.service, &self.owner);
         let Some(mut bytes) =
-            log_reader::bytes_at(app, owner, &self.view.record, self.offset).await?
+            view::bytes_at(service, owner, &self.view.record, self.offset).await?
         else {
-            let view = || log_reader::view(app, owner);
-            let view = app.patiently(app.settings.short_timeout, view).await?;
+            let view = || view::view(service, owner);
+            let view = service
+                .patiently(service.settings.short_timeout, view)
+                .await?;
             if view.record.end() < self.view.record.end() {
-                return Err(reply::unavailable("ERROR", "the log was deleted just now", 1).into());
+                return Err(Error::unavailable("the log was deleted just now"));
             }
             if view.record == self.view.record {
                 let why = format!("the binary store lacks the part at offset {}", self.offset);
-                return Err(log_reader::damaged(&why));
+                return Err(view::damaged(&why));
             }
             self.view = view;
             return Ok(None);
@@ -202,15 +198,15 @@ impl Reader {
     }
 
     /// Waits for the next view.
-    async fn wait(&mut self) -> Result<(), Failure> {
+    async fn wait(&mut self) -> Result<(), Error> {
         let Some((follower, shared)) = &mut self.following else {
             return Ok(());
         };
-        let (app, owner, begun) = (&self.app, &self.owner, Instant::now());
+        let (service, owner, begun) = (&self.service, &self.owner, Instant::now());
         let polled = async {
             while begun.elapsed() < STORE_PATIENCE {
                 sleep(POLL_INTERVAL).await;
-                if let Some(view) = log_reader::poll(app, owner, shared).await {
+                if let Some(view) = view::poll(service, owner, shared).await {
                     return Some(view);
                 }
             }
@@ -221,7 +217,7 @@ impl Reader {
             () = follower.stopped() => None,
             view = polled => view,
         };
-        let away = || Failure::StoreAway("the server stops, or has lost the store".into());
+        let away = || Error::StoreUnavailable("the server stops, or has lost the store".into());
         self.view = view.ok_or_else(away)?;
         Ok(())
     }

@@ -1,13 +1,10 @@
 //! Reads logs from the shared stores. Clients that read the same log share the reads.
 
-use super::held;
-use crate::api::reader::record;
-use crate::api::reply;
-use crate::api::reply::Failure;
-use crate::api::{App, jobs};
+use crate::service::{Error, Service, jobs};
 use crate::storage::logs::log::{LogRecord, SEGMENT_BYTES};
-use axum::body::Bytes;
-use axum::http::StatusCode;
+use crate::storage::records::record;
+use crate::support::lock::lock;
+use bytes::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::decode;
@@ -48,7 +45,7 @@ impl Owner {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LogState {
+pub(crate) enum LogState {
     /// More may come.
     Open,
     Complete,
@@ -73,7 +70,7 @@ struct End {
 /// The last read of a followed log, and when it was made; no view if it failed.
 pub(super) type SharedView = tokio::sync::Mutex<Option<(Instant, Option<Arc<LogView>>)>>;
 
-pub(super) struct LogCache {
+pub(crate) struct LogCache {
     followed: Mutex<BTreeMap<String, Weak<SharedView>>>,
     /// The segments that were asked for last, by name.
     segments: Mutex<VecDeque<(String, Arc<OnceCell<Bytes>>)>>,
@@ -92,7 +89,7 @@ impl Default for LogCache {
 
 impl LogCache {
     pub(super) fn follow(&self, owner: &Owner) -> Arc<SharedView> {
-        let mut followed = held(&self.followed);
+        let mut followed = lock(&self.followed);
         followed.retain(|_, view| view.strong_count() > 0);
         let known = followed.get(owner.id()).and_then(Weak::upgrade);
         let view = known.unwrap_or_default();
@@ -101,7 +98,7 @@ impl LogCache {
     }
 
     fn segment(&self, name: &str) -> Arc<OnceCell<Bytes>> {
-        let mut segments = held(&self.segments);
+        let mut segments = lock(&self.segments);
         let known = segments.iter().position(|(known, _)| known == name);
         let entry = known.and_then(|index| segments.remove(index));
         let entry = entry.unwrap_or_else(|| (name.to_owned(), Arc::default()));
@@ -113,12 +110,16 @@ impl LogCache {
 }
 
 /// A view that is not older than the poll interval; `None` while the store is unavailable.
-pub(super) async fn poll(app: &App, owner: &Owner, shared: &SharedView) -> Option<Arc<LogView>> {
+pub(super) async fn poll(
+    service: &Service,
+    owner: &Owner,
+    shared: &SharedView,
+) -> Option<Arc<LogView>> {
     let mut last = shared.lock().await;
     match &*last {
         Some((at, view)) if at.elapsed() < POLL_INTERVAL => view.clone(),
         _ => {
-            let view = view(app, owner).await.ok();
+            let view = view(service, owner).await.ok();
             *last = Some((Instant::now(), view.clone()));
             view
         }
@@ -126,16 +127,16 @@ pub(super) async fn poll(app: &App, owner: &Owner, shared: &SharedView) -> Optio
 }
 
 /// The owner is read first: a log that is closed after its owner's end cannot be opened again.
-pub(super) async fn view(app: &App, owner: &Owner) -> Result<Arc<LogView>, Failure> {
+pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView>, Error> {
     let end = match owner {
-        Owner::Job(id) => match jobs::find(app, id.as_str()).await? {
+        Owner::Job(id) => match jobs::find(service, id.as_str()).await? {
             Some(job) => end_of_job(&job),
             None => Some(End::default()),
         },
-        Owner::Context(id) => end_of_context(app, id).await?,
+        Owner::Context(id) => end_of_context(service, id).await?,
     };
-    let key = app.layout()?.log(owner.id());
-    let found = app.read(Query::keys([key.clone()])).await?;
+    let key = service.layout()?.log(owner.id());
+    let found = service.read(Query::keys([key.clone()])).await?;
     let stored = found.records.get(&key);
     let log = stored.map(|stored| decode::<LogRecord>(&key, "a log", stored));
     let log = log
@@ -163,14 +164,14 @@ fn end_of_job(job: &JobRecord) -> Option<End> {
     })
 }
 
-async fn end_of_context(app: &App, id: &ContextId) -> Result<Option<End>, Failure> {
-    let layout = app.layout()?;
+async fn end_of_context(service: &Service, id: &ContextId) -> Result<Option<End>, Error> {
+    let layout = service.layout()?;
     let (live, ended) = (layout.context(id), layout.ended(id));
-    let found = app.read(Query::keys([live.clone()])).await?;
+    let found = service.read(Query::keys([live.clone()])).await?;
     if found.records.contains_key(&live) {
         return Ok(None);
     }
-    let found = app.read(Query::keys([ended.clone()])).await?;
+    let found = service.read(Query::keys([ended.clone()])).await?;
     let context = record::<ContextRecord>(&found, &ended, "a context");
     Ok(Some(context.map_or_else(End::default, |context| End {
         at: context.value.ended.unwrap_or_default(),
@@ -181,11 +182,11 @@ async fn end_of_context(app: &App, id: &ContextId) -> Result<Option<End>, Failur
 /// The bytes from `offset` to the end of their segment. `None` if the segment has been deleted, which
 /// a later view explains.
 pub(super) async fn bytes_at(
-    app: &App,
+    service: &Service,
     owner: &Owner,
     log: &LogRecord,
     offset: u64,
-) -> Result<Option<Bytes>, Failure> {
+) -> Result<Option<Bytes>, Error> {
     let skip = |start: u64| usize::try_from(offset.saturating_sub(start)).unwrap_or(usize::MAX);
     if offset >= log.tail_start {
         let bytes = log.tail.get(skip(log.tail_start)..);
@@ -197,24 +198,24 @@ pub(super) async fn bytes_at(
         return Ok(None);
     };
     let name = segment.object(owner.id());
-    let cell = app.services.observer.logs.segment(&name);
-    let read = cell.get_or_try_init(|| load(app, &name, segment));
+    let cell = service.logs.segment(&name);
+    let read = cell.get_or_try_init(|| load(service, &name, segment));
     match timeout(SEGMENT_TIMEOUT, read).await {
         Ok(Ok(bytes)) => Ok(Some(bytes.slice(skip(segment.start)..))),
         Ok(Err(BinaryError::NotFound(_))) => Ok(None),
         Ok(Err(BinaryError::Content(why))) => Err(damaged(&why)),
-        Ok(Err(error)) => Err(Failure::StoreAway(error.to_string())),
-        Err(_) => Err(Failure::StoreAway(
+        Ok(Err(error)) => Err(Error::StoreUnavailable(error.to_string())),
+        Err(_) => Err(Error::StoreUnavailable(
             "the binary store did not respond in time".into(),
         )),
     }
 }
 
-async fn load(app: &App, name: &str, segment: &Segment) -> Result<Bytes, BinaryError> {
-    let _turn = app.services.observer.logs.reads.acquire().await;
+async fn load(service: &Service, name: &str, segment: &Segment) -> Result<Bytes, BinaryError> {
+    let _turn = service.logs.reads.acquire().await;
     let length = usize::try_from(segment.end - segment.start).unwrap_or(usize::MAX);
     let mut bytes = Vec::with_capacity(length.min(SEGMENT_BYTES));
-    let mut content = app.binaries.get(name).await?;
+    let mut content = service.binaries.get(name).await?;
     while bytes.len() <= SEGMENT_BYTES
         && let Some(piece) = content.try_next().await?
     {
@@ -227,8 +228,8 @@ async fn load(app: &App, name: &str, segment: &Segment) -> Result<Bytes, BinaryE
     Ok(bytes.into())
 }
 
-pub(super) fn damaged(why: &str) -> Failure {
+pub(super) fn damaged(why: &str) -> Error {
     let text = format!("the stored log is damaged: {why}");
     tracing::error!("{text}");
-    reply::error(StatusCode::INTERNAL_SERVER_ERROR, &text).into()
+    Error::Internal(text)
 }

@@ -25,16 +25,16 @@ pub(crate) struct ProgressRecord {
 /// What a job has submitted to Spark so far, without the stages that Spark skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Progress {
-    stages: Counts,
-    tasks: Counts,
+    pub(crate) stages: Counts,
+    pub(crate) tasks: Counts,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-struct Counts {
-    total: u64,
+pub(crate) struct Counts {
+    pub(crate) total: u64,
     active: u64,
-    completed: u64,
-    failed: u64,
+    pub(crate) completed: u64,
+    pub(crate) failed: u64,
 }
 
 /// The named objects of a context; absent while it has none.

@@ -1,9 +1,10 @@
 //! Follows the cluster's pending callbacks, each in a task of its own, and carries out core's steps.
 
-use super::post::Poster;
-use super::{Callbacks, Counts, origin};
+mod post;
+
+use super::Supervisor;
 use crate::auth::signature::Signer;
-use crate::config::features::callbacks::CallbackSettings;
+use crate::config::features::callbacks::{ALLOWED_HOSTS, CallbackSettings};
 use crate::net::client::LazyClient;
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::{Attempt, Delivery, RetryPolicy, Step, turn};
@@ -16,14 +17,17 @@ use doyen_core::store::transaction::{
 use doyen_runtime::host::HostHandle;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use futures_util::{FutureExt, StreamExt};
+use post::Poster;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use url::Url;
 
 /// Requests of one server that are under way at once, and those to one origin: a receiver that hangs
 /// must not hold up the others.
@@ -47,6 +51,16 @@ pub(crate) struct Parts {
     pub(crate) handle: HostHandle,
 }
 
+/// Figures of this server's sender.
+#[derive(Default)]
+pub(crate) struct Counts {
+    /// Pending callbacks of the whole cluster.
+    pub(crate) pending: AtomicUsize,
+    pub(crate) delivered: AtomicU64,
+    pub(crate) failed_attempts: AtomicU64,
+    pub(crate) given_up: AtomicU64,
+}
+
 struct Sender {
     metadata: Arc<dyn MetaDataDao>,
     handle: HostHandle,
@@ -62,7 +76,7 @@ struct Sender {
 type Permits = [Option<OwnedSemaphorePermit>; 2];
 
 /// Delivers callbacks for as long as the server runs.
-pub(crate) fn start(parts: Parts) -> Callbacks {
+pub(crate) fn start(parts: Parts, tasks: &Supervisor) -> Arc<Counts> {
     let CallbackSettings {
         allowed_hosts,
         policy,
@@ -78,7 +92,7 @@ pub(crate) fn start(parts: Parts) -> Callbacks {
                 client.redirect(reqwest::redirect::Policy::none())
             }),
             signer: parts.signer,
-            allowed_hosts: allowed_hosts.clone(),
+            allowed_hosts,
             timeout: policy.timeout,
             binaries: parts.binaries,
         },
@@ -87,11 +101,18 @@ pub(crate) fn start(parts: Parts) -> Callbacks {
         requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
         origins: Mutex::default(),
     };
-    tokio::spawn(follow_all(Arc::new(sender)));
-    Callbacks {
-        allowed_hosts,
-        counts,
-    }
+    tasks.spawn("callbacks", follow_all(Arc::new(sender)));
+    counts
+}
+
+/// Why a callback to this URL is refused.
+pub(crate) fn not_allowed(url: &Url) -> String {
+    format!("{} is not in the server's {ALLOWED_HOSTS}", origin(url))
+}
+
+/// Scheme, host and port: the part of a URL that holds no secret.
+pub(crate) fn origin(url: &Url) -> String {
+    url.origin().ascii_serialization()
 }
 
 /// The task of each pending callback, by the id of its job.
@@ -153,7 +174,11 @@ async fn follow_all(sender: Arc<Sender>) {
         sender.counts.pending.store(followed.wakers.len(), Relaxed);
         tokio::select! {
             biased;
-            Some(Ok(job)) = followed.tasks.join_next() => followed.ended(&job),
+            Some(ended) = followed.tasks.join_next() => match ended {
+                Ok(job) => followed.ended(&job),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => return,
+            },
             () = sleep_until(list_at) => {
                 let jobs = sender.list(&folder).await;
                 list_at = Instant::now() + if jobs.is_some() { LONG_PAUSE } else { STORE_PAUSE };

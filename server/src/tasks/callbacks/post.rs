@@ -1,10 +1,10 @@
 //! One request to the receiver of a callback.
 
 use super::not_allowed;
-use crate::api::jobs::error_of;
 use crate::auth::signature::Signer;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::net::client::{LazyClient, describe};
+use crate::storage::records::error_of;
 use bytes::Bytes;
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::{Attempt, Subject};

@@ -1,27 +1,24 @@
 //! Who may do what: every request is admitted here before its handler runs, and audited afterwards.
 
-mod audit;
-mod caller;
 mod credentials;
-pub(super) mod owners;
 mod refusals;
-pub(super) mod rules;
-pub(super) mod streams;
+pub(crate) mod rules;
+pub(crate) mod streams;
 
-pub(crate) use audit::{AuditLog, Refusal, Submitted};
-pub(crate) use caller::Caller;
-
-use super::ClientCertificate;
 use super::operation::Operation;
-use super::reply::Failure;
-use super::request::Asked;
+use super::reply::{Failure, Refusal};
+use super::request::{ApiRequest, Params};
 use super::server::Peer;
+use crate::auth::audit::{AuditLog, Entry, Outcome};
+use crate::auth::caller::Caller;
 use crate::auth::{Logins, Permission, Rejection, Verdict};
-use audit::Attempt;
-use axum::http::{HeaderMap, Method, Request};
+use crate::net::tls::https::ClientCertificate;
+use crate::service::Error;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, Request, StatusCode};
 use axum::response::Response;
+use doyen_core::identity::JobId;
 use ipnet::IpNet;
-use owners::OwnerCache;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -35,20 +32,18 @@ pub(crate) struct Policy {
     pub(crate) use_as_proxy_user: bool,
     pub(crate) protects_metrics: bool,
     pub(crate) trusted_proxies: Vec<IpNet>,
-    /// Whether jobs run as `doyen.engine-user`.
-    pub(crate) has_engine_user: bool,
 }
 
 /// What the connection of a request tells about its sender.
 #[derive(Clone)]
-pub(super) struct Connection {
-    pub(super) peer: Option<Peer>,
+pub(crate) struct Connection {
+    pub(crate) peer: Option<Peer>,
     /// The common name of a verified client certificate.
-    pub(super) certificate: Option<String>,
+    pub(crate) certificate: Option<String>,
 }
 
 impl Connection {
-    pub(super) fn of<B>(request: &Request<B>) -> Self {
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
         let certificate = request.extensions().get::<ClientCertificate>();
         Self {
             peer: request.extensions().get().copied(),
@@ -57,14 +52,19 @@ impl Connection {
     }
 }
 
+/// Marks the response to a submission, for the audit log.
+#[derive(Clone)]
+pub(crate) struct Submitted {
+    pub(crate) job: Option<JobId>,
+    pub(crate) context: String,
+}
+
 /// The default admits everybody and audits nothing.
 #[derive(Default)]
 pub(crate) struct Access {
     logins: Option<Logins>,
     audit_log: Option<AuditLog>,
     policy: Policy,
-    job_owners: OwnerCache,
-    context_owners: OwnerCache,
     warned: Mutex<Option<Instant>>,
 }
 
@@ -78,15 +78,11 @@ impl Access {
         }
     }
 
-    pub(super) const fn has_engine_user(&self) -> bool {
-        self.policy.has_engine_user
-    }
-
-    /// Logs the sender in, which sets `asked.caller`, and checks the operation's permission.
-    pub(super) async fn admit(
+    /// Logs the sender in, which sets `request.caller`, and checks the operation's permission.
+    pub(crate) async fn admit(
         &self,
         operation: Operation,
-        asked: &mut Asked,
+        request: &mut ApiRequest,
         connection: &Connection,
     ) -> Result<(), Failure> {
         let required = rules::permission(operation).filter(|required| {
@@ -95,21 +91,18 @@ impl Access {
         let (Some(logins), Some(required)) = (&self.logins, required) else {
             return Ok(());
         };
-        let verdict = self.log_in(logins, &asked.headers, connection).await;
+        let verdict = self.log_in(logins, &request.headers, connection).await;
         let identity = verdict.map_err(|rejection| {
             if let Rejection::Unavailable(reason) = &rejection {
                 self.warn_unavailable(reason);
             }
             refusals::rejected(rejection, logins.takes_bearer_tokens())
         })?;
-        asked.caller = Caller {
+        request.caller = Caller {
             identity: Some(identity),
             is_proxied: self.policy.use_as_proxy_user,
         };
-        match asked.caller.has(required) {
-            true => Ok(()),
-            false => Err(refusals::forbidden(required).into()),
-        }
+        Ok(request.caller.require(required).map_err(Error::from)?)
     }
 
     async fn log_in(
@@ -126,55 +119,65 @@ impl Access {
     }
 
     /// Writes the request to the audit log, if it was refused or may have changed something.
-    pub(super) async fn audit(
+    pub(crate) async fn audit(
         &self,
-        asked: &Asked,
+        request: &ApiRequest,
         connection: &Connection,
         response: Response,
     ) -> Response {
-        let Some(log) = self.log_for(&asked.method, &response) else {
+        let refusal = response.extensions().get::<Refusal>();
+        let outcome = match response.status() {
+            status if status == StatusCode::FORBIDDEN || refusal.is_some() => Outcome::Refused,
+            _ if request.method.is_safe() => return response,
+            status if status.is_success() => Outcome::Ok,
+            status if status.is_server_error() => Outcome::Unknown,
+            _ => Outcome::Failed,
+        };
+        let Some(log) = &self.audit_log else {
             return response;
         };
-        let is_stranger = asked.caller.name().is_none();
-        let attempt = Attempt {
-            address: self.address(connection, &asked.headers),
-            caller: &asked.caller,
+        let submitted = response.extensions().get::<Submitted>();
+        let is_stranger = request.caller.name().is_none();
+        let entry = Entry {
+            address: self.address(connection, &request.headers),
+            caller: &request.caller,
             claimed_user: is_stranger
-                .then(|| credentials::claimed_user(&asked.headers))
+                .then(|| credentials::claimed_user(&request.headers))
                 .flatten(),
-            method: &asked.method,
-            path: asked.uri.path(),
-            context: asked.query.get("context"),
+            method: request.method.as_str(),
+            path: request.uri.path(),
+            context: submitted
+                .map(|job| job.context.as_str())
+                .or(request.query.get("context")),
+            job: submitted.and_then(|submitted| submitted.job.as_ref().map(JobId::as_str)),
+            status: response.status().as_u16(),
+            outcome,
+            reason: refusal.map(|refusal| &*refusal.0),
         };
-        log.record(&attempt, &response).await;
+        let written = log.record(&entry);
+        written.await;
         response
     }
 
     /// The same for a request that is refused before it is parsed.
-    pub(super) async fn audit_unparsed(
+    pub(crate) async fn audit_unparsed(
         &self,
         request: Request<()>,
         response: Response,
     ) -> Response {
-        let Some(log) = self.log_for(request.method(), &response) else {
-            return response;
+        let connection = Connection::of(&request);
+        let (mut parts, ()) = request.into_parts();
+        // Its login was never checked.
+        parts.headers.remove(AUTHORIZATION);
+        let request = ApiRequest {
+            method: parts.method,
+            uri: parts.uri,
+            segments: Vec::new(),
+            query: Params::default(),
+            headers: parts.headers,
+            caller: Caller::default(),
         };
-        let attempt = Attempt {
-            address: self.address(&Connection::of(&request), request.headers()),
-            caller: &Caller::default(),
-            claimed_user: None,
-            method: request.method(),
-            path: request.uri().path(),
-            context: None,
-        };
-        log.record(&attempt, &response).await;
-        response
-    }
-
-    fn log_for(&self, method: &Method, response: &Response) -> Option<&AuditLog> {
-        self.audit_log
-            .as_ref()
-            .filter(|_| AuditLog::covers(method, response))
+        self.audit(&request, &connection, response).await
     }
 
     fn address(&self, connection: &Connection, headers: &HeaderMap) -> Option<IpAddr> {

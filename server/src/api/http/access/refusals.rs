@@ -1,8 +1,7 @@
-//! The responses to a request that is not admitted. The bodies of 401 and 403 are spark-jobserver's.
+//! The responses to a login that has failed. The bodies of 401 are spark-jobserver's.
 
-use super::audit::Refusal;
-use crate::api::reply;
-use crate::auth::{Permission, Rejection};
+use crate::api::http::reply::{self, Refusal};
+use crate::auth::Rejection;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
@@ -51,14 +50,4 @@ pub(super) fn rejected(rejection: Rejection, takes_bearer_tokens: bool) -> Respo
             )
         }
     }
-}
-
-pub(super) fn forbidden(lacking: Permission) -> Response {
-    let text = "The supplied authentication is not authorized to access this resource";
-    let mut response = reply::text(StatusCode::FORBIDDEN, text);
-    let name = HeaderValue::from_static(lacking.name());
-    response
-        .headers_mut()
-        .insert("doyen-required-permission", name);
-    Refusal::mark(response, format!("lacks the permission {}", lacking.name()))
 }

@@ -1,6 +1,7 @@
-//! What each operation requires. The matches are exhaustive, so a new operation needs a decision here.
+//! The permission of each operation. The service checks it again; this table refuses a request before
+//! its body is read, and documents it.
 
-use crate::api::operation::Operation;
+use crate::api::http::operation::Operation;
 use crate::auth::Permission;
 
 /// The permission of an operation; `None` if it needs no login.
@@ -32,49 +33,4 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::Leave => Permission::ClusterLeave,
         Operation::Health | Operation::Live | Operation::Ready | Operation::OpenApi => return None,
     })
-}
-
-/// What the second segment of the path names, if its owner is checked before the handler runs.
-pub(super) enum Owned {
-    Context,
-    Job,
-}
-
-pub(super) const fn owned(operation: Operation) -> Option<Owned> {
-    match operation {
-        Operation::GetContext
-        | Operation::DeleteContext
-        | Operation::GetContextConfig
-        | Operation::GetContextLog
-        | Operation::ListNamedObjects
-        | Operation::DropNamedObject => Some(Owned::Context),
-        Operation::GetJob | Operation::KillJob | Operation::GetJobConfig | Operation::GetJobLog => {
-            Some(Owned::Job)
-        }
-        // These handlers check or record owners themselves.
-        Operation::ListContexts
-        | Operation::ResetContexts
-        | Operation::CreateContext
-        | Operation::ListJobs
-        | Operation::SubmitJob
-        | Operation::ListData
-        | Operation::ResetData
-        | Operation::GetData
-        | Operation::UploadData
-        | Operation::DeleteData
-        | Operation::Events
-        // These have no owner.
-        | Operation::ListBinaries
-        | Operation::GetBinary
-        | Operation::UploadBinary
-        | Operation::DeleteBinary
-        | Operation::Health
-        | Operation::Live
-        | Operation::Ready
-        | Operation::Metrics
-        | Operation::Metricz
-        | Operation::OpenApi
-        | Operation::GetCluster
-        | Operation::Leave => None,
-    }
 }

@@ -2,8 +2,8 @@
 
 use super::Connection;
 use crate::api::App;
-use crate::api::operation::Operation;
-use crate::api::request::Asked;
+use crate::api::http::operation::Operation;
+use crate::api::http::request::ApiRequest;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
@@ -14,10 +14,10 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The body ends with an error, so that the client cannot take it for complete.
-pub(in crate::api) fn while_logged_in(
+pub(crate) fn while_logged_in(
     app: &Arc<App>,
     operation: Operation,
-    asked: &Asked,
+    request: &ApiRequest,
     connection: &Connection,
     response: Response,
 ) -> Response {
@@ -25,14 +25,14 @@ pub(in crate::api) fn while_logged_in(
         operation,
         Operation::Events | Operation::GetJobLog | Operation::GetContextLog
     );
-    let identity = asked.caller.identity.as_ref().filter(|_| may_be_endless);
+    let identity = request.caller.identity.as_ref().filter(|_| may_be_endless);
     let (Some(identity), None) = (identity, response.body().size_hint().exact()) else {
         return response;
     };
     let (app, identity) = (Arc::clone(app), Arc::clone(identity));
-    let (headers, connection) = (asked.headers.clone(), connection.clone());
+    let (headers, connection) = (request.headers.clone(), connection.clone());
     let logged_out = Box::pin(async move {
-        let access = &app.services.access;
+        let access = &app.extras.access;
         while let Some(logins) = &access.logins {
             tokio::time::sleep(CHECK_INTERVAL).await;
             // Changed permissions end it too: the stream filters by the old ones.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 ///
 /// curl labels every body as a form, so the label alone says nothing. An unquoted `&` or `+` is
 /// never valid HOCON, except in `+=`.
-pub(super) fn as_hocon(headers: &HeaderMap, text: &str) -> Option<String> {
+pub(crate) fn as_hocon(headers: &HeaderMap, text: &str) -> Option<String> {
     let content_type = headers.get(CONTENT_TYPE)?.to_str().ok()?;
     let is_encoded = |byte: u8| byte.is_ascii_alphanumeric() || b"_.~*-%+=&".contains(&byte);
     let is_form = content_type.starts_with("application/x-www-form-urlencoded")

@@ -2,9 +2,9 @@
 
 mod form;
 
-use super::App;
 use super::reply::{self, Failure};
 use super::settings::HttpSettings;
+use crate::api::App;
 use crate::config::{BODY_MAX, body_to_json};
 use crate::support::encoding::Encoding;
 use axum::body::{Body, Bytes};
@@ -12,6 +12,7 @@ use axum::http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use futures_util::{Stream, stream};
 use http_body_util::BodyExt;
 use serde::Deserializer;
 use serde::de::{MapAccess, Visitor};
@@ -76,8 +77,14 @@ impl Bounded {
         })
     }
 
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes, Failure>> {
+        stream::try_unfold(self, |mut body| async move {
+            Ok(body.next().await?.map(|piece| (piece, body)))
+        })
+    }
+
     /// The next piece; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             let slowest = Duration::from_secs((self.limit - self.left) / BYTES_PER_SECOND_MIN);
             let left = (self.idle + slowest).saturating_sub(self.since.elapsed());
@@ -130,11 +137,6 @@ fn refuse_compressed(headers: &HeaderMap) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Lets go of a body that is not needed, which starts the request's timeout.
-pub(crate) fn discard(body: Body) {
-    drop(body);
 }
 
 /// A text body.
@@ -226,7 +228,7 @@ pub(crate) async fn job_configuration(
     body: &TextBody,
 ) -> Result<(Configuration, String), Failure> {
     let parse = app.settings.parse_body;
-    let defaults = app.services.job_defaults.clone();
+    let defaults = app.extras.job_defaults.clone();
     parsed(app, body, move |text| {
         let json = defaults.map_or_else(|| body_to_json(text), |defaults| defaults.resolve(text));
         let json = json.map_err(|error| error.to_string())?;

@@ -1,7 +1,7 @@
-//! The operations of `/contexts`.
+//! The description of `/contexts`.
 
-use super::common::name;
-use super::description::{Description, array, boolean, schema, string};
+use crate::api::description::common::name;
+use crate::api::description::{Description, array, boolean, schema, string};
 use serde_json::json;
 
 const TAG: &str = "contexts";
@@ -12,12 +12,12 @@ fn of_existing(summary: &str) -> Description {
         .error(404, "There is no such context.")
 }
 
-pub(super) fn list() -> Description {
+pub(crate) fn list() -> Description {
     let names = array(&string());
     Description::new(TAG, "List the live contexts").json(200, &names, "Their names, newest first.")
 }
 
-pub(super) fn reset() -> Description {
+pub(crate) fn reset() -> Description {
     Description::new(
         TAG,
         "Stop all contexts and start those of the server's configuration",
@@ -26,12 +26,12 @@ pub(super) fn reset() -> Description {
     .error(500, "A context did not stop in time.")
 }
 
-pub(super) fn get() -> Description {
+pub(crate) fn get() -> Description {
     let text = "The live context of that name, or else the last one.";
     of_existing("Get a context").json(200, &schema("Context"), text)
 }
 
-pub(super) fn create() -> Description {
+pub(crate) fn create() -> Description {
     let mut new_name = name();
     new_name["pattern"] = json!(r"^([A-Za-z]|[^\x00-\x7F])");
     let engine = json!({"type": "string", "enum": ["spark", "process"]});
@@ -91,7 +91,7 @@ pub(super) fn create() -> Description {
         .error(503, "With `in progress`, it is still starting.")
 }
 
-pub(super) fn delete() -> Description {
+pub(crate) fn delete() -> Description {
     of_existing("Stop a context and its jobs")
         .query(
             "force",
@@ -104,20 +104,20 @@ pub(super) fn delete() -> Description {
         .error(500, "It could not be stopped.")
 }
 
-pub(super) fn config() -> Description {
+pub(crate) fn config() -> Description {
     of_existing("Get a context's settings").json(200, &schema("ContextConfig"), "Its settings.")
 }
 
-pub(super) fn log() -> Description {
+pub(crate) fn log() -> Description {
     of_existing("Read or follow a context's log").log()
 }
 
-pub(super) fn list_objects() -> Description {
+pub(crate) fn list_objects() -> Description {
     let objects = schema("ObjectList");
     of_existing("List a context's named objects").json(200, &objects, "Their names and types.")
 }
 
-pub(super) fn drop_object() -> Description {
+pub(crate) fn drop_object() -> Description {
     of_existing("Drop a named object")
         .path("object", &name(), "The object's name.")
         .success(200, "It is dropped.")

@@ -1,7 +1,7 @@
-//! The operations of `/jobs`.
+//! The description of `/jobs`.
 
-use super::common::name;
-use super::description::{Description, JSON, array, boolean, schema, string};
+use crate::api::description::common::name;
+use crate::api::description::{Description, JSON, array, boolean, schema, string};
 use serde_json::json;
 
 const TAG: &str = "jobs";
@@ -12,7 +12,7 @@ fn of_existing(summary: &str) -> Description {
         .error(404, "There is no such job.")
 }
 
-pub(super) fn list() -> Description {
+pub(crate) fn list() -> Description {
     let limit = json!({"type": "integer", "format": "int32", "default": 50});
     let time = json!({"type": "string", "anyOf": [{"format": "date-time"}, {"format": "date"}]});
     Description::new(TAG, "List jobs, newest first")
@@ -46,7 +46,7 @@ pub(super) fn list() -> Description {
         )
 }
 
-pub(super) fn submit() -> Description {
+pub(crate) fn submit() -> Description {
     let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
     let body = json!({"type": "object", "examples": [{"input": {"string": "a b a"}}]});
@@ -79,7 +79,7 @@ pub(super) fn submit() -> Description {
 }
 
 /// What a server sends to a `callbackUrl`.
-pub(super) fn callback() -> Description {
+pub(crate) fn callback() -> Description {
     let header = |name: &str, required: bool, text: &str| {
         json!({
             "name": name, "in": "header", "required": required, "schema": string(),
@@ -101,23 +101,23 @@ pub(super) fn callback() -> Description {
         .empty(200, "Any 2xx status ends the attempts.")
 }
 
-pub(super) fn get() -> Description {
+pub(crate) fn get() -> Description {
     of_existing("Get a job and its result").json(200, &schema("Job"), "The job.")
 }
 
-pub(super) fn kill() -> Description {
+pub(crate) fn kill() -> Description {
     of_existing("Kill a job")
         .json(200, &schema("KillOutcome"), "It has ended.")
         .error(404, "It had finished or was killed before.")
         .error(500, "The kill is still in progress.")
 }
 
-pub(super) fn config() -> Description {
+pub(crate) fn config() -> Description {
     of_existing("Get a job's configuration")
         .json(200, &json!({"type": "object"}), "What was posted, as JSON.")
         .error(404, "It was submitted with `sync=true`.")
 }
 
-pub(super) fn log() -> Description {
+pub(crate) fn log() -> Description {
     of_existing("Read or follow a job's log").log()
 }

@@ -6,42 +6,42 @@ use super::histogram::{BOUNDS, Histogram};
 use std::fmt::{Display, Write};
 
 #[derive(Default)]
-pub(super) struct Exposition {
-    pub(super) text: String,
+pub(crate) struct Exposition {
+    pub(crate) text: String,
     /// The name of the metric that is being written.
     name: &'static str,
 }
 
 impl Exposition {
-    pub(super) fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
+    pub(crate) fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.begin(name, "gauge", help)
     }
 
-    pub(super) fn counter(&mut self, name: &'static str, help: &str) -> &mut Self {
+    pub(crate) fn counter(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.begin(name, "counter", help)
     }
 
-    pub(super) fn histogram(&mut self, name: &'static str, help: &str) -> &mut Self {
+    pub(crate) fn histogram(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.begin(name, "histogram", help)
     }
 
     /// The only sample of a metric without labels.
-    pub(super) fn value(&mut self, value: impl Display) {
+    pub(crate) fn value(&mut self, value: impl Display) {
         self.sample(&[], value);
     }
 
     /// The same, or no sample while the value is unknown.
-    pub(super) fn known(&mut self, value: Option<impl Display>) {
+    pub(crate) fn known(&mut self, value: Option<impl Display>) {
         if let Some(value) = value {
             self.value(value);
         }
     }
 
-    pub(super) fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+    pub(crate) fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.line("", labels, value);
     }
 
-    pub(super) fn durations(&mut self, label: (&str, &str), histogram: &Histogram) {
+    pub(crate) fn durations(&mut self, label: (&str, &str), histogram: &Histogram) {
         for (bound, count) in BOUNDS.iter().zip(histogram.buckets) {
             self.line("_bucket", &[label, ("le", &bound.to_string())], count);
         }

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 /// The upper bounds of the buckets, in seconds. The last is the default request timeout.
-pub(super) const BOUNDS: [f64; 14] = [
+pub(crate) const BOUNDS: [f64; 14] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 40.0,
 ];
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Histogram {
+pub(crate) struct Histogram {
     /// For each bound, the durations that are at most that long.
-    pub(super) buckets: [u64; BOUNDS.len()],
-    pub(super) count: u64,
-    pub(super) sum: Duration,
+    pub(crate) buckets: [u64; BOUNDS.len()],
+    pub(crate) count: u64,
+    pub(crate) sum: Duration,
 }
 
 impl Histogram {
-    pub(super) fn record(&mut self, took: Duration) {
+    pub(crate) fn record(&mut self, took: Duration) {
         for (bucket, bound) in self.buckets.iter_mut().zip(BOUNDS) {
             *bucket += u64::from(took.as_secs_f64() <= bound);
         }

@@ -3,10 +3,8 @@
 use super::histogram::Histogram;
 use super::store::{MeteredStore, StoreMeters};
 use super::timer::Timer;
-use super::workload::WorkloadCache;
 use crate::api::App;
-use crate::api::operation::{OPERATIONS, Operation};
-use crate::api::reply::{Failure, Outcome};
+use crate::api::http::operation::{OPERATIONS, Operation};
 use axum::http::StatusCode;
 use doyen_core::identity::Role;
 use doyen_runtime::store::MetaDataDao;
@@ -17,20 +15,19 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// The meters of requests and of the store.
 pub(crate) struct Meters {
-    pub(super) started: Instant,
+    pub(crate) started: Instant,
     /// The start, as the time since 1970.
-    pub(super) start_time: Duration,
+    pub(crate) start_time: Duration,
     requests: Mutex<Requests>,
-    pub(super) store: Arc<StoreMeters>,
-    pub(super) workload: WorkloadCache,
+    pub(crate) store: Arc<StoreMeters>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Requests {
+pub(crate) struct Requests {
     timers: BTreeMap<Operation, Timer>,
-    pub(super) durations: BTreeMap<Operation, Histogram>,
+    pub(crate) durations: BTreeMap<Operation, Histogram>,
     /// Responses by their status code.
-    pub(super) statuses: BTreeMap<(Operation, u16), u64>,
+    pub(crate) statuses: BTreeMap<(Operation, u16), u64>,
 }
 
 /// One metric as it stands.
@@ -53,7 +50,6 @@ impl Default for Meters {
             start_time: UNIX_EPOCH.elapsed().unwrap_or_default(),
             requests: Mutex::default(),
             store: Arc::default(),
-            workload: WorkloadCache::default(),
         }
     }
 }
@@ -65,12 +61,7 @@ impl Meters {
         Arc::new(MeteredStore { store, meters })
     }
 
-    pub(crate) fn record(&self, operation: Operation, outcome: &Outcome, took: Duration) {
-        let status = match outcome {
-            Ok(response) => response.status(),
-            Err(Failure::Answer(response)) => response.status(),
-            Err(Failure::StoreAway(_)) => StatusCode::SERVICE_UNAVAILABLE,
-        };
+    pub(crate) fn record(&self, operation: Operation, status: StatusCode, took: Duration) {
         let mut requests = self.requests();
         let timer = requests.timers.entry(operation);
         let timer = timer.or_insert_with(|| Timer::new(self.started));
@@ -84,7 +75,7 @@ impl Meters {
         *count.or_default() += 1;
     }
 
-    pub(super) fn requests(&self) -> MutexGuard<'_, Requests> {
+    pub(crate) fn requests(&self) -> MutexGuard<'_, Requests> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -96,7 +87,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
         let name = name.to_owned();
         all.push(Metric { group, name, value });
     };
-    let meters = &app.services.meters;
+    let meters = &app.extras.meters;
     let mut requests = meters.requests().clone();
     for (operation, ..) in OPERATIONS {
         let timer = requests.timers.remove(operation);
@@ -111,7 +102,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
         add("responses", &format!("{digit}xx"), Reading::Counter(count));
     }
 
-    let view = app.gateway.view();
+    let view = app.service.own_view();
     let members = |role| {
         view.members
             .iter()
@@ -133,7 +124,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
         add("cluster", "store-age-ms", Reading::Gauge(age));
     }
 
-    let callbacks = &app.services.callbacks.counts;
+    let callbacks = app.service.callback_counts();
     let pending = callbacks.pending.load(Relaxed) as u64;
     add("callbacks", "pending", Reading::Gauge(pending));
     for (name, count) in [
@@ -154,7 +145,7 @@ pub(crate) fn read(app: &App) -> Vec<Metric> {
 }
 
 /// `submit-job` for `SubmitJob`.
-pub(super) fn name_of(operation: Operation) -> String {
+pub(crate) fn name_of(operation: Operation) -> String {
     let mut name = String::new();
     for letter in format!("{operation:?}").chars() {
         name.extend((letter.is_uppercase() && !name.is_empty()).then_some('-'));

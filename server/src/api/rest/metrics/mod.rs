@@ -6,11 +6,12 @@ mod meters;
 pub(super) mod prometheus;
 mod store;
 mod timer;
-mod workload;
 
 pub(crate) use meters::Meters;
 
-use super::{App, reply};
+use crate::api::App;
+use crate::api::description::{Description, TEXT, string};
+use crate::api::http::reply;
 use axum::http::StatusCode;
 use axum::response::Response;
 use meters::Reading;
@@ -19,7 +20,7 @@ use std::time::Duration;
 use timer::Timer;
 
 pub(crate) fn get(app: &App) -> Response {
-    let uptime = app.services.meters.started.elapsed();
+    let uptime = app.extras.meters.started.elapsed();
     let mut groups = json!({});
     for metric in meters::read(app) {
         groups[format!("doyen.{}", metric.group)][metric.name] = match metric.value {
@@ -51,4 +52,19 @@ fn show_timer(timer: &Timer, uptime: Duration) -> Value {
             "median": median, "p75": p75, "p95": p95, "p98": p98, "p99": p99, "p999": p999,
         },
     })
+}
+
+pub(super) fn describe_prometheus() -> Description {
+    let text = "Prometheus' text format.";
+    Description::new("monitoring", "Get the metrics for Prometheus").content(
+        200,
+        TEXT,
+        &string(),
+        text,
+    )
+}
+
+pub(super) fn describe_metrics() -> Description {
+    let text = "JSON by class and metric, labelled as text, as in spark-jobserver.";
+    Description::new("monitoring", "Get the server's metrics").content(200, TEXT, &string(), text)
 }

@@ -2,18 +2,18 @@
 
 use super::exposition::Exposition;
 use super::meters::{Meters, name_of};
-use super::workload::Workload;
 use crate::api::App;
+use crate::service::cluster::health;
+use crate::service::workload::{self, Workload};
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::identity::Role;
-use doyen_runtime::store::Reach;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) async fn get(app: &App) -> Response {
-    let meters = &app.services.meters;
-    let workload = meters.workload.get(app).await;
+    let meters = &app.extras.meters;
+    let workload = workload::get(&app.service).await;
     let mut out = Exposition::default();
     cluster(&mut out, app);
     requests(&mut out, meters);
@@ -28,7 +28,7 @@ pub(crate) async fn get(app: &App) -> Response {
 }
 
 fn cluster(out: &mut Exposition, app: &App) {
-    let view = app.gateway.view();
+    let view = app.service.own_view();
     let help = "1 if this server is a member of the cluster and should get requests.";
     out.gauge("doyen_ready", help).value(u8::from(view.ready));
     let is_holder = view.holder.as_ref() == Some(&view.identity);
@@ -39,7 +39,7 @@ fn cluster(out: &mut Exposition, app: &App) {
     out.gauge("doyen_singleton_epoch", help)
         .known(Some(view.epoch.0).filter(|epoch| *epoch > 0));
     out.gauge("doyen_seed_nodes", "Servers in this server's ha.masters.")
-        .value(app.services.seeds.len());
+        .value(app.extras.seeds.len());
     out.gauge("doyen_members", "Members in this server's view.");
     for (role, name) in [(Role::Server, "server"), (Role::Driver, "driver")] {
         for (reachable, word) in [(true, "true"), (false, "false")] {
@@ -69,7 +69,7 @@ fn requests(out: &mut Exposition, meters: &Meters) {
 }
 
 fn stores(out: &mut Exposition, app: &App) {
-    let kinds = app.services.meters.store.read();
+    let kinds = app.extras.meters.store.read();
     let help = "Duration of this server's reads and commits in the metadata store.";
     out.histogram("doyen_store_operation_duration_seconds", help);
     for (kind, operations) in &kinds {
@@ -80,14 +80,14 @@ fn stores(out: &mut Exposition, app: &App) {
     for (kind, operations) in &kinds {
         out.sample(&[("operation", kind)], operations.failures);
     }
-    let age_ms = app.gateway.view().store_age_ms;
-    let uptime = app.services.meters.started.elapsed().as_secs_f64();
+    let age_ms = app.service.own_view().store_age_ms;
+    let uptime = app.extras.meters.started.elapsed().as_secs_f64();
     let help = "Time since this server last reached the metadata store, or since its start.";
     out.gauge("doyen_store_age_seconds", help)
         .value(age_ms.map_or(uptime, |ms| ms as f64 / 1_000.0));
     let help = "1 if this server reaches the binary store. Local files always count as reached.";
     out.gauge("doyen_binary_store_up", help)
-        .value(u8::from(app.binaries.reach() == Reach::Reached));
+        .value(u8::from(health(&app.service).binaries.is_none()));
 }
 
 fn contexts_and_jobs(out: &mut Exposition, workload: Option<&Workload>) {
@@ -118,7 +118,7 @@ fn contexts_and_jobs(out: &mut Exposition, workload: Option<&Workload>) {
 }
 
 fn callbacks(out: &mut Exposition, app: &App) {
-    let counts = &app.services.callbacks.counts;
+    let counts = app.service.callback_counts();
     let help = "Callbacks in the cluster that are not delivered yet.";
     out.gauge("doyen_callbacks_pending", help)
         .value(counts.pending.load(Relaxed));

@@ -9,20 +9,20 @@ use std::time::Instant;
 
 /// The operations of one kind.
 #[derive(Clone, Default)]
-pub(super) struct Operations {
-    pub(super) durations: Histogram,
-    pub(super) failures: u64,
+pub(crate) struct Operations {
+    pub(crate) durations: Histogram,
+    pub(crate) failures: u64,
 }
 
 #[derive(Default)]
-pub(super) struct StoreMeters {
+pub(crate) struct StoreMeters {
     reads: Mutex<Operations>,
     commits: Mutex<Operations>,
 }
 
 impl StoreMeters {
     /// Each kind of operation with its name.
-    pub(super) fn read(&self) -> [(&'static str, Operations); 2] {
+    pub(crate) fn read(&self) -> [(&'static str, Operations); 2] {
         [("read", &self.reads), ("commit", &self.commits)].map(|(name, meter)| {
             let meter = meter.lock().unwrap_or_else(PoisonError::into_inner);
             (name, meter.clone())
@@ -30,9 +30,9 @@ impl StoreMeters {
     }
 }
 
-pub(super) struct MeteredStore {
-    pub(super) store: Arc<dyn MetaDataDao>,
-    pub(super) meters: Arc<StoreMeters>,
+pub(crate) struct MeteredStore {
+    pub(crate) store: Arc<dyn MetaDataDao>,
+    pub(crate) meters: Arc<StoreMeters>,
 }
 
 fn record(meter: &Mutex<Operations>, start: Instant, has_failed: bool) {

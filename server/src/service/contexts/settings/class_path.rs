@@ -1,10 +1,8 @@
 //! The class path of a context: JARs for Spark, uploaded ones by name and others by URI.
 
-use super::context_settings::{Layer, refused};
-use super::job_request::{check_entries, scheme, texts, uri};
-use super::reply::{self, Failure};
-use super::{App, binaries};
-use axum::http::StatusCode;
+use super::Layer;
+use crate::service::class_path::{check_entries, scheme, texts, uri};
+use crate::service::{Error, Service, binaries};
 use doyen_core::records::job::BinaryType;
 use serde_json::{Value, json};
 
@@ -18,12 +16,12 @@ const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
 /// must not keep everybody from making contexts.
 ///
 /// # Errors
-/// The answer to a client who names what cannot be there; the store is away.
-pub(crate) async fn class_path(
-    app: &App,
+/// The client names a binary that is missing or no JAR, or the store is unavailable.
+pub(super) async fn resolve(
+    service: &Service,
     settings: &Layer,
     asked: &Layer,
-) -> Result<Vec<Value>, Failure> {
+) -> Result<Vec<Value>, Error> {
     let mut path = Vec::new();
     for key in KEYS {
         let entries = texts(settings.get(key));
@@ -32,7 +30,7 @@ pub(crate) async fn class_path(
         let names: Vec<String> = entries.iter().filter(|e| is_name(e)).cloned().collect();
         if let Err(text) = check_entries(&names) {
             if is_asked {
-                return Err(refused(&text));
+                return Err(Error::Invalid(text));
             }
             tracing::warn!(key, text, "ignoring a class path of the configuration");
             continue;
@@ -42,10 +40,11 @@ pub(crate) async fn class_path(
                 path.push(Value::from(entry));
                 continue;
             }
-            match jar(app, &entry).await? {
+            match jar(service, &entry).await? {
                 Ok(jar) => path.push(jar),
-                Err((status, text)) if is_asked => return Err(reply::error(status, &text).into()),
-                Err((_, text)) => {
+                Err(error) if is_asked => return Err(error),
+                Err(error) => {
+                    let text = error.to_string();
                     tracing::warn!(
                         key,
                         text,
@@ -65,13 +64,13 @@ fn is_name(entry: &str) -> bool {
 }
 
 /// An uploaded JAR, or why there is none.
-async fn jar(app: &App, name: &str) -> Result<Result<Value, (StatusCode, String)>, Failure> {
-    let Some(newest) = binaries::newest(app, name).await? else {
+async fn jar(service: &Service, name: &str) -> Result<Result<Value, Error>, Error> {
+    let Some(newest) = binaries::newest(service, name).await? else {
         let text = format!(
             "binary {name} of the context's class path not found: upload it as a JAR, or give a \
              URI, as file:///path/to/it.jar"
         );
-        return Ok(Err((StatusCode::NOT_FOUND, text)));
+        return Ok(Err(Error::NotFound(text)));
     };
     Ok(match newest.binary_type {
         BinaryType::Jar => Ok(json!({"name": name, "hash": newest.hash})),
@@ -80,7 +79,7 @@ async fn jar(app: &App, name: &str) -> Result<Result<Value, (StatusCode, String)
                 "binary {name} is not a jar: the class path of a context takes JARs only; Python \
                  packages come with their jobs, or by the setting python.paths"
             );
-            Err((StatusCode::BAD_REQUEST, text))
+            Err(Error::Invalid(text))
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Checks the placement and the time limits among a context's settings.
 
-use super::context_settings::Layer;
+use super::Layer;
 use crate::config::duration;
 use crate::config::features::lifecycle::PLACEMENTS;
 use serde_json::Value;

@@ -1,16 +1,14 @@
 //! Settings of a context: body block, then query parameters, then the server's defaults. The first
 //! that has a setting wins, in whichever spelling.
 
+mod class_path;
 mod isolation;
+mod lifecycle;
 mod restart;
 
-use super::App;
-use super::access::Caller;
-use super::context_class_path::class_path;
-use super::reply::{self, Failure};
-use super::request::Params;
+use crate::auth::caller::Caller;
 use crate::config::spark_settings::{DEFAULTED, WARNINGS, spark_key};
-use axum::http::StatusCode;
+use crate::service::{Error, Service};
 use doyen_core::config::switch;
 use doyen_core::records::restart::RestartPolicy;
 use serde_json::{Map, Value};
@@ -43,7 +41,7 @@ pub(crate) struct Layer {
     values: BTreeMap<String, (Vec<String>, Value)>,
     /// Whether it comes from the server's own file.
     is_configured: bool,
-    /// What the source said in vain.
+    /// What the source has that is ignored.
     warnings: Vec<String>,
     /// The user that the context runs as, whatever any layer says.
     proxy_user: Option<String>,
@@ -51,7 +49,7 @@ pub(crate) struct Layer {
 
 /// A context's settings as its record holds them.
 #[derive(Debug, Default)]
-pub(crate) struct Settled {
+pub(crate) struct Resolved {
     /// JSON, with the class path of Spark under `doyen.class-path`.
     pub(crate) text: String,
     pub(crate) proxy_user: Option<String>,
@@ -63,10 +61,10 @@ impl Layer {
     ///
     /// # Errors
     /// It alone is too large, so that it need not be copied and merged.
-    pub(crate) fn of_block(body: &Map<String, Value>) -> Result<Self, Failure> {
+    pub(crate) fn of_block(body: &Map<String, Value>) -> Result<Self, Error> {
         let mut layer = Self::default();
         for block in blocks(body) {
-            bounded(block).map_err(|text| refused(&text))?;
+            bounded(block).map_err(Error::Invalid)?;
             layer.add_all(block, &mut Vec::new());
         }
         Ok(layer)
@@ -76,7 +74,7 @@ impl Layer {
     ///
     /// # Errors
     /// As [`Self::of_block`].
-    pub(crate) fn of_body(body: &Map<String, Value>) -> Result<Self, Failure> {
+    pub(crate) fn of_body(body: &Map<String, Value>) -> Result<Self, Error> {
         let mut layer = Self::of_block(body)?;
         let spark = body.get("spark").and_then(Value::as_object);
         let below_spark = spark.into_iter().flat_map(Map::keys);
@@ -105,19 +103,21 @@ impl Layer {
         layer
     }
 
-    /// The query parameters for which `is_setting` holds.
+    /// Settings by their dotted names, as a query has them.
     ///
     /// # Errors
     /// A name with too many parts.
-    pub(crate) fn of_query(query: &Params, is_setting: fn(&str) -> bool) -> Result<Self, Failure> {
+    pub(crate) fn of_query<'a>(
+        query: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, Error> {
         let mut layer = Self::default();
-        for (name, value) in query.iter().filter(|(name, _)| is_setting(name)) {
+        for (name, value) in query {
             // The spelling of the server's file and of the body.
             let path = name.strip_prefix(BLOCK).and_then(|n| n.strip_prefix('.'));
             let path = path.unwrap_or(name);
             let count = path.split('.').count();
             if count > DEPTH_MAX {
-                return Err(refused(&format!(
+                return Err(Error::Invalid(format!(
                     "a query parameter has a name of {count} parts: at most {DEPTH_MAX}"
                 )));
             }
@@ -136,7 +136,7 @@ impl Layer {
         self
     }
 
-    pub(super) fn get(&self, path: &str) -> Option<&Value> {
+    fn get(&self, path: &str) -> Option<&Value> {
         self.values.get(path).map(|(_, value)| value)
     }
 
@@ -168,7 +168,7 @@ impl Layer {
     }
 
     /// Adds what only the layer below has.
-    fn over(mut self, below: Self) -> Self {
+    pub(crate) fn over(mut self, below: Self) -> Self {
         let ranks: BTreeMap<String, usize> = (self.values.keys())
             .filter_map(|path| spark_key(path).map(|found| (found.key, found.rank)))
             .collect();
@@ -229,66 +229,55 @@ impl Layer {
                 ));
             }
         }
-        super::context_lifecycle::check(self)
+        lifecycle::check(self)
     }
 }
 
-/// Whether a query parameter of `POST /contexts` is a setting.
-pub(crate) fn of_context(name: &str) -> bool {
-    name != "_method"
-}
-
-/// Whether a query parameter of `POST /jobs` is a setting of the job's ad-hoc context.
-pub(crate) fn of_job(name: &str) -> bool {
+/// Whether a parameter of a job is a setting of its ad-hoc context.
+pub(crate) fn is_context_setting(name: &str) -> bool {
     let prefixes = ["spark.", "doyen.", "python.", "streaming."];
     name == FACTORY || spark_key(name).is_some() || prefixes.iter().any(|p| name.starts_with(p))
 }
 
-/// Whether a `POST /jobs` has settings for a context.
-pub(crate) fn are_given(query: &Params, body: &Map<String, Value>) -> bool {
-    blocks(body).next().is_some() || query.iter().any(|(name, _)| of_job(name))
+/// Whether a posted configuration has settings for a context.
+pub(crate) fn has_block(body: &Map<String, Value>) -> bool {
+    blocks(body).next().is_some()
 }
 
 /// Merges a request's settings with the server's.
 ///
 /// # Errors
-/// The answer to a client whose settings are invalid: which one, and why.
-pub(crate) async fn settled(app: &App, body: Layer, query: Layer) -> Result<Settled, Failure> {
-    let asked = body.over(query);
-    let mut settings = merged(&asked, &app.settings.context_defaults);
-    settings.check().map_err(|text| refused(&text))?;
-    let policy = restart::resolve(&asked, &settings).map_err(|text| refused(&text))?;
+/// A setting is invalid, or the store is unavailable.
+pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved, Error> {
+    let mut settings = merged(&asked, &service.settings.context_defaults);
+    settings.check().map_err(Error::Invalid)?;
+    let policy = restart::resolve(&asked, &settings).map_err(Error::Invalid)?;
     if let Some(policy) = policy {
         let key = RestartPolicy::SETTING.to_owned();
         let value = (vec![key.clone()], serde_json::json!(policy));
         settings.values.insert(key, value);
     }
     if settings.get("doyen.engine") != Some(&Value::from("process")) {
-        let path = class_path(app, &settings, &asked).await?;
+        let path = class_path::resolve(service, &settings, &asked).await?;
         if !path.is_empty() {
             settings.set("doyen.class-path", Value::Array(path));
         }
     }
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
-    let text = bounded(&settings.to_json()).map_err(|text| refused(&text))?;
-    if app.services.access.has_engine_user() {
+    let text = bounded(&settings.to_json()).map_err(Error::Invalid)?;
+    if service.extras.has_engine_user {
         let of_client = if asked.is_configured {
             &Layer::default()
         } else {
             &asked
         };
-        isolation::check(of_client, &text).map_err(|text| refused(&text))?;
+        isolation::check(of_client, &text).map_err(Error::Invalid)?;
     }
-    Ok(Settled {
+    Ok(Resolved {
         text,
         proxy_user: proxy_user.map(str::to_owned),
         warnings: asked.warnings,
     })
-}
-
-/// The answer to invalid settings.
-pub(crate) fn refused(text: &str) -> Failure {
-    reply::error(StatusCode::BAD_REQUEST, text).into()
 }
 
 /// JSON may have the block nested, or under one key with a dot.
@@ -363,11 +352,13 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
+        query.split('&').filter_map(|pair| pair.split_once('='))
+    }
+
     fn layers(body: &Value, query: &str, defaults: &Value) -> Layer {
         let body = Layer::of_body(body.as_object().unwrap()).ok().unwrap();
-        let query = Layer::of_query(&Params::parse(query), of_context)
-            .ok()
-            .unwrap();
+        let query = Layer::of_query(pairs(query)).ok().unwrap();
         merged(&body.over(query), defaults)
     }
 
@@ -457,8 +448,8 @@ mod tests {
 
     #[test]
     fn names_of_endless_parts_and_endless_settings_are_refused() {
-        let query = Params::parse(&format!("a{}=1", ".a".repeat(30_000)));
-        assert!(Layer::of_query(&query, of_context).is_err());
+        let query = format!("a{}=1", ".a".repeat(30_000));
+        assert!(Layer::of_query(pairs(&query)).is_err());
         for (text, fits) in [("x", true), ("\"", false)] {
             let large = json!({"a": text.repeat(SETTINGS_BYTES_MAX / 3)});
             assert_eq!(bounded(&large).is_ok(), fits, "{text}");

@@ -118,12 +118,9 @@ fn read<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::request::Params;
 
     fn layer(query: &str) -> Layer {
-        Layer::of_query(&Params::parse(query), |_| true)
-            .ok()
-            .unwrap()
+        Layer::of_query(query.split('&').filter_map(|pair| pair.split_once('='))).unwrap()
     }
 
     #[test]

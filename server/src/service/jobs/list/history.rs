@@ -1,10 +1,9 @@
-//! Fills a page of `GET /jobs` with final jobs, the last submitted first.
+//! Fills a page of the list with jobs that have ended, the last submitted first.
 
+use super::JobPage;
+use super::filter::{JobClass, position_at};
 use super::index::{self, ENTRIES_MAX, HistoryIndex, Scanned, Step};
-use super::{JobPage, all};
-use crate::api::App;
-use crate::api::job_filter::{JobClass, position_at};
-use crate::api::reply::Failure;
+use crate::service::{Error, Service};
 use doyen_core::identity::{JobId, hour_of};
 use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::long_lived::{LIFE_HOURS, LongLivedRecord};
@@ -28,11 +27,11 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Adds final jobs until the page is full or the retention is over. `live` was read just before.
 pub(super) async fn add_final(
-    app: &App,
+    service: &Service,
     page: &mut JobPage,
     live: &BTreeSet<Uuid>,
-) -> Result<(), Failure> {
-    let kept = app.settings.retention.as_secs().div_ceil(3600) + 1 + LIFE_HOURS;
+) -> Result<(), Error> {
+    let kept = service.settings.retention.as_secs().div_ceil(3600) + 1 + LIFE_HOURS;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 3600;
     // Ids are made by servers' clocks: an hour ahead of ours is asked for, too.
     let hours = (now + 1).saturating_sub(kept)..now + 2;
@@ -43,9 +42,9 @@ pub(super) async fn add_final(
     );
     let recent = index::recent();
     let mut walk = Walk {
-        app,
-        layout: app.layout()?,
-        index: (page.filter.is_selective()).then_some(&*app.services.observer.history),
+        service,
+        layout: service.layout()?,
+        index: (page.filter.selection.is_selective()).then_some(&*service.history),
         live,
         begun: Instant::now(),
         recent,
@@ -74,7 +73,7 @@ pub(super) async fn add_final(
 
 /// One request's way down the history.
 struct Walk<'a> {
-    app: &'a App,
+    service: &'a Service,
     layout: Layout,
     page: &'a mut JobPage,
     /// A list without filters reads no more than it shows, and has no use for the index.
@@ -92,14 +91,14 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     /// Reads the jobs that the index has named.
-    async fn read(&mut self, positions: &[Uuid]) -> Result<(), Failure> {
+    async fn read(&mut self, positions: &[Uuid]) -> Result<(), Error> {
         self.scanned = None;
         if positions.is_empty() {
             return Ok(());
         }
         let key = |position: &Uuid| self.layout.done(&JobId::new(position.to_string()));
         let keys: Vec<Key> = positions.iter().map(key).collect();
-        let found = self.app.read(Query::keys(keys.iter().cloned())).await?;
+        let found = self.service.read(Query::keys(keys.iter().cloned())).await?;
         for (position, key) in positions.iter().zip(&keys) {
             let class = self.page.see_final(&found, key);
             if let Some(index) = self.index
@@ -113,7 +112,7 @@ impl Walk<'_> {
 
     /// Reads all records of the last few hours of this range, unless the page is full before. Returns
     /// the position that it has reached.
-    async fn scan(&mut self, range: Range<Uuid>) -> Result<Uuid, Failure> {
+    async fn scan(&mut self, range: Range<Uuid>) -> Result<Uuid, Error> {
         let hour = |position: Uuid| hour_of(&position.to_string()).unwrap_or(0);
         let end = hour(range.end) + u64::from(start_of(hour(range.end)) < range.end);
         let hours = hour(range.start).max(end.saturating_sub(self.hours_per_read))..end;
@@ -121,7 +120,10 @@ impl Walk<'_> {
         let folders: Vec<Key> =
             (hours.clone().map(|hour| self.layout.hour("done", hour))).collect();
         let each = self.page.limit.min(FINAL_PER_READ / folders.len());
-        let newest = self.app.read(backwards(&folders, range.end, each)).await?;
+        let newest = self
+            .service
+            .read(backwards(&folders, range.end, each))
+            .await?;
         let mut position = range.end;
         for (hour, folder) in hours.rev().zip(folders.iter().rev()) {
             let (floor, mut found) = (start_of(hour).max(range.start), Arc::clone(&newest));
@@ -139,7 +141,7 @@ impl Walk<'_> {
                     position,
                     self.records_per_read,
                 );
-                found = self.app.read(query).await?;
+                found = self.service.read(query).await?;
             }
         }
         Ok(position)
@@ -176,13 +178,17 @@ impl Walk<'_> {
     }
 
     /// Adds final jobs that began before these hours and ended within them.
-    async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Failure> {
+    async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Error> {
         let earlier = self.layout.hour("done", 0)..self.layout.hour("done", hours.start);
         let folders: Vec<Key> = hours.map(|hour| self.layout.long_lived(hour)).collect();
         let mut keys = BTreeSet::new();
         for some in folders.chunks(LONG_LIVED_PER_READ) {
             let named = |one: LongLivedRecord| one.record;
-            keys.extend(all(self.app, some.iter().cloned(), "what lived for long", named).await?);
+            keys.extend(
+                self.service
+                    .read_pages(some.to_vec(), "what lived for long", named)
+                    .await?,
+            );
         }
         keys.retain(|key| self.page.filter.admits_position(key.name()));
         let keys: Vec<Key> = keys.range(earlier).rev().cloned().collect();
@@ -190,7 +196,7 @@ impl Walk<'_> {
             if self.page.is_full() {
                 break;
             }
-            let found = self.app.read(Query::keys(some.iter().cloned())).await?;
+            let found = self.service.read(Query::keys(some.iter().cloned())).await?;
             for key in some {
                 self.page.see_final(&found, key);
             }

@@ -8,7 +8,8 @@
 //! was live before, so a list of live jobs or a notification has made it *pending*, and lists read
 //! it by its key. The newest [`RECENT`] is never covered, so nothing depends on a prompt notification.
 
-use crate::api::job_filter::{JobClass, position_at};
+use super::filter::{JobClass, position_at};
+use crate::service::Service;
 use doyen_core::records::key::{Key, Layout};
 use doyen_core::records::transaction::Change;
 use doyen_runtime::store::MetaDataDao;
@@ -110,9 +111,10 @@ pub(super) fn recent() -> Uuid {
 
 impl HistoryIndex {
     /// Keeps the index alive, and starts to watch the store if nothing does.
-    pub(super) fn touch(self: &Arc<Self>, store: &Arc<dyn MetaDataDao>, layout: &Layout) {
+    pub(super) fn touch(self: &Arc<Self>, service: &Service, layout: &Layout) {
         if self.state().used.replace(Instant::now()).is_none() {
-            tokio::spawn(Arc::clone(self).watch(Arc::clone(store), layout.clone()));
+            let watch = Arc::clone(self).watch(Arc::clone(&service.metadata), layout.clone());
+            service.extras.tasks.spawn("the index of jobs", watch);
         }
     }
 

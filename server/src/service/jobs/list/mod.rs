@@ -1,93 +1,122 @@
-//! `GET /jobs`: live jobs of all live contexts, then final ones hour by hour.
+//! The list of jobs: the live ones of all live contexts, then the history hour by hour.
 
+mod filter;
 mod history;
 mod index;
 
-pub(super) use index::HistoryIndex;
+pub(crate) use index::HistoryIndex;
 
-use super::App;
-use super::job_filter::{JobClass, JobFilter};
-use super::jobs::JobReport;
-use super::reader::{record, records};
-use super::reply::{self, Failure, Outcome, Remembered};
-use super::request::Asked;
-use axum::http::header::LINK;
-use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::selection::Criteria;
+use crate::service::{Error, Service};
+use crate::storage::records::record;
 use doyen_core::identity::ContextId;
-use doyen_core::records::content::Record;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::job::{JobRecord, Payload};
+use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Query, Snapshot};
+use doyen_core::records::transaction::Snapshot;
+use doyen_core::time::Stamp;
+use filter::{JobClass, JobFilter};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
-const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
-
-/// How many jobs are listed without `limit`.
-const LIMIT_DEFAULT: usize = 50;
 /// The most jobs of one answer, whatever `limit` says.
 const LIMIT_MAX: usize = 10_000;
 /// How many contexts' jobs one read asks for.
 const CONTEXTS_PER_READ: usize = 100;
-/// How many records of one folder a read asks for: queues may be long, and configurations large.
-const RECORDS_PER_READ: usize = 500;
+
+/// Which jobs to list.
+#[derive(Default)]
+pub(crate) struct JobQuery {
+    pub(crate) criteria: Criteria,
+    /// Started at or after this time.
+    pub(crate) since: Option<Stamp>,
+    /// Started before this time.
+    pub(crate) until: Option<Stamp>,
+    /// From the previous page.
+    pub(crate) cursor: Option<Uuid>,
+    pub(crate) limit: usize,
+}
+
+/// One page of jobs, without their configurations and results.
+pub(crate) struct JobList {
+    pub(crate) jobs: Vec<JobRecord>,
+    /// The cursor of the next page.
+    pub(crate) next: Option<String>,
+}
+
+/// The jobs that run and that wait.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Load {
+    pub(crate) running: u64,
+    pub(crate) queued: u64,
+}
 
 /// Lists the jobs that were submitted last, newest start first.
-pub(crate) async fn list(app: &App, asked: &Asked) -> Outcome {
-    let limit = asked.query.integer("limit")?;
+pub(crate) async fn list(
+    service: &Service,
+    caller: &Caller,
+    query: &JobQuery,
+) -> Result<JobList, Error> {
+    caller.require(Permission::JobsRead)?;
     let mut page = JobPage {
-        filter: JobFilter::of(asked)?,
-        limit: limit.map_or(LIMIT_DEFAULT, |limit| {
-            usize::try_from(limit).unwrap_or(0).min(LIMIT_MAX)
-        }),
+        filter: JobFilter::new(caller, query),
+        limit: query.limit.min(LIMIT_MAX),
         jobs: BTreeMap::new(),
         finals: 0,
     };
     let reads_history = page.filter.admits_final_jobs();
-    if reads_history && page.filter.is_selective() {
-        let index = &app.services.observer.history;
-        index.touch(&app.metadata, &app.layout()?);
+    if reads_history && page.filter.selection.is_selective() {
+        service.history.touch(service, &service.layout()?);
     }
-    let mut all_live = BTreeSet::new();
+    let mut live = BTreeSet::new();
     // Live ones first: a job that becomes final between the two reads is seen twice, never missed.
-    for job in live(app).await? {
-        all_live.extend(Uuid::try_parse(job.id.as_str()));
+    for job in all_live(service).await? {
+        live.extend(Uuid::try_parse(job.id.as_str()));
         if page.filter.admits_position(job.id.as_str()) && page.filter.admits(&job) {
             page.jobs.insert(job.id.to_string(), job);
         }
     }
     // Otherwise a job that was live a moment ago is shown as it was then.
     if reads_history {
-        history::add_final(app, &mut page, &all_live).await?;
+        history::add_final(service, &mut page, &live).await?;
     }
-    let mut jobs: Vec<_> = page.jobs.iter().rev().take(page.limit).collect();
+    let mut jobs: Vec<_> = page.jobs.into_iter().rev().take(page.limit).collect();
     let last = jobs.last().filter(|_| jobs.len() == page.limit);
-    let cursor = last.map(|(position, _)| *position);
+    let next = last.map(|(position, _)| position.clone());
     jobs.sort_by(|(_, a), (_, b)| (b.started, &b.id).cmp(&(a.started, &a.id)));
-    let reports: Vec<JobReport> = jobs.iter().map(|(_, job)| JobReport::of(job)).collect();
-    let mut response = reply::json(StatusCode::OK, &reports);
-    if let Some(cursor) = cursor {
-        link_next(&mut response, asked, cursor);
-    }
-    if asked.query.get("cursor").is_some() {
-        // A stale repeat has no headers, and would pass for the last page.
-        response.extensions_mut().remove::<Remembered>();
-    }
-    Ok(response)
+    let jobs = jobs.into_iter().map(|(_, job)| job).collect();
+    Ok(JobList { jobs, next })
 }
 
-fn link_next(response: &mut Response, asked: &Asked, cursor: &str) {
-    let query = url::form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(asked.query.iter().filter(|(name, _)| *name != "cursor"))
-        .append_pair("cursor", cursor)
-        .finish();
-    let link = format!("</jobs?{query}>; rel=\"next\"");
-    for (name, value) in [(NEXT_CURSOR, cursor), (LINK, &link)] {
-        if let Ok(value) = HeaderValue::from_str(value) {
-            response.headers_mut().insert(name, value);
-        }
+/// The load of the caller's jobs.
+pub(crate) async fn own_load(service: &Service, caller: &Caller) -> Result<Load, Error> {
+    caller.require(Permission::JobsRead)?;
+    let (mut load, jobs) = (Load::default(), all_live(service).await?);
+    jobs.iter()
+        .filter(|job| caller.may_access(&job.user))
+        .for_each(|job| load.add(job));
+    Ok(load)
+}
+
+/// The load of each context, from the jobs of all users.
+pub(crate) async fn loads(
+    service: &Service,
+    caller: &Caller,
+) -> Result<BTreeMap<ContextId, Load>, Error> {
+    caller.require(Permission::ContextsRead)?;
+    let mut loads = BTreeMap::<_, Load>::new();
+    for job in all_live(service).await? {
+        loads.entry(job.context.clone()).or_default().add(&job);
+    }
+    Ok(loads)
+}
+
+impl Load {
+    fn add(&mut self, job: &JobRecord) {
+        self.running += u64::from(job.state == JobState::Running);
+        self.queued += u64::from(job.state == JobState::Submitted && job.queued);
     }
 }
 
@@ -123,7 +152,7 @@ impl JobPage {
 }
 
 /// What a list does not show is not kept for it: ten thousand jobs may have 16 KiB of each.
-fn without_payloads(job: JobRecord) -> JobRecord {
+pub(in crate::service) fn without_payloads(job: JobRecord) -> JobRecord {
     JobRecord {
         config: Payload::Inline(String::new()),
         result: None,
@@ -131,41 +160,21 @@ fn without_payloads(job: JobRecord) -> JobRecord {
     }
 }
 
-/// The jobs that are not final, of all contexts that are not final; without their configurations.
-pub(crate) async fn live(app: &App) -> Result<Vec<JobRecord>, Failure> {
-    let layout = app.layout()?;
-    let folder = layout.contexts();
-    let query = Query::default().with_folder(folder.clone());
-    let snapshot = app.read(query).await?;
-    let contexts: Vec<ContextId> = records::<ContextRecord>(&snapshot, &folder, "a context")
-        .into_iter()
-        .map(|context| context.id)
-        .collect();
+/// The jobs of all users that have not ended, without their configurations.
+pub(in crate::service) async fn all_live(service: &Service) -> Result<Vec<JobRecord>, Error> {
+    let layout = service.layout()?;
+    let contexts: Vec<ContextRecord> = service.read_folder(layout.contexts(), "a context").await?;
     let mut jobs = Vec::new();
     for some in contexts.chunks(CONTEXTS_PER_READ) {
-        let folders = some.iter().map(|id| layout.jobs(id));
-        jobs.extend(all(app, folders, "a job", without_payloads).await?);
+        let folders: Vec<Key> = some
+            .iter()
+            .map(|context| layout.jobs(&context.id))
+            .collect();
+        jobs.extend(
+            service
+                .read_pages(folders, "a job", without_payloads)
+                .await?,
+        );
     }
     Ok(jobs)
-}
-
-/// What is kept of the records of these folders, which are read page by page.
-async fn all<T: Record, U>(
-    app: &App,
-    folders: impl Iterator<Item = Key>,
-    what: &'static str,
-    kept: impl Fn(T) -> U,
-) -> Result<Vec<U>, Failure> {
-    let mut found = Vec::new();
-    let mut pages = Some(folders.fold(Query::default(), |query, folder| {
-        query.with_page(folder, RECORDS_PER_READ)
-    }));
-    while let Some(query) = pages {
-        let snapshot = app.read(query.clone()).await?;
-        for folder in query.pages.keys() {
-            found.extend(records(&snapshot, folder, what).into_iter().map(&kept));
-        }
-        pages = query.next_pages(&snapshot);
-    }
-    Ok(found)
 }

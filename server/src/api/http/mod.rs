@@ -1,0 +1,14 @@
+//! What all doors on the HTTP port share: connections, logins, bodies and the forms of responses.
+
+pub(crate) mod access;
+pub(super) mod body;
+pub(super) mod guard;
+pub(super) mod large_texts;
+pub(super) mod operation;
+pub(super) mod reply;
+pub(super) mod request;
+pub(super) mod server;
+pub(super) mod settings;
+pub(super) mod stale;
+mod stall;
+pub(super) mod unread;

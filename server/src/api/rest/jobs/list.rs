@@ -1,0 +1,89 @@
+//! `GET /jobs`.
+
+use super::report::JobReport;
+use crate::api::App;
+use crate::api::http::reply::{self, Failure, Outcome, Remembered};
+use crate::api::http::request::ApiRequest;
+use crate::api::http::request::Params;
+use crate::service::jobs::list::{self, JobQuery};
+use axum::http::header::LINK;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use doyen_core::time::Stamp;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use uuid::Uuid;
+
+const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
+
+/// How many jobs are listed without `limit`.
+const LIMIT_DEFAULT: usize = 50;
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let page = list::list(&app.service, &request.caller, &parse(&request.query)?).await?;
+    let reports: Vec<_> = page.jobs.iter().map(JobReport::of).collect();
+    let mut response = reply::json(StatusCode::OK, &reports);
+    if let Some(cursor) = &page.next {
+        link_next(&mut response, request, cursor);
+    }
+    if request.query.get("cursor").is_some() {
+        // A stale repeat has no headers, and would pass for the last page.
+        response.extensions_mut().remove::<Remembered>();
+    }
+    Ok(response)
+}
+
+fn link_next(response: &mut Response, request: &ApiRequest, cursor: &str) {
+    let query = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(request.query.iter().filter(|(name, _)| *name != "cursor"))
+        .append_pair("cursor", cursor)
+        .finish();
+    let link = format!("</jobs?{query}>; rel=\"next\"");
+    for (name, value) in [(NEXT_CURSOR, cursor), (LINK, &link)] {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+}
+
+/// The parameters of the list, which the console has too.
+pub(crate) fn parse(query: &Params) -> Result<JobQuery, Failure> {
+    let limit = query.integer("limit")?;
+    Ok(JobQuery {
+        criteria: query.criteria(),
+        since: time(query, "since")?,
+        until: time(query, "until")?,
+        cursor: cursor(query)?,
+        limit: limit.map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(0)),
+    })
+}
+
+fn cursor(query: &Params) -> Result<Option<Uuid>, Failure> {
+    let Some(text) = query.get("cursor") else {
+        return Ok(None);
+    };
+    match Uuid::try_parse(text) {
+        Ok(position) if position.get_version_num() == 7 => Ok(Some(position)),
+        _ => {
+            let reason = format!(
+                "'{text}' is not a cursor: use the header Doyen-Next-Cursor of the previous page"
+            );
+            Err(reply::bad_parameter("cursor", &reason).into())
+        }
+    }
+}
+
+fn time(query: &Params, name: &str) -> Result<Option<Stamp>, Failure> {
+    let Some(text) = query.get(name) else {
+        return Ok(None);
+    };
+    // A `+` that was not escaped arrives as a space.
+    let forms = [text.replace(' ', "+"), format!("{text}T00:00:00Z")];
+    let parse = |form: &String| OffsetDateTime::parse(form, &Rfc3339).ok();
+    let Some(time) = forms.iter().find_map(parse) else {
+        let reason = format!("'{text}' is not a time like 2025-03-05T09:10:11Z or 2025-03-05");
+        return Err(reply::bad_parameter(name, &reason).into());
+    };
+    let millis = time.unix_timestamp_nanos() / 1_000_000;
+    Ok(Some(Stamp(u64::try_from(millis).unwrap_or(0))))
+}

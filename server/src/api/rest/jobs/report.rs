@@ -1,0 +1,187 @@
+//! A job as the API shows it.
+
+use crate::api::http::reply::{self, Exception};
+use crate::service::jobs::{Job, JobResult};
+use crate::storage::logs::status::Progress;
+use crate::storage::records::error_of;
+use crate::support::time::{duration, instant};
+use axum::body::{Body, Bytes};
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_TYPE, HeaderValue};
+use axum::response::Response;
+use doyen_core::records::callback::{self, CallbackReport};
+use doyen_core::records::job::{JobRecord, JobState};
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// A job.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Job)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct JobReport<'a> {
+    job_id: &'a str,
+    #[schema(format = DateTime)]
+    start_time: String,
+    /// The main class.
+    class_path: &'a str,
+    /// The name of its context.
+    context: &'a str,
+    context_id: &'a str,
+    /// Such as `6.341 secs`, or `Job not done yet`.
+    duration: String,
+    status: JobStatus,
+    /// Only in a context with a restart policy, once the job has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    attempt: Option<u32>,
+    /// Only for a job that is read by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    callback: Option<CallbackState>,
+    /// An `Exception` if it failed or was killed. A finished job has its return value here, except in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Value>, nullable = false)]
+    result: Option<Exception>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    progress: Option<Progress>,
+}
+
+impl<'a> JobReport<'a> {
+    pub(crate) fn of(job: &'a JobRecord) -> Self {
+        Self {
+            job_id: job.id.as_str(),
+            start_time: instant(job.started),
+            class_path: &job.main_class,
+            context: match job.context_name.as_str() {
+                "" => "<<ad-hoc>>",
+                name => name,
+            },
+            context_id: job.context.as_str(),
+            duration: duration(job.started, job.ended),
+            status: JobStatus::of(job),
+            attempt: job.attempt(),
+            callback: None,
+            result: error_of(job).map(Exception::from),
+            progress: None,
+        }
+    }
+
+    /// The report of a job that is read by itself.
+    pub(super) fn in_full(job: &'a Job, progress: Option<Progress>) -> Self {
+        Self {
+            callback: job.callback.clone().map(CallbackState::from),
+            progress,
+            ..Self::of(&job.record)
+        }
+    }
+
+    /// The report that acknowledges a job, whatever it has become since.
+    pub(super) fn accepted(job: &'a JobRecord) -> Self {
+        Self {
+            duration: duration(job.started, None),
+            status: JobStatus::Started,
+            result: None,
+            ..Self::of(job)
+        }
+    }
+}
+
+impl JobStatus {
+    pub(super) const fn of(job: &JobRecord) -> Self {
+        match job.state {
+            JobState::Submitted if job.queued => Self::Queued,
+            JobState::Submitted => Self::Started,
+            JobState::Running => Self::Running,
+            JobState::Finished => Self::Finished,
+            JobState::Refused { .. } | JobState::Error => Self::Error,
+            JobState::Killed => Self::Killed,
+        }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub(super) enum JobStatus {
+    Started,
+    Queued,
+    Running,
+    #[expect(
+        dead_code,
+        reason = "spark-jobserver has it, and released documents list it"
+    )]
+    Restarting,
+    Finished,
+    Error,
+    Killed,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "UPPERCASE")]
+enum CallbackStatus {
+    Waiting,
+    Sending,
+    Retrying,
+    Delivered,
+    Failed,
+}
+
+/// The delivery of a job's callback.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct CallbackState {
+    url: String,
+    status: CallbackStatus,
+    attempts: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    last_error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    next_attempt_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    end_time: Option<String>,
+}
+
+impl From<CallbackReport> for CallbackState {
+    fn from(report: CallbackReport) -> Self {
+        let is_retrying = report.status == callback::CallbackStatus::Retrying;
+        Self {
+            url: report.url,
+            status: match report.status {
+                callback::CallbackStatus::Waiting => CallbackStatus::Waiting,
+                callback::CallbackStatus::Sending => CallbackStatus::Sending,
+                callback::CallbackStatus::Retrying => CallbackStatus::Retrying,
+                callback::CallbackStatus::Delivered => CallbackStatus::Delivered,
+                _ => CallbackStatus::Failed,
+            },
+            attempts: report.attempts,
+            last_error: report.last_error,
+            next_attempt_time: report.due.filter(|_| is_retrying).map(instant),
+            end_time: report.ended.map(instant),
+        }
+    }
+}
+
+/// An object with the field `result` added. A result is never parsed, and a large one is streamed.
+pub(super) fn with_result(object: &impl Serialize, result: Option<JobResult<'_>>) -> Response {
+    let Some(result) = result else {
+        return reply::json(StatusCode::OK, object);
+    };
+    let mut head = serde_json::to_string(object).unwrap_or_default();
+    head.pop();
+    head.push_str(",\"result\":");
+    match result {
+        JobResult::Small(text) => reply::json_bytes(StatusCode::OK, Bytes::from(head + text + "}")),
+        JobResult::Large(content) => {
+            let [head, tail] =
+                [head.into(), Bytes::from_static(b"}")].map(|bytes| stream::iter([Ok(bytes)]));
+            let mut response = Response::new(Body::from_stream(head.chain(content).chain(tail)));
+            let json = HeaderValue::from_static("application/json");
+            response.headers_mut().insert(CONTENT_TYPE, json);
+            response
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The REST API. A resource has its handlers, the types of its responses and their description.
+
+mod binaries;
+mod cluster;
+mod contexts;
+mod data;
+mod events;
+pub(super) mod jobs;
+mod logs;
+pub(crate) mod metrics;
+mod openapi;
+
+use super::App;
+use super::http::operation::Operation;
+use super::http::reply::{self, Outcome};
+use super::http::request::ApiRequest;
+use super::http::server::Peer;
+use super::http::stale;
+use axum::body::Body;
+use axum::http::StatusCode;
+
+/// Runs the handler of an operation.
+pub(super) async fn perform(
+    app: &App,
+    operation: Operation,
+    request: &ApiRequest,
+    body: Body,
+    peer: Option<Peer>,
+) -> Outcome {
+    // These reads may get a stale response.
+    macro_rules! read {
+        ($handler:path) => {
+            Ok(stale::read(app, request, || $handler(app, request)).await)
+        };
+    }
+    match operation {
+        Operation::ListBinaries => read!(binaries::list),
+        Operation::GetBinary => read!(binaries::get),
+        Operation::UploadBinary => binaries::upload(app, request, body).await,
+        Operation::DeleteBinary => binaries::delete(app, request).await,
+        Operation::ListContexts => read!(contexts::list),
+        Operation::ResetContexts => contexts::reset(app, request).await,
+        Operation::GetContext => read!(contexts::get),
+        Operation::CreateContext => contexts::create(app, request, body).await,
+        Operation::DeleteContext => contexts::delete(app, request).await,
+        Operation::GetContextConfig => read!(contexts::config),
+        Operation::GetContextLog => logs::of_context(app, request).await,
+        Operation::ListNamedObjects => contexts::list_objects(app, request).await,
+        Operation::DropNamedObject => contexts::drop_object(app, request).await,
+        Operation::ListJobs => read!(jobs::list::list),
+        Operation::SubmitJob => jobs::submit::submit(app, request, body).await,
+        Operation::GetJob => read!(jobs::get),
+        Operation::KillJob => jobs::kill(app, request).await,
+        Operation::GetJobConfig => read!(jobs::config),
+        Operation::GetJobLog => logs::of_job(app, request).await,
+        Operation::ListData => read!(data::list),
+        Operation::ResetData => data::reset(app, request).await,
+        Operation::GetData => data::get(app, request).await,
+        Operation::UploadData => data::upload(app, request, body).await,
+        Operation::DeleteData => data::delete(app, request).await,
+        Operation::Events => events::follow(app, request).await,
+        Operation::Health | Operation::Live => Ok(reply::success(StatusCode::OK, None)),
+        Operation::Ready => Ok(cluster::ready(app)),
+        Operation::Metrics => Ok(metrics::prometheus::get(app).await),
+        Operation::Metricz => Ok(metrics::get(app)),
+        Operation::OpenApi => Ok(openapi::get()),
+        Operation::GetCluster => cluster::get(app, request).await,
+        Operation::Leave => cluster::leave(app, request, peer),
+    }
+}
+
+/// The response to a reset without its parameter, as in spark-jobserver.
+fn missing_reset() -> Outcome {
+    let text = "Request is missing required query parameter 'reset'";
+    Ok(reply::text(StatusCode::NOT_FOUND, text))
+}

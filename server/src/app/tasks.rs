@@ -1,0 +1,102 @@
+//! Starts the background tasks of a server.
+
+use super::server::Site;
+use crate::api::console::{Console, Journal};
+use crate::auth::signature::Signer;
+use crate::config::features::callbacks::SECRET_FILE;
+use crate::engine::cluster::ClusterMode;
+use crate::engine::leftovers::keep_removing;
+use crate::net::client::CA_FILE;
+use crate::net::tls::pem::authorities;
+use crate::service::Followers;
+use crate::support::exit::Failure;
+use crate::tasks::callbacks::{self, Counts, Parts};
+use crate::tasks::log_cleanup::keep_cleaning;
+use crate::tasks::lost_drivers::{Killer, keep_killing};
+use crate::tasks::sweep::{Sweeper, sweep};
+use doyen_runtime::launcher::Launcher;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
+
+/// Starts the tasks that delete expired data and kill lost drivers.
+pub(super) fn clean_up(
+    site: &Site<'_>,
+    data_dir: &Path,
+    launcher: Arc<dyn Launcher>,
+    cluster_mode: &Arc<ClusterMode>,
+) {
+    let (tasks, handle) = (&site.tasks, || site.handle.clone());
+    let (metadata, binaries) = (|| Arc::clone(site.metadata), || Arc::clone(site.binaries));
+    let retention = site.settings.jobs.dao_cleanup_after;
+    tasks.spawn(
+        "sweep",
+        sweep(Sweeper::new(metadata(), binaries()), handle()),
+    );
+    tasks.spawn(
+        "old logs",
+        keep_cleaning(metadata(), binaries(), handle(), retention),
+    );
+    tasks.spawn("old folders", keep_removing(data_dir.to_owned(), retention));
+    let killer = Killer::new(data_dir, metadata(), launcher);
+    tasks.spawn("lost drivers", keep_killing(killer, handle()));
+    tasks.spawn(
+        "lost applications",
+        Arc::clone(cluster_mode).keep_reaping(handle()),
+    );
+}
+
+/// Starts the delivery of callbacks.
+pub(super) fn callbacks(site: &Site<'_>) -> Result<Arc<Counts>, Failure> {
+    let settings = site.features.callbacks.clone();
+    let refused = |key: &str, why: String| Failure::usage(format!("{key}: {why}"));
+    let signer = settings.secret_file.as_deref().map(Signer::read);
+    let signer = signer
+        .transpose()
+        .map_err(|why| refused(SECRET_FILE, why))?;
+    let ca_file = site.features.data.ca_file.clone();
+    if let Some(file) = &ca_file {
+        authorities(file).map_err(|why| refused(CA_FILE, why))?;
+    }
+    let parts = Parts {
+        signer: signer.unwrap_or_default(),
+        settings,
+        ca_file,
+        metadata: Arc::clone(site.metadata),
+        binaries: Arc::clone(site.binaries),
+        handle: site.handle.clone(),
+    };
+    Ok(callbacks::start(parts, &site.tasks))
+}
+
+/// Starts the journal of cluster events that the console shows.
+pub(super) fn console(site: &Site<'_>) -> Console {
+    let journal = Arc::new(Journal::default());
+    let (mut events, own) = (site.handle.events(), site.handle.view().identity.clone());
+    let writer = Arc::clone(&journal);
+    site.tasks.spawn("the console's journal", async move {
+        loop {
+            match events.recv().await {
+                Ok(event) => writer.record(event, &own),
+                Err(RecvError::Lagged(_)) => {}
+                Err(RecvError::Closed) => return,
+            }
+        }
+    });
+    Console {
+        journal,
+        slots: site.settings.jobs.max_jobs_per_context,
+    }
+}
+
+/// Followed logs and events end when the server has left its cluster.
+pub(super) fn followers(site: &Site<'_>) -> Followers {
+    let (stop, stopped) = watch::channel(false);
+    let mut views = site.handle.watch_view();
+    site.tasks.spawn("followers", async move {
+        while views.changed().await.is_ok() {}
+        stop.send_replace(true);
+    });
+    Followers::new(site.features.observe.followers_max, stopped)
+}

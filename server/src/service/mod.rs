@@ -1,0 +1,112 @@
+//! What a caller can do, typed and free of HTTP.
+//!
+//! A function that takes a [`Caller`](crate::auth::caller::Caller) checks the permission and the
+//! owner itself, so a door cannot forget either. Writes of contexts and jobs go through the
+//! [`Gateway`], where core decides. Reads go to the store, which answers with a barrier (rule B2).
+
+pub(crate) mod binaries;
+mod catalog;
+pub(crate) mod class_path;
+pub(crate) mod cluster;
+pub(crate) mod contexts;
+pub(crate) mod data;
+mod error;
+pub(crate) mod events;
+mod followers;
+mod gateway;
+pub(crate) mod idempotency;
+pub(crate) mod jobs;
+pub(crate) mod logs;
+mod payload;
+mod reads;
+mod rounds;
+pub(crate) mod selection;
+mod settings;
+mod upload;
+pub(crate) mod workload;
+
+pub(crate) use error::Error;
+pub(crate) use followers::Followers;
+pub use gateway::Gateway;
+pub(crate) use settings::Settings;
+
+use crate::config::features::callbacks::AllowedHosts;
+use crate::tasks::Supervisor;
+use crate::tasks::callbacks::Counts;
+use doyen_runtime::store::{BinaryDao, MetaDataDao};
+use rounds::Rounds;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
+
+/// The longest name of a binary or context: it is one part of a path in every store, escaped threefold.
+pub(crate) const NAME_BYTES_MAX: usize = 255;
+
+/// The optional parts of a service. The default has none of them.
+#[derive(Default)]
+pub(crate) struct Extras {
+    /// `spark.contexts`: the settings of each context by its name.
+    pub(crate) configured_contexts: BTreeMap<String, Value>,
+    pub(crate) callback_hosts: AllowedHosts,
+    pub(crate) callback_counts: Arc<Counts>,
+    /// Whether jobs run as `doyen.engine-user`.
+    pub(crate) has_engine_user: bool,
+    pub(crate) followers: Followers,
+    pub(crate) tasks: Supervisor,
+}
+
+/// The state that all requests to one server share, through whichever door they come.
+pub(crate) struct Service {
+    gateway: Arc<dyn Gateway>,
+    metadata: Arc<dyn MetaDataDao>,
+    rounds: Arc<Rounds>,
+    binaries: Arc<dyn BinaryDao>,
+    settings: Settings,
+    extras: Extras,
+    places: jobs::JobPlaces,
+    history: Arc<jobs::list::HistoryIndex>,
+    context_owners: contexts::OwnerCache,
+    logs: logs::LogCache,
+    transitions: events::Transitions,
+    workload: workload::WorkloadCache,
+    started: Instant,
+    /// Whether a request has found this server to be a member of its cluster.
+    has_joined: AtomicBool,
+}
+
+impl Service {
+    /// Starts the service, and with it the contexts of the configuration.
+    pub(crate) fn start(
+        gateway: Arc<dyn Gateway>,
+        metadata: Arc<dyn MetaDataDao>,
+        binaries: Arc<dyn BinaryDao>,
+        settings: Settings,
+        extras: Extras,
+    ) -> Arc<Self> {
+        let service = Arc::new(Self {
+            gateway,
+            rounds: Rounds::new(Arc::clone(&metadata)),
+            metadata,
+            binaries,
+            settings,
+            extras,
+            places: jobs::JobPlaces::default(),
+            history: Arc::default(),
+            context_owners: contexts::OwnerCache::default(),
+            logs: logs::LogCache::default(),
+            transitions: events::Transitions::default(),
+            workload: workload::WorkloadCache::default(),
+            started: Instant::now(),
+            has_joined: AtomicBool::new(false),
+        });
+        contexts::configured::start(&service);
+        service
+    }
+
+    /// The figures of this server's delivery of callbacks.
+    pub(crate) fn callback_counts(&self) -> &Counts {
+        &self.extras.callback_counts
+    }
+}

@@ -1,0 +1,55 @@
+//! The filters that the list of jobs and the events have in common.
+
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use doyen_core::identity::ContextId;
+
+/// Which jobs and contexts a caller wants to see.
+#[derive(Clone, Default)]
+pub(crate) struct Criteria {
+    /// In upper case.
+    pub(crate) statuses: Option<Vec<String>>,
+    /// An id, a stored name, or a name in the caller's namespace.
+    pub(crate) context: Option<String>,
+    pub(crate) user: Option<String>,
+}
+
+/// What a caller wants to see and may see.
+pub(super) struct Selection {
+    pub(super) caller: Caller,
+    pub(super) criteria: Criteria,
+}
+
+impl Selection {
+    pub(super) fn admits(&self, status: &str, context: &ContextId, name: &str, user: &str) -> bool {
+        let is_its = |wanted: &str| {
+            wanted == name
+                || wanted == context.as_str()
+                || self.caller.own_name(name) == Some(wanted)
+        };
+        let is_owner =
+            |wanted: &str| wanted == user || (self.caller.is(wanted) && self.caller.is(user));
+        self.admits_status(status)
+            && self.criteria.context.as_deref().is_none_or(is_its)
+            && self.criteria.user.as_deref().is_none_or(is_owner)
+            && self.caller.may_access(user)
+    }
+
+    /// Whether it may pass over whole classes of jobs.
+    pub(super) fn is_selective(&self) -> bool {
+        let Criteria {
+            statuses,
+            context,
+            user,
+        } = &self.criteria;
+        statuses.is_some()
+            || context.is_some()
+            || user.is_some()
+            || !self.caller.has(Permission::AllUsers)
+    }
+
+    pub(super) fn admits_status(&self, status: &str) -> bool {
+        (self.criteria.statuses.as_ref())
+            .is_none_or(|all| all.iter().any(|wanted| wanted == status))
+    }
+}
