@@ -5,7 +5,7 @@ use super::shiro::Shiro;
 use super::tokens::Tokens;
 use super::watched::{Content, decode};
 use super::{Permissions, check_name};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

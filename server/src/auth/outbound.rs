@@ -1,6 +1,7 @@
 //! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
 
 use super::Rejection;
+use crate::net::host::has_loopback_host;
 use crate::net::tls::pem;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect};
 use rustls::{ClientConfig, RootCertStore};
@@ -8,7 +9,7 @@ use serde_json::Value;
 use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
-use url::{Host, Url};
+use url::Url;
 
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
@@ -61,19 +62,7 @@ pub(super) async fn get(client: &Client, url: &str) -> Result<Value, Rejection> 
 
 /// Whether what goes to this URL is encrypted or stays on this host.
 pub(crate) fn is_confidential(url: &Url) -> bool {
-    matches!(url.scheme(), "https" | "ldaps")
-        || match url.host() {
-            Some(Host::Ipv4(address)) => address.is_loopback(),
-            Some(Host::Ipv6(address)) => address.is_loopback(),
-            // The parser knows IPv4 addresses only in URLs of the web.
-            Some(Host::Domain(name)) => {
-                name == "localhost"
-                    || name
-                        .parse()
-                        .is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-            }
-            None => false,
-        }
+    matches!(url.scheme(), "https" | "ldaps") || has_loopback_host(url)
 }
 
 fn with_causes(error: &(dyn Error + 'static)) -> String {

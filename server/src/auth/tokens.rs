@@ -3,8 +3,8 @@
 //! A token has 256 random bits, so a fast hash without a salt is enough.
 
 use super::{Identity, Permissions, Rejection, UserName, Verdict, check_name, watched};
-use crate::storage::binaries::checked::hex;
 use crate::support::encoding::UNDECODABLE;
+use crate::support::hex::{hex, random_secret};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -45,9 +45,8 @@ pub(crate) struct Entry {
 impl Entry {
     /// A new token and its entry.
     pub(crate) fn generate(user: &str, permissions: &[String]) -> Result<(String, Self), String> {
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| format!("no random numbers: {error}"))?;
-        let token = format!("{PREFIX}{}", hex(&random));
+        let secret = random_secret().map_err(|error| error.to_string())?;
+        let token = format!("{PREFIX}{secret}");
         let entry = Self {
             user: user.to_owned(),
             permissions: permissions.to_vec(),

@@ -1,6 +1,7 @@
 //! Where the servers are and how to log in: flags, the environment and files.
 
 use super::error::Error;
+use crate::net::host::has_loopback_host;
 use crate::net::tls::pem::authorities;
 use crate::support::encoding::Encoding;
 use base64::Engine;
@@ -12,7 +13,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use url::{Host, Url};
+use url::Url;
 
 const URL_DEFAULT: &str = "http://127.0.0.1:8090";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -158,13 +159,7 @@ impl ConnectionArgs {
 
 /// Whether what is sent to this server can be read on the network.
 pub(crate) fn is_exposed(server: &Url) -> bool {
-    let is_loopback = match server.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        Some(Host::Domain(name)) => name == "localhost",
-        None => false,
-    };
-    server.scheme() == "http" && !is_loopback
+    server.scheme() == "http" && !has_loopback_host(server)
 }
 
 /// Reads a duration such as `30s`.

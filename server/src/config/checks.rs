@@ -4,9 +4,9 @@ use super::report::{Problem, Report};
 use super::settings::{Cluster, Http};
 use super::units::show_duration;
 use super::values::Values;
+pub(crate) use crate::net::host::is_loopback;
 use doyen_core::identity::Address;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 pub(super) const MASTERS: &str = "spark.jobserver.ha.masters";
@@ -192,11 +192,6 @@ pub(super) fn http(context: &mut Context<'_>, http: &Http, cluster: &Cluster) {
         let message = format!("`{}` is a placeholder: write the real address", http.bind);
         context.refuse(key, message);
     }
-}
-
-/// Whether a host name or address is this machine's alone.
-pub(crate) fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Features that a configuration may ask for and that are refused, since going on would be wrong.

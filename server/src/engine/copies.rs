@@ -6,8 +6,8 @@
 
 use super::paths::plain_name;
 use crate::auth::engine_user::{Access, share};
-use crate::storage::binaries::checked::hex;
 use crate::support::errors::named;
+use crate::support::hex::hex;
 use doyen_core::records::job::{ClassPathEntry, JobError};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

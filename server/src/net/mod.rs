@@ -1,5 +1,6 @@
-//! TLS, and the HTTP client.
+//! TLS, host names, and the HTTP client.
 
 #[cfg(feature = "server")]
 pub(crate) mod client;
+pub(crate) mod host;
 pub(crate) mod tls;

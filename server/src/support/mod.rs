@@ -6,6 +6,8 @@ pub(crate) mod encoding;
 pub(crate) mod errors;
 #[cfg(feature = "server")]
 pub mod exit;
+#[cfg(feature = "server")]
+pub(crate) mod hex;
 pub(crate) mod named_file;
 pub mod rotated;
 #[cfg(feature = "server")]

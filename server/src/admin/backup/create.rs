@@ -9,8 +9,8 @@ use super::format::{
 use super::marker::{Marker, UNFINISHED};
 use super::verify::{Summary, Tally};
 use super::{Result, Site};
-use crate::storage::binaries::checked::hex;
 use crate::storage::logs::log::LogRecord;
+use crate::support::hex::hex;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;

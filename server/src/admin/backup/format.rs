@@ -14,7 +14,7 @@
 //! | `end` | a [`Trailer`] as JSON; the last entry |
 
 use super::Result;
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::Rest;
 use doyen_core::records::restore::SavedRecord;

@@ -4,7 +4,7 @@ use super::report::Outcome;
 use super::site::Site;
 use super::source::{Error, OldBinary, Result};
 use super::target::{Target, record};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion};
 use doyen_core::store::{Versioned, encode};
 use doyen_runtime::store::{BinaryError, Content};

@@ -4,7 +4,7 @@ use super::ini::{self, Item, Line};
 use super::objects::{Class, Object, Objects};
 use super::warnings::Warnings;
 use crate::auth::{Permissions, check_name};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};
 

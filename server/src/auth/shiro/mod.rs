@@ -13,7 +13,7 @@ use super::identity::UserName;
 use super::settings::Grants;
 use super::watched::Content;
 use super::{Identity, Permissions, Rejection, Verdict};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use accounts::{Stored, User};
 use ini::{Line, Section};
 use ldap::{LdapRealm, Member};

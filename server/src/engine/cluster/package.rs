@@ -4,8 +4,8 @@
 //! the JVM's environment, so neither it nor the staging port alone reveals anything (rule M5).
 //! The encryption also authenticates it, and with it the checksums of the libraries.
 
-use crate::storage::binaries::checked::hex;
 use crate::support::errors::named;
+use crate::support::hex::{hex, random_secret};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::digest;
 use base64::Engine;
@@ -131,9 +131,7 @@ pub(super) struct LaunchSecret(pub(super) String);
 
 impl LaunchSecret {
     pub(super) fn draw() -> io::Result<Self> {
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-        Ok(Self(hex(&random)))
+        random_secret().map(Self)
     }
 
     /// What a worker shows to the staging port. `doyen.host.Bootstrap` computes the same.

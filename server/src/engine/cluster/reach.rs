@@ -2,8 +2,9 @@
 
 use crate::config::{BinaryKind, Settings, StoreKind};
 use crate::engine::process_table::host_id;
+use crate::net::host::is_loopback;
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::path::PathBuf;
 
 /// What a driver must have in common with its server.
@@ -106,10 +107,6 @@ fn hosts(addresses: &str) -> impl Iterator<Item = &str> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         host.trim().trim_matches(['[', ']'])
     })
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use crate::engine::driver_launcher::BinaryFetcher;
 use crate::engine::environment::DATA_FILES;
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::random_secret;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
@@ -74,12 +74,10 @@ impl DataFiles {
 
     /// Serves jobs from now on. Returns the value of their variable [`DATA_FILES`].
     pub(crate) fn serve(self) -> io::Result<String> {
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
         let name = format!("doyen-data-{}", uuid::Uuid::new_v4().simple());
         let listener = net::UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
         listener.set_nonblocking(true)?;
-        let (files, secret) = (Arc::new(self), hex(&random));
+        let (files, secret) = (Arc::new(self), random_secret()?);
         let address = format!("{name}/{secret}");
         tokio::spawn(Arc::clone(&files).accept(UnixListener::from_std(listener)?, secret.into()));
         tokio::spawn(async move {

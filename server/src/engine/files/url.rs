@@ -2,8 +2,8 @@
 //! each job, since what lies there may change.
 
 use crate::net::client::{LazyClient, describe};
-use crate::storage::binaries::checked::hex;
 use crate::storage::binaries::hdfs::{HdfsOptions, read_file};
+use crate::support::hex::hex;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use reqwest::StatusCode;

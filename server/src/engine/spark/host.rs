@@ -6,8 +6,8 @@ use crate::engine::keeper::protocol::{Exit, LINE_BYTES_MAX};
 use crate::engine::keeper_client::ChildHandle;
 use crate::engine::paths::{DriverFolder, tail_of};
 use crate::engine::{held, job};
-use crate::storage::binaries::checked::hex;
 use crate::storage::logs::status::Inspection;
+use crate::support::hex::random_secret;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobError, JobRefusal};
 use futures_util::stream::FuturesUnordered;
@@ -125,9 +125,7 @@ pub(super) struct Rendezvous {
 impl Rendezvous {
     pub(super) async fn open(folder: &Path) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-        let secret = hex(&random);
+        let secret = random_secret()?;
         let file = tempfile::NamedTempFile::new_in(folder)?.into_temp_path();
         let port = listener.local_addr()?.port();
         std::fs::write(&file, format!("{port}\n{secret}\n"))?;

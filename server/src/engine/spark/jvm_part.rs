@@ -6,8 +6,8 @@
 
 use super::installation::Installation;
 use crate::engine::settings::Settings;
-use crate::storage::binaries::checked::hex;
 use crate::support::errors::named;
+use crate::support::hex::hex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -12,7 +12,7 @@ use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
 use crate::engine::result::RESULT_BYTES_MAX;
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_core::records::key::escape;
 use serde_json::{Value, json};

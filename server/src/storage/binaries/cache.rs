@@ -3,8 +3,8 @@
 //! The predecessor's `spark.jobserver.daorootdir`. Files are named by their content, so that a name
 //! means one content for ever; several processes may share the folder.
 
-use super::checked::hex;
 use super::temporary::{self, Temporary, at, blocking};
+use crate::support::hex::hex;
 use doyen_runtime::store::{BinaryDao, BinaryError};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

@@ -7,14 +7,11 @@ use futures_util::{StreamExt, stream};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
+// A released path.
+pub use crate::support::hex::hex;
+
 /// Digits of a SHA-256.
 const HASH_DIGITS: usize = 64;
-
-/// Lower-case hexadecimal digits.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 /// The name of an object with this content.
 #[must_use]

@@ -1,8 +1,9 @@
 //! Binaries as files: `binaries/<shard>/<escaped name>` in the data directory of one host, or in a
 //! folder that several hosts mount.
 
-use super::checked::{hash_in, hex};
+use super::checked::hash_in;
 use super::temporary::{self, Temporary, at, blocking};
+use crate::support::hex::hex;
 use async_trait::async_trait;
 use doyen_core::records::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage};

@@ -3,6 +3,7 @@
 use crate::auth::engine_user::{Access, share};
 use crate::engine::paths::make_private;
 use crate::support::errors::named;
+use crate::support::hex::hex;
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;
@@ -67,10 +68,7 @@ fn digest() -> String {
         hash.update(text);
         hash.update([0]);
     }
-    hash.finalize()
-        .iter()
-        .take(8)
-        .fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+    hex(&hash.finalize()[..8])
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub use access::{Login, Scheme, Tls};
 pub use client::ZooKeeperStore;
 pub use watched::Watched;
 
-use std::net::IpAddr;
+use crate::net::host::is_loopback;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -75,9 +75,7 @@ impl ZooKeeperOptions {
             let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
             host.trim_matches(['[', ']'])
         });
-        let is_own = |host: &str| {
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-        };
+        let is_own = |host: &str| is_loopback(host);
         hosts.into_iter().all(is_own)
     }
 
