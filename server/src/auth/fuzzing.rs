@@ -3,8 +3,9 @@
 use super::settings::Grants;
 use super::shiro::Shiro;
 use super::tokens::Tokens;
-use super::watched::{Content, decode};
+use super::watched::Content;
 use super::{Permissions, check_name};
+use crate::support::encoding::{text as decode, trimmed_lines};
 use crate::support::hex::hex;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -82,10 +83,7 @@ pub fn token_file(bytes: &[u8]) {
 }
 
 fn content_lines<'a>(text: &'a str, comment: &'a [char]) -> impl Iterator<Item = &'a str> {
-    let lines = text
-        .lines()
-        .map(|line| line.trim_start_matches('\u{feff}').trim());
-    lines.filter(move |line| !line.is_empty() && !line.starts_with(comment))
+    trimmed_lines(text).filter(move |line| !line.is_empty() && !line.starts_with(comment))
 }
 
 fn assert_names_a_line(message: &str, text: &str) {

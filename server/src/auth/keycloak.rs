@@ -4,6 +4,7 @@ use super::oidc::{Accepted, Claims, texts};
 use super::settings::{Grants, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
 use super::{Rejection, outbound, watched};
+use crate::support::encoding;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, StatusCode};
 use url::form_urlencoded::Serializer;
@@ -21,8 +22,7 @@ impl Keycloak {
         let secret = match &settings.secret_file {
             Some(file) => {
                 let text = watched::read(file)?;
-                watched::check_encoding(&text)
-                    .map_err(|error| format!("{}: {error}", file.display()))?;
+                encoding::check(&text).map_err(|error| format!("{}: {error}", file.display()))?;
                 Some(Secret(text.trim().to_owned()))
             }
             None => settings.secret.clone(),

@@ -4,7 +4,7 @@ use super::Rejection;
 use crate::net::host::has_loopback_host;
 use crate::net::tls::pem;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use serde_json::Value;
 use std::error::Error;
 use std::path::Path;
@@ -15,10 +15,9 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Trusts the system's authorities and those of `ca_file`.
 pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let mut roots = pem::system_roots();
     if let Some(file) = ca_file {
-        roots.extend(pem::roots(file, pem::certificates(file)?)?.roots);
+        roots.extend(pem::read_roots(file)?.roots);
     }
     let builder = ClientConfig::builder_with_provider(crate::net::tls::provider())
         .with_safe_default_protocol_versions();

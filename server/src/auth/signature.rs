@@ -1,5 +1,7 @@
 //! Signatures of callbacks, as the Standard Webhooks specification defines them.
 
+use crate::support::encoding::trimmed_lines;
+use crate::support::named_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
@@ -18,8 +20,7 @@ pub(crate) struct Signer(Vec<Hmac<Sha256>>);
 impl Signer {
     /// Reads a file of secrets, one per line.
     pub(crate) fn read(file: &Path) -> Result<Self, String> {
-        let text =
-            crate::support::named_file::read_to_string(file).map_err(|error| error.to_string());
+        let text = named_file::read_text(file).map_err(|error| error.to_string());
         text.and_then(|text| Self::parse(&text)).map_err(|why| {
             format!(
                 "cannot use {}: {why}; `echo {PREFIX}$(openssl rand -base64 32)` \
@@ -30,7 +31,7 @@ impl Signer {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let lines = trimmed_lines(text);
         let mut macs = Vec::new();
         for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.is_empty()) {
             let secret = STANDARD.decode(line.strip_prefix(PREFIX).unwrap_or(line));

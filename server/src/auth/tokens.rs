@@ -3,7 +3,7 @@
 //! A token has 256 random bits, so a fast hash without a salt is enough.
 
 use super::{Identity, Permissions, Rejection, UserName, Verdict, check_name, watched};
-use crate::support::encoding::UNDECODABLE;
+use crate::support::encoding::{self, UNDECODABLE};
 use crate::support::hex::{hex, random_secret};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -69,11 +69,11 @@ impl Entry {
 
     /// `None` for a comment or an empty line.
     fn of_line(line: &str) -> Result<Option<Self>, String> {
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = encoding::trim_line(line);
         if line.is_empty() || line.starts_with('#') {
             return Ok(None);
         }
-        watched::check_encoding(line)?;
+        encoding::check(line)?;
         // The parser's message may quote the line, and somebody may have pasted a token there.
         // It would also take an array for the fields in order.
         let entry = serde_json::from_str(line)

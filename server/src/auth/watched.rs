@@ -1,7 +1,7 @@
 //! A file whose changes take effect without a restart.
 
 use super::Rejection;
-use crate::support::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
+use crate::support::encoding;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -130,23 +130,9 @@ impl<T: Content> State<T> {
     }
 }
 
-/// A text file, as [`decode`] gives it.
+/// A text file, as [`encoding::text`] gives it.
 pub(super) fn read(path: &Path) -> Result<String, String> {
     let bytes = crate::support::named_file::read(path)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(decode(&bytes))
-}
-
-/// Text in UTF-8 or as its byte order mark says, with `\n` for every kind of line ending. Invalid
-/// bytes are harmless in a comment; [`check_encoding`] finds them elsewhere.
-pub(super) fn decode(bytes: &[u8]) -> String {
-    let text = Encoding::Utf8.decode(bytes);
-    text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
-pub(super) fn check_encoding(text: &str) -> Result<(), &'static str> {
-    match text.contains(UNDECODABLE) {
-        true => Err(NOT_UTF_8),
-        false => Ok(()),
-    }
+    Ok(encoding::text(&bytes))
 }

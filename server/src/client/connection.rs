@@ -2,14 +2,14 @@
 
 use super::error::Error;
 use crate::net::host::has_loopback_host;
-use crate::net::tls::pem::authorities;
+use crate::net::tls::pem::{self, authorities};
 use crate::support::encoding::Encoding;
+use crate::support::named_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use reqwest::Identity;
 use reqwest::header::HeaderValue;
-use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,8 +17,6 @@ use url::Url;
 
 const URL_DEFAULT: &str = "http://127.0.0.1:8090";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Far above any token or bundle of certificates.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Flags of every command that calls a server.
 #[derive(Clone, Debug, Default, Args)]
@@ -144,16 +142,9 @@ impl ConnectionArgs {
                 None => Ok(None),
             };
         };
-        let mut pem = read_text(&certificate)?;
-        if let Some(key) = key {
-            pem = format!("{pem}\n{}", read_text(&key)?);
-        }
-        Identity::from_pem(pem.as_bytes()).map(Some).map_err(|_| {
-            Error::Usage(format!(
-                "{}: expected a PEM certificate, with its unencrypted key there or in --key-file",
-                certificate.display()
-            ))
-        })
+        let identity = pem::identity(&certificate, key.as_deref());
+        let usage = |why| Error::Usage(format!("{why}; check --cert-file and --key-file"));
+        identity.map(Some).map_err(usage)
     }
 }
 
@@ -197,8 +188,10 @@ fn secret(flag: Option<&Path>, name: &str) -> Result<Option<String>, Error> {
     let Some(path) = file(flag, &format!("{name}_FILE")) else {
         return Ok(None);
     };
-    let text = read_text(&path)?;
-    match text.trim_end_matches(['\r', '\n']) {
+    let text = named_file::read_text(&path);
+    let text =
+        text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))?;
+    match text.trim_end_matches('\n') {
         "" => Err(Error::Usage(format!("{} is empty", path.display()))),
         secret => Ok(Some(secret.to_owned())),
     }
@@ -217,10 +210,6 @@ fn variable(name: &str) -> Result<Option<String>, Error> {
         .map(|value| value.into_string())
         .transpose()
         .map_err(|_| Error::Usage(format!("{name} is not valid UTF-8")))
-}
-
-fn read_text(path: &Path) -> Result<String, Error> {
-    read_bounded(File::open(path), path, FILE_BYTES_MAX)
 }
 
 /// Reads text of at most `limit` bytes, in UTF-8 or as its byte order mark says.

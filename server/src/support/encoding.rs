@@ -46,6 +46,32 @@ impl Encoding {
     }
 }
 
+/// Decodes a text file: UTF-8 or what its byte order mark says, with `\n` for every line ending.
+/// Invalid bytes are harmless in a comment; [`check`] finds them elsewhere.
+pub(crate) fn text(bytes: &[u8]) -> String {
+    let text = Encoding::Utf8.decode(bytes);
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// Fails if this part of a decoded text had invalid bytes.
+pub(crate) fn check(text: &str) -> Result<(), &'static str> {
+    match text.contains(UNDECODABLE) {
+        true => Err(NOT_UTF_8),
+        false => Ok(()),
+    }
+}
+
+/// A line without surrounding white space. Concatenated files have byte order marks at the start
+/// of inner lines, so those are removed too.
+pub(crate) fn trim_line(line: &str) -> &str {
+    line.trim_start_matches('\u{feff}').trim()
+}
+
+/// All lines, each through [`trim_line`].
+pub(crate) fn trimmed_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(trim_line)
+}
+
 fn utf8(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -61,4 +87,15 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
         .map(|decoded| decoded.unwrap_or(UNDECODABLE))
         .chain(odd.iter().map(|_| UNDECODABLE))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concatenated_files_give_clean_lines() {
+        let joined = text("\u{feff}a \r\n\u{feff} b\rc".as_bytes());
+        assert_eq!(trimmed_lines(&joined).collect::<Vec<_>>(), ["a", "b", "c"]);
+    }
 }

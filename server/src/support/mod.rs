@@ -1,6 +1,6 @@
 //! Small tools that every layer uses.
 
-#[cfg(feature = "server")]
+#[cfg_attr(not(feature = "server"), expect(dead_code, reason = "charsets"))]
 pub(crate) mod encoding;
 #[cfg(feature = "server")]
 pub(crate) mod errors;

@@ -3,6 +3,7 @@
 //! They are read more than once, to check them and to follow their changes. A pipe gives its
 //! content only once, so that content is kept for the life of the process.
 
+use super::encoding;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,6 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 pub(crate) const EMPTY_PIPE: &str =
     "it is a pipe or a device, and gave nothing; check the command that writes it";
+const NOT_TEXT: &str = "it is not valid UTF-8; convert it to UTF-8";
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -21,7 +23,7 @@ pub(crate) fn is_pipe(path: &Path) -> bool {
     path != Path::new("/dev/null") && found.is_ok_and(|found| !found.is_file() && !found.is_dir())
 }
 
-/// What a regular file holds now, or what a pipe gave the first time.
+/// The current content of a regular file, or the first content of a pipe.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     if path.is_file() {
         return read_now(path);
@@ -41,8 +43,11 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(crate) fn read_to_string(path: &Path) -> io::Result<String> {
-    io::read_to_string(read(path)?.as_slice())
+/// The same as text, decoded by [`encoding::text`]. Invalid bytes are an error.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let text = encoding::text(&read(path)?);
+    encoding::check(&text).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, NOT_TEXT))?;
+    Ok(text)
 }
 
 fn read_now(path: &Path) -> io::Result<Vec<u8>> {
@@ -53,4 +58,23 @@ fn read_now(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("it is larger than 16 MiB"));
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_read_as_editors_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(file.path(), bytes).unwrap();
+            read_text(file.path())
+        };
+        let saved = "\u{feff}für\r\n";
+        let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(saved.as_bytes()).unwrap(), "für\n");
+        assert_eq!(read(&utf16).unwrap(), "für\n");
+        assert_eq!(read(b"f\xfcr").unwrap_err().to_string(), NOT_TEXT);
+    }
 }

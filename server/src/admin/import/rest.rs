@@ -7,6 +7,7 @@ use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,
 };
 use crate::net::tls::pem::authorities;
+use crate::support::named_file;
 use async_trait::async_trait;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
@@ -69,7 +70,8 @@ impl RestSource {
             client = client.tls_certs_merge(authorities(file)?);
         }
         let login = |file: &Path| {
-            let text = read(file)?;
+            let text = named_file::read_text(file);
+            let text = text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             let line = text.lines().next().and_then(|line| line.split_once(':'));
             line.map(|(user, password)| (user.to_owned(), password.to_owned()))
                 .ok_or_else(|| format!("{}: expected a line USER:PASSWORD", file.display()))
@@ -246,10 +248,4 @@ pub(super) fn old_job(report: &RawValue) -> Result<OldJob> {
 
 fn text(object: &Value, name: &str) -> String {
     object[name].as_str().unwrap_or_default().to_owned()
-}
-
-fn read(file: &Path) -> std::result::Result<String, String> {
-    let text = std::fs::read_to_string(file);
-    let text = text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -3,7 +3,7 @@
 //! Shiro takes almost any line for an entry, so a slip there makes a user. Here it is an error.
 
 use super::warnings::Warnings;
-use crate::auth::watched::check_encoding;
+use crate::support::encoding;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +37,7 @@ impl Line {
 }
 
 pub(super) fn parse(text: &str, warnings: &mut Warnings) -> Result<Vec<Line>, String> {
-    // A file that was joined from several has byte order marks inside.
-    let trimmed = text
-        .lines()
-        .map(|line| line.trim_start_matches('\u{feff}').trim());
+    let trimmed = encoding::trimmed_lines(text);
     let mut physical = (1..).zip(trimmed).filter(|(_, line)| !is_comment(line));
     let mut lines = Vec::new();
     // The line of the last header, and its section if that is known.
@@ -64,7 +61,7 @@ pub(super) fn parse(text: &str, warnings: &mut Warnings) -> Result<Vec<Line>, St
             }
             continue;
         }
-        check_encoding(first).map_err(|error| format!("{number}: {error}"))?;
+        encoding::check(first).map_err(|error| format!("{number}: {error}"))?;
         let section = header.1;
         let section = section.ok_or_else(|| format!("{}: {UNKNOWN_SECTION}", header.0))?;
         first_headers.entry(section).or_insert(number);
@@ -106,7 +103,7 @@ fn section(number: usize, line: &str) -> Result<Option<Section>, String> {
     let parts = line[1..].split_once(']');
     let parts = parts.filter(|(_, rest)| rest.is_empty() || is_comment(rest.trim_start()));
     let (name, _) = parts.unwrap_or((line, ""));
-    check_encoding(name).map_err(|error| format!("{number}: {error}"))?;
+    encoding::check(name).map_err(|error| format!("{number}: {error}"))?;
     if parts.is_none() {
         return Err(format!(
             "{number}: expected a header such as [users], alone on its line"
@@ -148,7 +145,7 @@ fn join<'a>(
                 last.0
             )
         })?;
-        check_encoding(last.1).map_err(|error| format!("{}: {error}", last.0))?;
+        encoding::check(last.1).map_err(|error| format!("{}: {error}", last.0))?;
         line.push_str(last.1);
     }
     Ok(line)

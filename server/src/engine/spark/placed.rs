@@ -9,6 +9,7 @@ use super::submit::{JAVA_OPTIONS, engine_child};
 use crate::engine::base::EngineBase;
 use crate::engine::keeper::protocol::ChildSpec;
 use crate::engine::settings::Settings;
+use crate::support::encoding::trimmed_lines;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -146,7 +147,7 @@ pub(super) fn site_defaults(
 /// Java's properties format, as far as Spark's settings use it.
 fn parse_defaults(text: &str) -> Properties {
     let mut properties = Properties::new();
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut lines = trimmed_lines(text);
     while let Some(first) = lines.next() {
         if first.starts_with(['#', '!']) {
             continue;

@@ -3,6 +3,7 @@
 //! so it is given the result instead of the files.
 
 use super::HdfsConfigError;
+use crate::support::encoding::{self, Encoding};
 use roxmltree::{Document, Node, ParsingOptions};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -255,16 +256,12 @@ fn locate(reference: &str, folder: &Path, from: &Path) -> Result<PathBuf, String
 /// The text of a file in UTF-8, in UTF-16 with a byte order mark, or else in Latin-1.
 fn decode(path: &Path) -> Result<String, String> {
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).map_err(|error| error.to_string())
-    };
-    match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => Ok(String::from_utf8(bytes)
-            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())),
+    let mut text = Encoding::Utf8.decode(&bytes);
+    if encoding::check(&text).is_err() {
+        text = Encoding::Latin1.decode(&bytes);
     }
+    encoding::check(&text)?;
+    Ok(text)
 }
 
 fn unreadable(path: &Path, reason: String) -> HdfsConfigError {

@@ -4,6 +4,8 @@
 //! [`Credentials::Role`] allows that: every other source installs its own provider.
 
 use crate::storage::binaries::environment::variable;
+use crate::support::encoding::trimmed_lines;
+use crate::support::named_file;
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
@@ -160,8 +162,8 @@ fn from_environment() -> Result<AwsCredential, String> {
 
 fn from_file(path: &Path, profile: &str) -> Result<AwsCredential, String> {
     let shown = path.display();
-    let text = crate::support::named_file::read_to_string(path)
-        .map_err(|error| format!("cannot read {shown}: {error}"))?;
+    let text =
+        named_file::read_text(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
     let values = section(&text, profile);
     keys(|name| values.get(name).cloned()).map_err(|name| {
         let name = name.to_lowercase();
@@ -189,7 +191,7 @@ fn keys(value: impl Fn(&str) -> Option<String>) -> Result<AwsCredential, &'stati
 fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
     let mut current = "default";
     let mut values = BTreeMap::new();
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in trimmed_lines(text) {
         if let Some((heading, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             current = heading.trim();
         } else if let Some((name, value)) = line.split_once('=')

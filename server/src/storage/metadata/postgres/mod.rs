@@ -16,6 +16,7 @@ pub(crate) mod tls;
 pub(crate) use plain::PlainConnection;
 
 use super::line::{Dial, Line, Session};
+use crate::support::named_file;
 use async_trait::async_trait;
 use connect::{Connection, explain, text};
 use doyen_core::records::content::Content;
@@ -56,7 +57,7 @@ impl PostgresOptions {
     async fn connect(&self, changes: &broadcast::Sender<Change>) -> Result<Connection, String> {
         let mut config = self.config.clone();
         if let Some(file) = &self.password_file {
-            let password = crate::support::named_file::read_to_string(file);
+            let password = named_file::read_text(file);
             let password = password.map_err(|error| format!("{}: {error}", file.display()))?;
             config.password(password.trim_end());
         }

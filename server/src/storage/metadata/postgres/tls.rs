@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
@@ -120,10 +120,10 @@ impl Tls {
             None => Ok(default_file(default)),
         };
         let roots = match is_system {
-            true if mode == "verify-full" => Some(system_roots()),
+            true if mode == "verify-full" => Some(pem::system_roots()),
             true => return Err("sslrootcert=system needs sslmode=verify-full".to_owned()),
             false => file("sslrootcert", "root.crt")?
-                .map(|file| roots_of(&file))
+                .map(|file| pem::read_roots(&file))
                 .transpose()?,
         };
         if roots.is_none() && mode.starts_with("verify") {
@@ -180,16 +180,6 @@ fn is_about_tls(error: &Error) -> bool {
 
 fn default_file(name: &str) -> Option<PathBuf> {
     Some(std::env::home_dir()?.join(".postgresql").join(name)).filter(|file| file.exists())
-}
-
-fn roots_of(file: &Path) -> Result<RootCertStore, String> {
-    pem::roots(file, pem::certificates(file)?)
-}
-
-fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
 }
 
 fn client_config(

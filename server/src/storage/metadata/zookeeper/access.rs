@@ -8,6 +8,9 @@
 //! admit both.
 
 use super::{ZooKeeperError, ZooKeeperOptions};
+use crate::net::tls::pem;
+use crate::support::encoding::trimmed_lines;
+use crate::support::named_file;
 use std::path::{Path, PathBuf};
 use zookeeper_client::{Client, Connector, Error, SaslOptions, TlsOptions};
 
@@ -148,8 +151,8 @@ fn with_kerberos(_connector: Connector) -> Result<Connector, ZooKeeperError> {
 
 /// The user and the password of each line of a file; at least one.
 fn users(file: &Path) -> Result<Vec<(String, String)>, ZooKeeperError> {
-    let text = read(file)?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let text = named_file::read_text(file).map_err(unreadable(file))?;
+    let lines = trimmed_lines(&text);
     let user = |line: &str| {
         let (user, password) = line.split_once(':')?;
         let is_whole = !user.is_empty() && !password.is_empty();
@@ -179,6 +182,10 @@ impl Tls {
                 reason: error.to_string(),
             }
         };
+        let read = |file: &Path| {
+            let bytes = named_file::read(file).map_err(unreadable(file));
+            bytes.map(|bytes| pem::decode(&bytes))
+        };
         let mut options = TlsOptions::new()
             .with_pem_ca(&read(&self.ca)?)
             .map_err(bad(&self.ca))?;
@@ -191,11 +198,9 @@ impl Tls {
     }
 }
 
-fn read(file: &Path) -> Result<String, ZooKeeperError> {
-    crate::support::named_file::read_to_string(file).map_err(|source| ZooKeeperError::File {
-        file: file.to_owned(),
-        source,
-    })
+fn unreadable(file: &Path) -> impl FnOnce(std::io::Error) -> ZooKeeperError {
+    let file = file.to_owned();
+    |source| ZooKeeperError::File { file, source }
 }
 
 #[cfg(test)]

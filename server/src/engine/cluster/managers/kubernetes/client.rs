@@ -2,7 +2,9 @@
 
 use crate::engine::cluster::manager::Target;
 use crate::engine::cluster::root_cause;
-use reqwest::{Certificate, Client, Identity, Method, StatusCode, redirect};
+use crate::net::tls::pem;
+use crate::support::named_file;
+use reqwest::{Client, Method, StatusCode, redirect};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -52,21 +54,17 @@ impl ApiClient {
             .redirect(redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT);
-        if let Some(pem) = credentials.read("caCertFile")? {
-            let roots = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-            if roots.is_empty() {
-                return Err(format!("{prefix}caCertFile holds no PEM certificate"));
-            }
+        if let Some(file) = credentials.file("caCertFile") {
+            let roots =
+                pem::authorities(file).map_err(|why| format!("{prefix}caCertFile: {why}"))?;
             client = client.tls_certs_only(roots);
         } else if !is_tls {
             client = client.tls_certs_only([]);
         }
-        if let Some(key) = credentials.read("clientKeyFile")? {
-            let certificate = credentials.read("clientCertFile")?.unwrap_or_default();
-            let identity = Identity::from_pem(format!("{key}\n{certificate}").as_bytes());
-            client = client.identity(identity.map_err(|_| {
-                format!("{prefix}clientKeyFile and clientCertFile must both be PEM files")
-            })?);
+        if let Some(key) = credentials.file("clientKeyFile") {
+            let identity = pem::identity(key, credentials.file("clientCertFile"));
+            let at_keys = |why| format!("{prefix}clientKeyFile and clientCertFile: {why}");
+            client = client.identity(identity.map_err(at_keys)?);
         }
         let api = Self {
             client: client.build().map_err(|error| root_cause(&error))?,
@@ -176,14 +174,18 @@ impl Credentials {
         ))
     }
 
+    fn file(&self, name: &str) -> Option<&Path> {
+        self.0.get(name).map(Path::new)
+    }
+
     /// The text of the file that a setting names.
     fn read(&self, name: &str) -> Result<Option<String>, String> {
         let Some(path) = self.0.get(name) else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(path)
+        let text = named_file::read_text(Path::new(path))
             .map_err(|error| format!("cannot read {path} ({}{name}): {error}", self.1))?;
-        Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
+        Ok(Some(text))
     }
 }
 
