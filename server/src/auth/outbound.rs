@@ -1,12 +1,13 @@
 //! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
 
 use super::Rejection;
+use crate::net::client::{self, BodyError, Proxy, Trust};
 use crate::net::host::has_loopback_host;
 use crate::net::tls::pem;
-use reqwest::{Client, RequestBuilder, StatusCode, redirect};
+use crate::support::errors::with_causes;
+use reqwest::{Client, RequestBuilder, StatusCode};
 use rustls::ClientConfig;
 use serde_json::Value;
-use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 use url::Url;
@@ -25,25 +26,26 @@ pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// It follows no redirect, which could take a password to another host.
 pub(super) fn client(tls: ClientConfig, timeout: Duration) -> Result<Client, String> {
-    let builder = Client::builder().tls_backend_preconfigured(tls);
-    let builder = builder.redirect(redirect::Policy::none()).timeout(timeout);
-    builder.build().map_err(|error| with_causes(&error))
+    let builder = client::builder(Trust::Custom(Box::new(tls)), Proxy::FromEnvironment);
+    builder
+        .timeout(timeout)
+        .build()
+        .map_err(|error| with_causes(&error))
 }
 
 /// The status of a response and its body, which is null unless it is JSON.
 pub(super) async fn send(request: RequestBuilder) -> Result<(StatusCode, Value), Rejection> {
     let failed = |error: reqwest::Error| Rejection::Unavailable(with_causes(&error));
     let mut response = request.send().await.map_err(failed)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(failed)? {
-        body.extend_from_slice(&chunk);
-        if body.len() > RESPONSE_BYTES_MAX {
-            let text = format!("the response of {} is larger than 1 MiB", response.url());
-            return Err(Rejection::Unavailable(text));
-        }
-    }
+    let body = client::read_body(&mut response, RESPONSE_BYTES_MAX).await;
+    let body = body.map_err(|error| match error {
+        BodyError::Transport(error) => failed(error),
+        BodyError::TooLarge(_) => Rejection::Unavailable(format!(
+            "the response of {} is larger than 1 MiB",
+            response.url()
+        )),
+    })?;
     Ok((
         response.status(),
         serde_json::from_slice(&body).unwrap_or_default(),
@@ -62,12 +64,4 @@ pub(super) async fn get(client: &Client, url: &str) -> Result<Value, Rejection> 
 /// Whether what goes to this URL is encrypted or stays on this host.
 pub(crate) fn is_confidential(url: &Url) -> bool {
     matches!(url.scheme(), "https" | "ldaps") || has_loopback_host(url)
-}
-
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let chain = std::iter::successors(Some(error), |error| (*error).source());
-    chain
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(": ")
 }

@@ -1,9 +1,11 @@
 //! Where the servers are and how to log in: flags, the environment and files.
 
 use super::error::Error;
+use crate::net::client::{self, Proxy, Trust};
 use crate::net::host::has_loopback_host;
 use crate::net::tls::pem::{self, authorities};
 use crate::support::encoding::Encoding;
+use crate::support::errors::root_cause;
 use crate::support::named_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -110,24 +112,20 @@ impl ConnectionArgs {
     /// An HTTP client for these servers. It uses no proxy and follows no redirect, so a login goes
     /// nowhere else.
     pub(crate) fn http_client(&self, servers: &[Url]) -> Result<reqwest::Client, Error> {
-        let mut builder = reqwest::Client::builder()
-            .user_agent(concat!("doyen/", env!("CARGO_PKG_VERSION")))
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
+        let is_plain = servers.iter().all(|server| server.scheme() == "http");
+        let trust = match file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
+            _ if is_plain => Trust::Nobody,
+            Some(path) => Trust::Only(authorities(&path).map_err(Error::Usage)?),
+            None => Trust::SystemAnd(Vec::new()),
+        };
+        let mut builder = client::builder(trust, Proxy::Never)
+            .user_agent(client::USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT);
-        if servers.iter().all(|server| server.scheme() == "http") {
-            // Plain HTTP must work on a host that has no trusted certificates.
-            builder = builder.tls_certs_only([]);
-        } else {
-            if let Some(path) = file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
-                builder = builder.tls_certs_only(authorities(&path).map_err(Error::Usage)?);
-            }
-            if let Some(identity) = self.identity()? {
-                builder = builder.identity(identity);
-            }
+        if !is_plain && let Some(identity) = self.identity()? {
+            builder = builder.identity(identity);
         }
         builder.build().map_err(|error| {
-            let cause = super::failover::cause(&error);
+            let cause = root_cause(&error);
             Error::Usage(format!(
                 "cannot set up TLS: {cause}; check --ca-file, --cert-file and --key-file"
             ))

@@ -3,6 +3,7 @@
 use super::error::Error;
 use super::http::Client;
 use super::message::Response;
+use crate::support::errors::{has_cause, root_cause};
 use reqwest::StatusCode;
 use std::time::{Duration, Instant};
 use url::Url;
@@ -32,11 +33,9 @@ impl Failure {
     }
 
     pub(crate) fn of_transport(server: &Url, error: &reqwest::Error) -> Self {
-        let (server, cause) = (server.as_str().trim_end_matches('/'), cause(error));
-        let is_tls = causes(error).any(|cause| cause.is::<rustls::Error>());
-        let is_not_http = causes(error)
-            .filter_map(|cause| cause.downcast_ref::<hyper::Error>())
-            .any(hyper::Error::is_parse);
+        let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
+        let is_tls = has_cause(error, |_: &rustls::Error| true);
+        let is_not_http = has_cause(error, hyper::Error::is_parse);
         let reason = if is_tls {
             format!("TLS to {server} failed: {cause}; check https://, --ca-file and --cert-file")
         } else if is_not_http {
@@ -166,22 +165,4 @@ impl<'a> Retries<'a> {
 fn jittered(pause: Duration) -> Duration {
     let share = getrandom::u32().unwrap_or(0) % 512;
     pause * (512 + share) / 1_024
-}
-
-type DynError = dyn std::error::Error + 'static;
-
-fn causes(error: &DynError) -> impl Iterator<Item = &DynError> {
-    fn inner(error: &DynError) -> Option<&DynError> {
-        // The `source` of an I/O error skips the error that it wraps.
-        match error.downcast_ref::<std::io::Error>() {
-            Some(io) => io.get_ref().map(|wrapped| wrapped as &DynError),
-            None => error.source(),
-        }
-    }
-    std::iter::successors(Some(error), |&error| inner(error))
-}
-
-/// The innermost cause, which is what helps: `Connection refused (os error 111)`.
-pub(crate) fn cause(error: &DynError) -> String {
-    causes(error).last().unwrap_or(error).to_string()
 }

@@ -1,12 +1,64 @@
-//! HTTP requests that servers and drivers make themselves: callbacks and downloads.
+//! Builds every HTTP client, except that of S3, which `object_store` builds itself.
 
 use super::tls::pem::authorities;
-use reqwest::{Client, ClientBuilder};
+use crate::support::errors::{has_cause, root_cause, with_causes};
+use reqwest::{Certificate, Client, ClientBuilder, Response, redirect};
+use rustls::CertificateError;
 use std::path::{Path, PathBuf};
 use tokio::sync::OnceCell;
 
 /// The key that names more authorities to trust.
 pub(crate) const CA_FILE: &str = "doyen.http-client.ca-file";
+/// Not sent by default: Hadoop's login filters take an unknown agent for a browser.
+pub(crate) const USER_AGENT: &str = concat!("doyen/", env!("CARGO_PKG_VERSION"));
+
+/// The certificate authorities that a client trusts.
+pub(crate) enum Trust {
+    /// None, for plain HTTP. It loads nothing, so it works on a host without certificates.
+    Nobody,
+    /// The system's, and these.
+    SystemAnd(Vec<Certificate>),
+    Only(Vec<Certificate>),
+    /// Those of this configuration, which replaces all other TLS settings.
+    Custom(Box<rustls::ClientConfig>),
+}
+
+/// Whether requests go through a proxy.
+#[derive(Clone, Copy)]
+pub(crate) enum Proxy {
+    Never,
+    /// As `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` say, in either case.
+    FromEnvironment,
+}
+
+/// Starts a client. By default it follows no redirect, which could take a login to another host.
+pub(crate) fn builder(trust: Trust, proxy: Proxy) -> ClientBuilder {
+    let builder = Client::builder().redirect(redirect::Policy::none());
+    let builder = match proxy {
+        Proxy::Never => builder.no_proxy(),
+        Proxy::FromEnvironment => builder,
+    };
+    match trust {
+        Trust::Nobody => builder.tls_certs_only([]),
+        Trust::SystemAnd(more) => builder.tls_certs_merge(more),
+        Trust::Only(authorities) => builder.tls_certs_only(authorities),
+        Trust::Custom(config) => builder.tls_backend_preconfigured(*config),
+    }
+}
+
+/// A client for any web server, which keeps no idle connection. It trusts `more` and the system's
+/// authorities, and still works on a system that has none.
+pub(crate) fn for_web(
+    more: Vec<Certificate>,
+    proxy: Proxy,
+    configure: fn(ClientBuilder) -> ClientBuilder,
+) -> reqwest::Result<Client> {
+    let build = |trust| {
+        let builder = builder(trust, proxy).user_agent(USER_AGENT);
+        configure(builder.pool_max_idle_per_host(0)).build()
+    };
+    build(Trust::SystemAnd(more.clone())).or_else(|_| build(Trust::Only(more)))
+}
 
 /// A client that is built on first use, since loading the system's certificates takes time and
 /// memory. It uses no proxy and keeps no idle connection.
@@ -44,30 +96,75 @@ fn build(
     configure: fn(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, String> {
     let own = ca_file.map(authorities).transpose();
-    let own = own
-        .map_err(|why| format!("{CA_FILE}: {why}"))?
-        .unwrap_or_default();
-    let builder = || {
-        let builder = Client::builder()
-            .user_agent(concat!("doyen/", env!("CARGO_PKG_VERSION")))
-            .no_proxy()
-            .pool_max_idle_per_host(0);
-        configure(builder)
-    };
-    // A system without any certificate fails the first way, and can still use `http:`.
-    let client = builder().tls_certs_merge(own.clone()).build();
-    client
-        .or_else(|_| builder().tls_certs_only(own).build())
-        .map_err(describe)
+    let own = own.map_err(|why| format!("{CA_FILE}: {why}"))?;
+    for_web(own.unwrap_or_default(), Proxy::Never, configure).map_err(describe)
+}
+
+/// Why the body of a response was not read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BodyError {
+    #[error("{}", root_cause(.0))]
+    Transport(#[from] reqwest::Error),
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+}
+
+/// Reads a whole body of at most `limit` bytes.
+pub(crate) async fn read_body(response: &mut Response, limit: usize) -> Result<Vec<u8>, BodyError> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if body.len() + chunk.len() > limit {
+            return Err(BodyError::TooLarge(limit));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
 }
 
 /// An error with its causes, and without its URL, which may hold a secret.
 pub(crate) fn describe(error: reqwest::Error) -> String {
+    describe_with(error, CA_FILE)
+}
+
+/// The same for a client whose additional authorities are named by `ca_setting`.
+pub(super) fn describe_with(error: reqwest::Error, ca_setting: &str) -> String {
     let error = error.without_url();
-    let causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
-    let text = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
-    match text.contains("UnknownIssuer") {
-        true => format!("{text}; add the certificate of its authority to {CA_FILE}"),
+    let unknown_issuer = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
+    let text = with_causes(&error);
+    match has_cause(&error, |cause: &rustls::Error| *cause == unknown_issuer) {
+        true => format!("{text}; add the certificate of its authority to {ca_setting}"),
         false => text,
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    /// The URL of a server that answers one request.
+    pub(crate) fn server(answer: impl Into<String>) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, answer) = (listener.local_addr().unwrap(), answer.into());
+        std::thread::spawn(move || {
+            let mut stream = listener.accept().unwrap().0;
+            let lines = BufReader::new(stream.try_clone().unwrap()).lines();
+            lines.map_while(Result::ok).find(String::is_empty);
+            stream.write_all(answer.as_bytes()).unwrap();
+        });
+        format!("http://{address}/jobs.whl")
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_not_followed_and_a_body_has_a_limit() {
+        let client = builder(Trust::Nobody, Proxy::Never).build().unwrap();
+        let answer = "HTTP/1.1 302 Found\r\nlocation: /b\r\ncontent-length: 5\r\n\r\nmoved";
+        let get = async |limit| {
+            let mut response = client.get(server(answer)).send().await.unwrap();
+            read_body(&mut response, limit).await
+        };
+        assert_eq!(get(5).await.unwrap(), b"moved");
+        assert!(matches!(get(4).await, Err(BodyError::TooLarge(4))));
     }
 }

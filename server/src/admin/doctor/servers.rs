@@ -4,8 +4,8 @@ use super::finding::Finding;
 use super::network::is_free;
 use crate::client::connection::{ConnectionArgs, is_exposed};
 use crate::client::error::Error;
-use crate::client::failover::cause;
 use crate::config::Settings;
+use crate::support::errors::root_cause;
 use crate::support::text;
 use doyen_core::config::Strategy;
 use doyen_core::identity::{Address, Role};
@@ -173,7 +173,7 @@ async fn ask(url: &Url, args: &ConnectionArgs) -> Result<Server, String> {
             request = request.header(AUTHORIZATION, login);
         }
         let response = request.timeout(REQUEST_TIMEOUT).send().await;
-        response.map_err(|error| format!("GET {path}: {}", cause(&error)))
+        response.map_err(|error| format!("GET {path}: {}", root_cause(&error)))
     };
     let asked = SystemTime::now();
     let response = get("/readyz", None).await?;
@@ -190,7 +190,7 @@ async fn ask(url: &Url, args: &ConnectionArgs) -> Result<Server, String> {
     let cluster = match get("/cluster", login).await {
         Ok(response) if response.status() == StatusCode::OK => {
             let cluster = response.json::<Cluster>().await;
-            cluster.map_err(|error| format!("GET /cluster: {}", cause(&error)))
+            cluster.map_err(|error| format!("GET /cluster: {}", root_cause(&error)))
         }
         Ok(response) => Err(format!("GET /cluster: {}", response.status())),
         Err(why) => Err(why),

@@ -6,12 +6,14 @@
 use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,
 };
+use crate::net::client::{self, BodyError, Proxy, Trust};
 use crate::net::tls::pem::authorities;
+use crate::support::errors::root_cause;
 use crate::support::named_file;
 use async_trait::async_trait;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
-use reqwest::{Client, StatusCode, redirect};
+use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -63,12 +65,8 @@ impl RestSource {
         if !base.username().is_empty() || base.password().is_some() {
             return Err("--from-url: put the user and password into --from-login-file".to_owned());
         }
-        let mut client = Client::builder()
-            .timeout(TIMEOUT)
-            .redirect(redirect::Policy::none());
-        if let Some(file) = ca_file {
-            client = client.tls_certs_merge(authorities(file)?);
-        }
+        let trust = Trust::SystemAnd(ca_file.map(authorities).transpose()?.unwrap_or_default());
+        let client = client::builder(trust, Proxy::FromEnvironment).timeout(TIMEOUT);
         let login = |file: &Path| {
             let text = named_file::read_text(file);
             let text = text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
@@ -123,11 +121,8 @@ impl RestSource {
         }
         url.set_query(query);
         let failed = |reason: &str| format!("GET {} {reason}", url.path());
-        let unreachable = |error: reqwest::Error| {
-            let first: &dyn std::error::Error = &error;
-            let causes = std::iter::successors(Some(first), |cause| cause.source());
-            Error::Fatal(format!("GET {url}: {}", causes.last().unwrap_or(first)))
-        };
+        let unreachable =
+            |error: reqwest::Error| Error::Fatal(format!("GET {url}: {}", root_cause(&error)));
         let mut request = self.client.get(url.clone());
         if let Some((user, password)) = &self.login {
             request = request.basic_auth(user, Some(password));
@@ -142,14 +137,13 @@ impl RestSource {
             }
             status => return Err(Error::Record(failed(&format!("answers {status}")))),
         }
-        let mut body = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(unreachable)? {
-            if body.len() + piece.len() > RESPONSE_BYTES_MAX {
-                let reason = format!("answers more than {} MiB", RESPONSE_BYTES_MAX >> 20);
-                return Err(Error::Record(failed(&reason)));
+        let body = client::read_body(&mut response, RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(|error| match error {
+            BodyError::Transport(error) => unreachable(error),
+            BodyError::TooLarge(limit) => {
+                Error::Record(failed(&format!("answers more than {} MiB", limit >> 20)))
             }
-            body.extend_from_slice(&piece);
-        }
+        })?;
         serde_json::from_slice(&body)
             .map(Some)
             .map_err(|error| Error::Record(failed(&format!("answers no valid JSON: {error}"))))

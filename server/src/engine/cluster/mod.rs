@@ -26,12 +26,3 @@ mod tag_jar;
 
 pub(crate) use launcher::{ClusterLauncher, ClusterMode, ClusterSetup};
 pub(crate) use manager::Target;
-
-/// The innermost cause: the errors of HTTP clients say little by themselves.
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut root = error;
-    while let Some(cause) = root.source() {
-        root = cause;
-    }
-    root.to_string()
-}

@@ -264,6 +264,7 @@ async fn fail(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::client::{self, Proxy, Trust};
 
     #[tokio::test]
     async fn a_package_is_served_once_to_its_worker_while_it_is_offered() {
@@ -277,7 +278,7 @@ mod tests {
         let offer = staging.offer("doyen_1_2_3_4".parse().unwrap(), staged);
         let (url, client) = (
             offer.url.clone(),
-            reqwest::Client::builder().no_proxy().build(),
+            client::builder(Trust::Nobody, Proxy::Never).build(),
         );
         let client = client.unwrap();
         let status = async |name: &str, token: &str| {

@@ -109,21 +109,8 @@ async fn save(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::{BufRead, BufReader, Write};
+    use crate::net::client::tests::server;
     use std::net::TcpListener;
-
-    /// Answers one request.
-    fn server(answer: &'static str) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        std::thread::spawn(move || {
-            let mut stream = listener.accept().unwrap().0;
-            let lines = BufReader::new(stream.try_clone().unwrap()).lines();
-            lines.map_while(Result::ok).find(String::is_empty);
-            stream.write_all(answer.as_bytes()).unwrap();
-        });
-        format!("http://{address}/jobs.whl")
-    }
 
     #[tokio::test]
     async fn a_binary_is_fetched_whole_or_not_at_all() {

@@ -2,14 +2,14 @@
 
 use super::SidecarArgs;
 use crate::engine::cluster::package::{Checksums, LaunchSecret, Package, sha256_of, write_private};
-use crate::engine::cluster::root_cause;
 use crate::engine::cluster::staging::{FAILURE, PACKAGE};
 use crate::engine::launcher::DriverCommand;
 use crate::engine::paths::{DriverFolder, make_private, plain_name, tail_of};
 use crate::engine::spark::placed::{PLACED, Placed};
 use crate::engine::{environment, variables};
+use crate::net::client::{self, Proxy, Trust};
 use crate::storage::binaries::s3;
-use crate::support::errors::named;
+use crate::support::errors::{named, root_cause};
 use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,8 +39,7 @@ pub(super) struct Installed {
 
 impl Server {
     pub(super) fn new(url: &str, secret: LaunchSecret) -> io::Result<Self> {
-        // It speaks plain HTTP, and a worker's image may have no trusted certificates to load.
-        let client = reqwest::Client::builder().tls_certs_only([]).no_proxy();
+        let client = client::builder(Trust::Nobody, Proxy::Never);
         Ok(Self {
             url: url.to_owned(),
             secret,

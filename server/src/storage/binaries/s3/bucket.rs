@@ -3,6 +3,7 @@
 use super::proxy::Proxy;
 use super::{Location, S3Options};
 use crate::storage::binaries::environment::variable;
+use crate::support::errors::{has_cause, root_cause};
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
@@ -136,28 +137,24 @@ impl Bucket {
     /// Callers retry the kind `ConnectionAborted`, and report the others at once.
     pub(super) fn failure(&self, error: &Error) -> BinaryError {
         let text = error.to_string();
-        let first: &(dyn std::error::Error + 'static) = error;
-        let causes: Vec<_> = std::iter::successors(Some(first), |cause| cause.source()).collect();
-        let is_network = causes.iter().any(|cause| cause.is::<HttpError>());
+        let is_network = has_cause(error, |_: &HttpError| true);
+        let cause = root_cause(error);
         let is_overloaded = text.contains("status code: 5") || text.contains("status code: 429");
         // Of a response only these two are shown: the rest may repeat the session token.
-        let reason = match (element(&text, "Code"), causes.last()) {
-            (Some(code), _) => {
+        let reason = match element(&text, "Code") {
+            Some(code) => {
                 let message = element(&text, "Message").unwrap_or_default();
                 format!("{code}: {}{}", message.trim_end_matches('.'), remedy(code))
             }
-            (None, _) if matches!(error, Error::PermissionDenied { .. }) => {
+            None if matches!(error, Error::PermissionDenied { .. }) => {
                 format!("access denied{}", remedy("AccessDenied"))
             }
-            (None, Some(cause)) if is_network => {
+            None if is_network => {
                 let proxy = self.proxy.as_ref().map(|at| format!(", the proxy {at}"));
                 let proxy = proxy.unwrap_or_default();
                 format!("{cause}; check doyen.s3.endpoint{proxy} and, for TLS, doyen.s3.ca-file")
             }
-            (None, cause) => {
-                let text = cause.map_or(text.clone(), ToString::to_string);
-                text.lines().next().unwrap_or_default().to_owned()
-            }
+            None => cause.lines().next().unwrap_or_default().to_owned(),
         };
         let kind = match is_network || is_overloaded {
             true => ErrorKind::ConnectionAborted,

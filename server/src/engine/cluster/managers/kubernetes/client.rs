@@ -1,10 +1,11 @@
 //! A client of one namespace of the API server, with the credentials of Spark's own settings.
 
 use crate::engine::cluster::manager::Target;
-use crate::engine::cluster::root_cause;
+use crate::net::client::{self, Proxy, Trust};
 use crate::net::tls::pem;
+use crate::support::errors::{has_cause, root_cause};
 use crate::support::named_file;
-use reqwest::{Client, Method, StatusCode, redirect};
+use reqwest::{Client, Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -49,18 +50,14 @@ impl ApiClient {
         };
         let account = Path::new(SERVICE_ACCOUNT);
         let credentials = Credentials::of(&target.properties, prefix, is_tls, account)?;
-        let mut client = Client::builder()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
+        let trust = match credentials.file("caCertFile").map(pem::authorities) {
+            Some(read) => Trust::Only(read.map_err(|why| format!("{prefix}caCertFile: {why}"))?),
+            None if is_tls => Trust::SystemAnd(Vec::new()),
+            None => Trust::Nobody,
+        };
+        let mut client = client::builder(trust, Proxy::Never)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT);
-        if let Some(file) = credentials.file("caCertFile") {
-            let roots =
-                pem::authorities(file).map_err(|why| format!("{prefix}caCertFile: {why}"))?;
-            client = client.tls_certs_only(roots);
-        } else if !is_tls {
-            client = client.tls_certs_only([]);
-        }
         if let Some(key) = credentials.file("clientKeyFile") {
             let identity = pem::identity(key, credentials.file("clientCertFile"));
             let at_keys = |why| format!("{prefix}clientKeyFile and clientCertFile: {why}");
@@ -110,8 +107,11 @@ impl ApiClient {
             message: format!("the Kubernetes API server at {} {reason}", self.url),
         };
         let unanswered = |error: reqwest::Error| {
+            let is_untrusted = has_cause(&error, |cause: &rustls::Error| {
+                matches!(cause, rustls::Error::InvalidCertificate(_))
+            });
             let reason = root_cause(&error.without_url());
-            let hint = if reason.contains("certificate") {
+            let hint = if is_untrusted {
                 format!(" (check {prefix}caCertFile)")
             } else {
                 String::new()

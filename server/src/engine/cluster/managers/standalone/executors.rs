@@ -6,7 +6,7 @@
 
 use super::{Master, Standalone, Worker, ask, body};
 use crate::engine::cluster::manager::Tag;
-use crate::engine::cluster::root_cause;
+use crate::support::errors::root_cause;
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use futures_util::future::join_all;
 use serde::Deserialize;

@@ -8,15 +8,17 @@ mod executors;
 use crate::engine::cluster::manager::{
     Application, Manager, State, Submission, SubmitError, Target,
 };
-use crate::engine::cluster::root_cause;
+use crate::net::client::{self, BodyError, Proxy, Trust};
+use crate::support::errors::{has_cause, root_cause};
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use executors::App;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use reqwest::{Client, RequestBuilder, StatusCode};
+use reqwest::{Client, RequestBuilder, StatusCode, redirect};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::io;
 use std::time::Duration;
 use url::Url;
 
@@ -105,9 +107,8 @@ impl Standalone {
         };
         let masters = masters(&target.master, port(REST_PORT)?, port(UI_PORT)?)?;
         // Plain HTTP: loading the trusted certificates would be the largest cost of a poll.
-        let client = Client::builder()
-            .tls_certs_only([])
-            .no_proxy()
+        let client = client::builder(Trust::Nobody, Proxy::Never)
+            .redirect(redirect::Policy::default())
             .timeout(ANSWER_WITHIN)
             .build();
         let pages: Vec<&str> = masters.iter().map(|master| master.ui.as_str()).collect();
@@ -189,7 +190,7 @@ impl Manager for Standalone {
         let request = self.client.post(format!("{rest}/v1/submissions/create"));
         let reply = ask::<Reply>(request.json(&self.request(submission))).await;
         let reply = reply.map_err(|why| {
-            if self.has_auth_secret && why.contains("Connection refused") {
+            if self.has_auth_secret && why.is_refused() {
                 return SubmitError::Refused(format!(
                     "{rest} is closed, and a master with {AUTH_SECRET} cannot open its REST port, \
                      which cluster mode needs: set spark.submit.deployMode=client"
@@ -324,23 +325,33 @@ fn masters(url: &str, rest: Option<u16>, ui: Option<u16>) -> Result<Vec<Master>,
         .ok_or_else(|| format!("spark.master is `{url}`: expected spark://HOST:PORT[,HOST:PORT]"))
 }
 
-/// The JSON of an answer, whatever its status: the master's errors are JSON too.
-async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let (status, body) = body(request).await?;
-    serde_json::from_slice(&body).map_err(|_| format!("HTTP {status} without a master's JSON"))
+/// Why a request to a master or a worker failed.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("{0}")]
+    Http(#[from] BodyError),
+    #[error("HTTP {0} without a master's JSON")]
+    NotJson(StatusCode),
 }
 
-async fn body(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
-    let mut response = request.send().await.map_err(|error| root_cause(&error))?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| root_cause(&error))? {
-        body.extend_from_slice(&chunk);
-        if body.len() > ANSWER_BYTES_MAX {
-            return Err(format!(
-                "the answer is longer than {ANSWER_BYTES_MAX} bytes"
-            ));
-        }
+impl RequestError {
+    /// Whether nothing listens on the port.
+    fn is_refused(&self) -> bool {
+        has_cause(self, |cause: &io::Error| {
+            cause.kind() == io::ErrorKind::ConnectionRefused
+        })
     }
+}
+
+/// The JSON of a response, whatever its status: the master's errors are JSON too.
+async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, RequestError> {
+    let (status, body) = body(request).await?;
+    serde_json::from_slice(&body).map_err(|_| RequestError::NotJson(status))
+}
+
+async fn body(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), BodyError> {
+    let mut response = request.send().await?;
+    let body = client::read_body(&mut response, ANSWER_BYTES_MAX).await?;
     Ok((response.status(), body))
 }
 
@@ -351,6 +362,21 @@ fn first_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_closed_port_is_told_from_other_failures() {
+        let client = client::builder(Trust::Nobody, Proxy::Never)
+            .build()
+            .unwrap();
+        let failure = async |url: String| ask::<Value>(client.get(url)).await.unwrap_err();
+        let no_json = client::tests::server("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+        assert!(!failure(no_json).await.is_refused());
+        // Bound, so that nobody else gets the port, but not listening.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let closed = format!("http://{}", socket.local_addr().unwrap());
+        assert!(failure(closed).await.is_refused());
+    }
 
     #[test]
     fn the_rest_port_is_the_settings_else_the_urls_unless_that_is_the_masters_own() {

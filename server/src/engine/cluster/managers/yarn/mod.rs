@@ -12,12 +12,13 @@ use super::spark_submit;
 use crate::engine::cluster::manager::{
     Application, Manager, State, Submission, SubmitError, Target,
 };
-use crate::engine::cluster::root_cause;
+use crate::net::client::{self, Proxy, Trust};
+use crate::support::errors::root_cause;
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use futures_util::future::join_all;
 use report::{Container, Report, Verdict};
-use reqwest::{Client, Method, RequestBuilder, redirect};
+use reqwest::{Client, Method, RequestBuilder};
 use rest::{Answer, Failure};
 use serde_json::json;
 use std::time::Duration;
@@ -49,16 +50,14 @@ impl Yarn {
     /// Hadoop's configuration is missing or names no ResourceManager.
     pub(super) fn new(target: &Target) -> Result<Self, String> {
         let addresses = addresses::of(target)?;
-        let mut client = Client::builder()
-            .no_proxy()
-            // A standby redirects to the active one, which is in the list anyway.
-            .redirect(redirect::Policy::none())
+        let trust = match addresses.iter().all(|url| url.starts_with("http://")) {
+            true => Trust::Nobody,
+            false => Trust::SystemAnd(Vec::new()),
+        };
+        // A standby's redirect is not followed: the active ResourceManager is in the list anyway.
+        let client = client::builder(trust, Proxy::Never)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT);
-        if addresses.iter().all(|url| url.starts_with("http://")) {
-            // A host without trusted certificates can still speak plain HTTP.
-            client = client.tls_certs_only([]);
-        }
         let user = target.environment.get("HADOOP_USER_NAME").cloned();
         let user = user.filter(|user| !user.is_empty());
         let user = user.or_else(|| whoami::username().ok());
