@@ -4,14 +4,15 @@ use super::error::Error;
 use super::http::Client;
 use super::message::Response;
 use crate::support::errors::{has_cause, root_cause};
+use crate::support::retry::{Retry, RetryPolicy};
 use reqwest::StatusCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use url::Url;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(100), Duration::from_secs(2));
 
-/// An attempt that another attempt may make good.
+/// A failed attempt that may be retried.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     reason: String,
@@ -96,9 +97,9 @@ pub(crate) fn verdict(response: &Response, has_key: bool) -> Verdict {
 /// followed by a pause.
 pub(crate) struct Retries<'a> {
     client: &'a Client,
-    first_failure: Option<Instant>,
+    /// Starts with the first failure.
+    retry: Option<Retry>,
     round: Vec<Failure>,
-    pause: Duration,
     may_have_effect: bool,
 }
 
@@ -106,18 +107,16 @@ impl<'a> Retries<'a> {
     pub(crate) const fn new(client: &'a Client) -> Self {
         Self {
             client,
-            first_failure: None,
+            retry: None,
             round: Vec::new(),
-            pause: PAUSE_MIN,
             may_have_effect: false,
         }
     }
 
     /// The request has made progress, so the time for retries starts again.
     pub(crate) fn reset(&mut self) {
-        self.first_failure = None;
+        self.retry = None;
         self.round.clear();
-        self.pause = PAUSE_MIN;
     }
 
     /// Prepares the next attempt.
@@ -126,9 +125,10 @@ impl<'a> Retries<'a> {
     /// The time is over, or no server can ever be reached: with the reason of each.
     pub(crate) async fn after(&mut self, failure: Failure) -> Result<(), Error> {
         tracing::debug!(reason = failure.reason, "an attempt failed");
-        let since = *self.first_failure.get_or_insert_with(Instant::now);
         self.may_have_effect |= failure.may_have_effect;
         let ends_round = self.is_last_of_round();
+        let policy = BACKOFF.within(self.client.retry_for);
+        let retry = self.retry.get_or_insert_with(|| policy.start());
         self.round.push(failure);
         self.client.use_next_server();
         if !ends_round {
@@ -137,7 +137,7 @@ impl<'a> Retries<'a> {
         let round = std::mem::take(&mut self.round);
         let reasons: Vec<&str> = round.iter().map(|f| f.reason.as_str()).collect();
         let reasons = reasons.join("\ndoyen: ");
-        let left = self.client.retry_for.saturating_sub(since.elapsed());
+        let left = retry.time_left();
         if left.is_zero() || round.iter().all(|failure| failure.is_permanent) {
             return Err(Error::Unavailable(reasons));
         }
@@ -145,9 +145,8 @@ impl<'a> Retries<'a> {
         let note = format!("{reasons} (retrying for up to {seconds} s)");
         self.client.progress.note(&note);
         let asked = round.iter().map(|failure| failure.retry_after).max();
-        let pause = jittered(self.pause).max(asked.unwrap_or_default());
+        let pause = jittered(retry.next_pause()).max(asked.unwrap_or_default());
         tokio::time::sleep(pause.min(left)).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
         Ok(())
     }
 

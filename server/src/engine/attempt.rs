@@ -9,6 +9,7 @@ use super::lock::{DriverLock, LockState, Signature, inspect, probe};
 use super::paths::{DriverFolder, tail_of};
 use super::process_table::{self, boot_id, host_id, in_container};
 use crate::support::errors::named;
+use crate::support::retry::RetryPolicy;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
 use doyen_core::jobs::proof::{Evidence, Lock, Place};
@@ -120,10 +121,7 @@ fn end_marked(context: &ContextId, owner: &Owner) {
     for pid in process_table::marked(is_its) {
         kill_marked(pid, is_its);
     }
-    let deadline = Instant::now() + TERMINATE_WITHIN;
-    while !process_table::marked(is_its).is_empty() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_for_exit(&is_its, Duration::from_millis(20), TERMINATE_WITHIN);
 }
 
 /// Whether no process has its number, or another one. A look that fails proves nothing.
@@ -273,8 +271,18 @@ pub(super) fn has_ended(handle: &OwnedFd, within: Duration) -> bool {
 }
 
 fn wait_for_keeper(is_its: &impl Fn(&str) -> bool) {
-    let deadline = Instant::now() + KEEPER_WITHIN;
-    while !process_table::marked(is_its).is_empty() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_for_exit(is_its, Duration::from_millis(50), KEEPER_WITHIN);
+}
+
+/// Waits until no process has the mark, or until the timeout.
+fn wait_for_exit(is_its: &impl Fn(&str) -> bool, interval: Duration, timeout: Duration) {
+    let has_exited = || {
+        process_table::marked(is_its)
+            .is_empty()
+            .then_some(())
+            .ok_or(())
+    };
+    let _ = RetryPolicy::every(interval)
+        .within(timeout)
+        .run_blocking(has_exited);
 }

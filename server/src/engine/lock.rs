@@ -4,6 +4,8 @@
 //! keeper, engine child. All drivers of a context use one file, so each signs it with a line: a free
 //! lock says nothing about a driver that never held it.
 
+use crate::support::errors::named;
+use crate::support::retry::RetryPolicy;
 use doyen_core::identity::Incarnation;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -11,7 +13,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A verifier holds the lock for an instant, and a driver of an earlier launch until it sees that it comes too
 /// late: whoever comes then tries again for so long.
@@ -47,31 +49,25 @@ impl DriverLock {
             .read(true)
             .write(true)
             .open(path)
-            .map_err(|e| crate::support::errors::named(&e, "cannot open the lock", path))?;
-        let deadline = Instant::now() + TAKE_WITHIN;
-        loop {
-            match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => return Ok(Self(file)),
-                Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(20));
-                }
-                Err(rustix::io::Errno::WOULDBLOCK) => {
-                    let what = format!(
-                        "another process holds {}: a driver of this context, its keeper or its \
-                         engine still lives",
-                        path.display()
-                    );
-                    return Err(io::Error::new(io::ErrorKind::WouldBlock, what));
-                }
-                Err(e) => {
-                    return Err(crate::support::errors::named(
-                        &e.into(),
-                        "cannot lock",
-                        path,
-                    ));
-                }
-            }
-        }
+            .map_err(|e| named(&e, "cannot open the lock", path))?;
+        let retry = RetryPolicy::every(Duration::from_millis(20)).within(TAKE_WITHIN);
+        let locked =
+            retry.run_blocking(
+                || match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+                    Err(rustix::io::Errno::WOULDBLOCK) => Err(io::ErrorKind::WouldBlock),
+                    outcome => Ok(outcome),
+                },
+            );
+        let locked = locked.map_err(|kind| {
+            let what = format!(
+                "another process holds {}: a driver of this context, its keeper or its engine \
+                 still lives",
+                path.display()
+            );
+            io::Error::new(kind, what)
+        })?;
+        locked.map_err(|e| named(&e.into(), "cannot lock", path))?;
+        Ok(Self(file))
     }
 
     /// Notes in the file that this driver holds the lock. Call it once, before the context is taken.

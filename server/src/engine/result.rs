@@ -3,6 +3,7 @@
 use super::driver_setup::ResultStore;
 use super::job::{JobControl, raised};
 use crate::storage::binaries::checked::name_of;
+use crate::support::retry::RetryPolicy;
 use bytes::Bytes;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{INLINE_BYTES_MAX, Payload};
@@ -17,8 +18,8 @@ pub(super) const RESULT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How deep a job's result may be nested.
 const RESULT_DEPTH_MAX: usize = 100;
 /// The pauses between two attempts to store a result.
-const STORE_PAUSE: Duration = Duration::from_millis(250);
-const STORE_PAUSE_MAX: Duration = Duration::from_secs(5);
+const STORE_RETRY: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(250), Duration::from_secs(5));
 
 /// Keeps the result in a file: in the record when small, else in the binary store, tried until it is there
 /// (J4). While that is away it waits in its file, not in memory. `None` when a kill came first.
@@ -32,7 +33,7 @@ pub(super) async fn keep_result(
     spooled: &watch::Sender<usize>,
     control: &mut JobControl,
 ) -> Result<Option<Payload>, String> {
-    let mut pause = STORE_PAUSE;
+    let mut retry = STORE_RETRY.start();
     let mut waits = false;
     let kept = loop {
         let (path, what) = (path.to_owned(), format!("result-{job}"));
@@ -57,9 +58,8 @@ pub(super) async fn keep_result(
         tokio::select! {
             biased;
             () = raised(&mut control.kill) => break Ok(None),
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(retry.next_pause()) => {}
         }
-        pause = pause.saturating_mul(2).min(STORE_PAUSE_MAX);
     };
     if waits {
         spooled.send_modify(|count| *count = count.saturating_sub(1));

@@ -9,6 +9,8 @@ pub mod exit;
 #[cfg(feature = "server")]
 pub(crate) mod hex;
 pub(crate) mod named_file;
+#[cfg_attr(not(feature = "server"), expect(dead_code, reason = "timeouts"))]
+pub(crate) mod retry;
 pub mod rotated;
 #[cfg(feature = "server")]
 pub(crate) mod task_runner;

@@ -5,6 +5,7 @@ use crate::storage::metadata::embedded;
 use crate::storage::metadata::postgres;
 use crate::storage::metadata::postgres::PostgresOptions;
 use crate::storage::metadata::zookeeper::ZooKeeperStore;
+use crate::support::retry::RetryPolicy;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Operation, Query, ReadOutcome, Snapshot, Stored, Transaction,
@@ -12,12 +13,12 @@ use doyen_core::store::transaction::{
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// How long the metadata store may be unavailable.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY: RetryPolicy = RetryPolicy::every(Duration::from_millis(200)).within(RETRY_TIMEOUT);
 /// Listing walks over all records of the store.
 const LIST_TIMEOUT: Duration = Duration::from_secs(600);
 /// The records of one read. A longer one would keep the store from the servers.
@@ -152,19 +153,14 @@ impl Site {
 }
 
 fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let (began, mut failures) = (Instant::now(), 0);
-    loop {
-        let reason = match attempt() {
-            Ok(value) => return Ok(value),
-            Err(reason) => reason,
-        };
-        if began.elapsed() >= RETRY_TIMEOUT {
-            return Err(format!("the metadata store failed: {reason}"));
-        }
-        failures += 1;
-        if failures == 3 {
-            tracing::warn!("retrying the metadata store for up to {RETRY_TIMEOUT:?}: {reason}");
-        }
-        std::thread::sleep(RETRY_INTERVAL);
-    }
+    let mut failures = 0;
+    let outcome = RETRY.run_blocking(|| {
+        attempt().inspect_err(|reason| {
+            failures += 1;
+            if failures == 3 {
+                tracing::warn!("retrying the metadata store for up to {RETRY_TIMEOUT:?}: {reason}");
+            }
+        })
+    });
+    outcome.map_err(|reason| format!("the metadata store failed: {reason}"))
 }

@@ -1,6 +1,7 @@
 //! Doyen's stores, as an import writes to them: with retries, and not at all in a dry run.
 
 use super::source::{Error, Result};
+use crate::support::retry::{Retry, RetryPolicy};
 use bytes::Bytes;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::cluster::ClusterRecord;
@@ -17,11 +18,10 @@ use doyen_runtime::store::{BinaryDao, Content, MetaDataDao};
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
 /// How long the metadata store may be unavailable, as in a failover.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY: RetryPolicy =
+    RetryPolicy::every(Duration::from_millis(200)).within(Duration::from_secs(30));
 
 pub(super) struct Target {
     metadata: Arc<dyn MetaDataDao>,
@@ -80,7 +80,7 @@ impl Target {
         if self.is_dry_run {
             return Ok(true);
         }
-        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let mut retry = RETRY.start();
         loop {
             let reason = match self.metadata.commit(transaction.clone()).await {
                 CommitOutcome::Committed { .. } => return Ok(true),
@@ -88,7 +88,7 @@ impl Target {
                 CommitOutcome::Unknown => "a commit was not answered".to_owned(),
                 CommitOutcome::NotSent { reason } => reason,
             };
-            pause(deadline, &reason).await?;
+            pause(&mut retry, &reason).await?;
         }
     }
 
@@ -122,21 +122,16 @@ pub(super) fn record<T: Record>(found: &Snapshot, key: &Key) -> Result<Option<Ve
 }
 
 async fn read(metadata: &dyn MetaDataDao, query: &Query) -> Result<Snapshot> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
+    let mut retry = RETRY.start();
     loop {
         match metadata.read(query.clone()).await {
             ReadOutcome::Snapshot(found) => return Ok(found),
-            ReadOutcome::Failed { reason } => pause(deadline, &reason).await?,
+            ReadOutcome::Failed { reason } => pause(&mut retry, &reason).await?,
         }
     }
 }
 
-async fn pause(deadline: Instant, reason: &str) -> Result<()> {
-    if Instant::now() >= deadline {
-        return Err(Error::Fatal(format!(
-            "Doyen's store is unavailable: {reason}"
-        )));
-    }
-    sleep(RETRY_INTERVAL).await;
-    Ok(())
+async fn pause(retry: &mut Retry, reason: &str) -> Result<()> {
+    let unavailable = || Error::Fatal(format!("Doyen's store is unavailable: {reason}"));
+    retry.wait().await.then_some(()).ok_or_else(unavailable)
 }

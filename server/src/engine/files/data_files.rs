@@ -7,6 +7,7 @@
 use crate::engine::driver_launcher::BinaryFetcher;
 use crate::engine::environment::DATA_FILES;
 use crate::support::hex::random_secret;
+use crate::support::retry::RetryPolicy;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
@@ -26,7 +27,7 @@ use subtle::ConstantTimeEq;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const REQUEST_BYTES_MAX: u64 = 8 * 1024;
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
@@ -150,11 +151,11 @@ impl DataFiles {
     }
 
     async fn record(&self, key: &Key) -> Result<Option<DataRecord>, String> {
-        let until = Instant::now() + STORE_WITHIN;
+        let mut retry = RetryPolicy::every(RETRY_PAUSE).within(STORE_WITHIN).start();
         let found = loop {
             match self.metadata.read(Query::keys([key.clone()])).await {
                 ReadOutcome::Snapshot(found) => break found,
-                ReadOutcome::Failed { .. } if Instant::now() < until => sleep(RETRY_PAUSE).await,
+                ReadOutcome::Failed { .. } if retry.wait().await => {}
                 ReadOutcome::Failed { reason } => {
                     return Err(format!("the store is out of reach: {reason}"));
                 }

@@ -7,6 +7,7 @@ use super::url::Downloader;
 use crate::engine::driver_launcher::{BinaryFetcher, NotFetched, ResultStore};
 use crate::storage::binaries::cache::BinaryCache;
 use crate::storage::binaries::checked::name_of;
+use crate::support::retry::RetryPolicy;
 use async_trait::async_trait;
 use bytes::Bytes;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
@@ -20,9 +21,8 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-/// The pauses between two tries of a store that is away.
-const PAUSE: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// While the binary store is unavailable.
+const RETRY: RetryPolicy = RetryPolicy::backoff(Duration::from_millis(250), Duration::from_secs(5));
 /// How long a store that answers may fail to give an object: its blocks may be lost.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
@@ -97,8 +97,8 @@ impl Fetcher {
     }
 }
 
-/// Tries again while the store is away, for as long as the caller wants it, and for [`LOST_AFTER`]
-/// while it answers. Also says whether it waited.
+/// Retries without a limit while the store is unreachable, and for [`LOST_AFTER`] while it is
+/// reachable. Also returns whether it had to wait.
 async fn patiently<T, R>(
     binaries: &dyn BinaryDao,
     what: &str,
@@ -107,7 +107,7 @@ async fn patiently<T, R>(
 where
     R: Future<Output = Result<T, BinaryError>>,
 {
-    let mut pause = PAUSE;
+    let mut retry = RETRY.start();
     let mut fails_since: Option<Instant> = None;
     let mut waited = false;
     loop {
@@ -124,9 +124,8 @@ where
             fails_since = None;
         }
         tracing::warn!(%error, what, "a job waits for the binary store");
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(retry.next_pause()).await;
         waited = true;
-        pause = pause.saturating_mul(2).min(PAUSE_MAX);
     }
 }
 

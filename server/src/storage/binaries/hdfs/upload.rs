@@ -5,6 +5,7 @@
 
 use super::names::NameNodes;
 use super::trouble::{Kind, Trouble};
+use crate::support::retry::RetryPolicy;
 use bytes::Bytes;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::StreamExt;
@@ -13,7 +14,7 @@ use hdfs_native::{Client, HdfsError, WriteOptions};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// Files are for this user alone.
 const FILE_MODE: u32 = 0o600;
@@ -269,18 +270,17 @@ impl Open {
     }
 }
 
-/// Asks the NameNode until it says yes, for the time of one call.
+/// Polls the NameNode until the answer is `true`, for at most the timeout of one request.
 async fn until<F: Future<Output = hdfs_native::Result<bool>>>(
     names: &NameNodes,
     question: impl Fn(Client) -> F,
     too_late: fn(Duration) -> Trouble,
 ) -> Result<(), Trouble> {
-    let begun = Instant::now();
+    let mut retry = RetryPolicy::every(LOOK_AGAIN).within(names.call()).start();
     while !names.ask(&question).await? {
-        if begun.elapsed() > names.call() {
+        if !retry.wait().await {
             return Err(too_late(names.call()));
         }
-        sleep(LOOK_AGAIN).await;
     }
     Ok(())
 }

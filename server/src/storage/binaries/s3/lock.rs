@@ -7,6 +7,7 @@
 //! longer than [`TAKE_OVER_AFTER`] between its last check and its request.
 
 use super::bucket::Bucket;
+use crate::support::retry::RetryPolicy;
 use doyen_runtime::store::BinaryError;
 use object_store::path::Path;
 use object_store::{PutMode, UpdateVersion};
@@ -18,8 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 /// A lock that stays the same for this long was left by a process that died.
 const TAKE_OVER_AFTER: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const POLL: RetryPolicy = RetryPolicy::backoff(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Runs `work` while holding the lock `key`.
 pub(super) async fn with_lock<T>(
@@ -43,7 +43,7 @@ async fn acquire(bucket: &Bucket, key: &Path) -> Result<Instant, BinaryError> {
     // Random content gives each holder's lock its own ETag.
     let token = uuid::Uuid::new_v4().to_string();
     let (mut holder, mut since) = (None, Instant::now());
-    let mut pause = POLL_INTERVAL;
+    let mut retry = POLL.start();
     loop {
         let mode = match holder.clone() {
             e_tag @ Some(_) if since.elapsed() >= TAKE_OVER_AFTER => {
@@ -62,7 +62,6 @@ async fn acquire(bucket: &Bucket, key: &Path) -> Result<Instant, BinaryError> {
         if current != holder {
             (holder, since) = (current, Instant::now());
         }
-        sleep(pause).await;
-        pause = pause.saturating_mul(2).min(POLL_INTERVAL_MAX);
+        sleep(retry.next_pause()).await;
     }
 }

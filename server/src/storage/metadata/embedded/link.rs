@@ -4,6 +4,7 @@ use super::folder::StoreFolder;
 use super::frame::{ANSWER_BYTES_MAX, Answer, PROTOCOL, take};
 use super::log::last_line;
 use super::process::{ProcessMark, waits_for_disk};
+use crate::support::retry::{Retry, RetryPolicy};
 use crate::support::rotated::append;
 use bytes::BytesMut;
 use std::io::ErrorKind;
@@ -23,8 +24,10 @@ const START_MAX: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(4);
 /// Clients that saw one store die wait a random part of this, so that few of them start one.
 const HERD: Duration = Duration::from_millis(8);
-/// Pauses after starts that failed: doubled from the first to the last.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// After the store process failed to start.
+const RESTART: RetryPolicy = RetryPolicy::backoff(PAUSE_MIN, PAUSE_MAX);
 
 /// An open connection on which the store has spoken.
 pub(super) struct Link {
@@ -53,7 +56,7 @@ pub(super) struct Dialler {
     silent: Option<(ProcessMark, Instant)>,
     /// The next look at a dead socket starts a store; see [`HERD`].
     is_second_look: bool,
-    pause: Duration,
+    restarts: Retry,
     /// Why the store is out of reach, for the reasons of outcomes.
     pub(super) reason: String,
 }
@@ -71,7 +74,7 @@ impl Dialler {
             started: None,
             silent: None,
             is_second_look: false,
-            pause: PAUSE.0,
+            restarts: RESTART.start(),
             reason: "not connected to the embedded store yet".to_owned(),
         }
     }
@@ -91,7 +94,7 @@ impl Dialler {
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Dialled::Later(LOOK_AGAIN),
             // Its queue of connections is full: it is stopped, or very busy.
             ErrorKind::WouldBlock => self.wait_for(process, HUNG_AFTER),
-            _ => self.later(format!("connecting to its socket failed: {e}"), PAUSE.1),
+            _ => self.later(format!("connecting to its socket failed: {e}"), PAUSE_MAX),
         }
     }
 
@@ -128,11 +131,11 @@ impl Dialler {
             }
             // It ended while it was dialled; nothing was sent.
             Ok(Ok(None)) => self.later("it ended".to_owned(), LOOK_AGAIN),
-            Ok(Err(reason)) => self.later(reason, PAUSE.1),
+            Ok(Err(reason)) => self.later(reason, PAUSE_MAX),
             Ok(Ok(Some(link))) => {
                 self.silent = None;
                 self.is_second_look = false;
-                self.pause = PAUSE.0;
+                self.restarts = RESTART.start();
                 if let Some(mut started) = self.started.take() {
                     // Only so that it leaves no zombie: it outlives this process.
                     tokio::spawn(async move { started.child.wait().await });
@@ -193,7 +196,7 @@ impl Dialler {
     /// Waits for a living store that cannot be dialled, for so long.
     fn wait_for(&mut self, process: Option<ProcessMark>, at_most: Duration) -> Dialled {
         let Some(process) = process else {
-            return self.later("its queue of connections is full".to_owned(), PAUSE.0);
+            return self.later("its queue of connections is full".to_owned(), PAUSE_MIN);
         };
         match &self.silent {
             Some((same, since)) if *same == process => {
@@ -210,13 +213,12 @@ impl Dialler {
     fn failed(&mut self, reason: String) -> Dialled {
         self.started = None;
         tracing::warn!("the embedded store does not start: {reason}");
-        let pause = self.pause;
-        self.pause = (pause * 2).min(PAUSE.1);
+        let pause = self.restarts.next_pause();
         self.later(reason, pause)
     }
 
     fn later(&mut self, reason: String, pause: Duration) -> Dialled {
-        if pause >= PAUSE.1 {
+        if pause >= PAUSE_MAX {
             tracing::warn!("reconnecting to the embedded store in {pause:?}: {reason}");
         }
         self.reason = reason;

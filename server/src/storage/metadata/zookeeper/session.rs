@@ -13,6 +13,7 @@ use super::view::{Events, View};
 use super::watched::Watchers;
 use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
 use crate::storage::metadata::refusal::Refusal;
+use crate::support::retry::RetryPolicy;
 use doyen_core::records::transaction::Change;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,13 +25,13 @@ use zookeeper_client::{
     Acls, Client, CreateMode, Error, EventType, Permission, SessionState, WatchedEvent,
 };
 
-/// A server that says nothing for so long is left for another one. Doubled up to the second after
-/// each try that failed: an ensemble that is only slow is reached at last.
-const SILENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(4));
-/// The bound of one try to connect to all servers, and of setting up behind it.
+/// The client moves to another server after this long without a response. The timeout grows with
+/// each failed attempt, so that a slow ensemble is reached in the end.
+const SILENCE: RetryPolicy = RetryPolicy::backoff(Duration::from_secs(1), Duration::from_secs(4));
+/// The timeout of one attempt to connect to any server and set up the session.
 const CONNECT_MAX: Duration = Duration::from_secs(15);
-/// Pauses between tries: doubled from the first to the last.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+const RECONNECT: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(50), Duration::from_millis(500));
 /// How often the store's time is asked for when no own write tells it.
 const CLOCK_EVERY: Duration = Duration::from_secs(30);
 /// Folders remembered as made; a forgotten one costs a request that changes nothing.
@@ -133,17 +134,19 @@ impl Session {
     /// Connects and serves, again and again, until the last sender of `users` is dropped; nothing is
     /// ever sent through it.
     pub(super) async fn run(self, mut users: mpsc::Receiver<()>) {
-        let (mut pause, mut silence) = (PAUSE.0, SILENCE.0);
+        let (mut retry, mut silence) = (RECONNECT.start(), SILENCE.start());
         loop {
             let login = self.digest_users();
             let connected = tokio::select! {
                 biased;
                 _ = users.recv() => return,
-                connected = timeout(CONNECT_MAX, self.connect(silence)) => connected,
+                connected = timeout(CONNECT_MAX, self.connect(silence.next_pause())) => connected,
             };
             let reason = match connected {
                 Ok(Ok((client, watchers, store_id))) => {
-                    (pause, silence) = (PAUSE.0, SILENCE.0);
+                    (retry, silence) = (RECONNECT.start(), SILENCE.start());
+                    // A session that ends counts as a failed attempt.
+                    silence.next_pause();
                     let ended = tokio::select! {
                         biased;
                         ended = self.serve(client, watchers, store_id, &mut users) => ended,
@@ -165,10 +168,8 @@ impl Session {
             tokio::select! {
                 biased;
                 _ = users.recv() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(retry.next_pause()) => {}
             }
-            pause = (pause * 2).min(PAUSE.1);
-            silence = (silence * 2).min(SILENCE.1);
         }
     }
 
