@@ -1,15 +1,18 @@
 //! A jar with one empty class that is named after a tag and inherits `main` from the bootstrap.
 //!
-//! The formats are chapter 4 of the JVM specification, and ZIP without compression.
+//! The class file format is chapter 4 of the JVM specification.
 
 use super::manager::{BOOTSTRAP_CLASS, Tag};
+use std::io::{Cursor, Write};
+use zip::write::SimpleFileOptions;
+use zip::{CompressionMethod, ZipWriter};
 
 /// Its name on the staging port.
 pub(super) const NAME: &str = "doyen-launch.jar";
 
 pub(super) fn of(tag: Tag) -> Vec<u8> {
     let name = tag.to_string();
-    zip(&format!("{name}.class"), &class(&name))
+    jar(&format!("{name}.class"), &class(&name)).expect("writing to memory does not fail")
 }
 
 fn class(name: &str) -> Vec<u8> {
@@ -27,34 +30,31 @@ fn class(name: &str) -> Vec<u8> {
     bytes
 }
 
-fn zip(name: &str, content: &[u8]) -> Vec<u8> {
-    let name = name.as_bytes();
-    let size = |bytes: &[u8]| u32::from(length(bytes)).to_le_bytes();
-    let checksum = crc::Crc::<u32>::new(&crc::CRC_32_ISO_HDLC).checksum(content);
-    // Version 1.0, no flags, stored, dated 1980-01-01, no extra field.
-    let header: &[&[u8]] = &[
-        &[10, 0, 0, 0, 0, 0, 0, 0, 0x21, 0],
-        &checksum.to_le_bytes(),
-        &size(content),
-        &size(content),
-        &length(name).to_le_bytes(),
-        &[0, 0],
-    ];
-    let header = header.concat();
-    let entry = [b"PK\x03\x04".as_slice(), &header, name, content].concat();
-    let directory = [b"PK\x01\x02\x0a\x00".as_slice(), &header, &[0; 14], name].concat();
-    let end = b"PK\x05\x06\0\0\0\0\x01\0\x01\0".as_slice();
-    [
-        &entry,
-        &directory,
-        end,
-        &size(&directory),
-        &size(&entry),
-        &[0, 0],
-    ]
-    .concat()
+/// The entry has a fixed date, so that every download of a jar gives the same bytes.
+fn jar(name: &str, content: &[u8]) -> zip::result::ZipResult<Vec<u8>> {
+    let mut jar = ZipWriter::new(Cursor::new(Vec::new()));
+    let options = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
+    jar.start_file(name, options)?;
+    jar.write_all(content)?;
+    Ok(jar.finish()?.into_inner())
 }
 
 fn length(bytes: &[u8]) -> u16 {
     u16::try_from(bytes.len()).expect("a tag and its class have a few hundred bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+
+    #[test]
+    fn the_jar_holds_the_class_of_its_tag() {
+        let tag: Tag = "doyen_1_2_3_4".parse().unwrap();
+        let mut jar = zip::ZipArchive::new(Cursor::new(of(tag))).unwrap();
+        let mut entry = jar.by_name(&format!("{tag}.class")).unwrap();
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content).unwrap();
+        assert_eq!(content, class(&tag.to_string()));
+    }
 }
