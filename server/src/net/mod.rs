@@ -2,5 +2,7 @@
 
 #[cfg(feature = "server")]
 pub(crate) mod client;
+#[cfg(feature = "server")]
+pub(crate) mod download;
 pub(crate) mod host;
 pub(crate) mod tls;

@@ -6,6 +6,7 @@
 
 use super::installation::Installation;
 use crate::engine::settings::Settings;
+use crate::net::download::{download, without_login};
 use crate::support::errors::named;
 use crate::support::hex::hex;
 use sha2::{Digest, Sha256};
@@ -133,8 +134,7 @@ impl<'a> JvmFolders<'a> {
         for library in self.libraries() {
             if self.existing(library.name()).is_none() {
                 progress(&format!("fetching {}", library.name()));
-                let hadoop = self.java(&[], "org.apache.hadoop.fs.FsShell")?;
-                library.fetch(self.first(), Some(hadoop)).await?;
+                library.fetch(self.first()).await?;
             }
         }
         self.prepare(progress).await
@@ -250,25 +250,26 @@ impl Library {
         self.path.rsplit('/').next().unwrap_or(self.path)
     }
 
-    /// By `curl`, which knows the proxy variables, else by Hadoop's shell, which Spark brings.
-    async fn fetch(&self, folder: &Path, hadoop: Option<Command>) -> io::Result<()> {
+    /// Downloads the jar into `folder`, unless its checksum is wrong.
+    async fn fetch(&self, folder: &Path) -> io::Result<()> {
         let central = std::env::var("DOYEN_MAVEN_CENTRAL").unwrap_or_else(|_| CENTRAL.to_owned());
-        let url = format!("{}/{}", central.trim_end_matches('/'), self.path);
-        let mut curl = Command::new("curl");
-        curl.args(["-sSfL", "--connect-timeout", "20", "--max-time", "300"]);
-        let bytes = match run(curl.arg(&url)).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => match hadoop {
-                Some(mut hadoop) => run(hadoop.args(["-cat", &url])).await,
-                None => Err(io::Error::other("`curl` is not installed")),
-            },
-            other => other,
+        let scheme = if central.contains(":/") {
+            ""
+        } else {
+            "http://"
         };
+        let url = format!("{scheme}{}/{}", central.trim_end_matches('/'), self.path);
+        let url = url::Url::parse(&url).map_err(|error| {
+            io::Error::other(format!("DOYEN_MAVEN_CENTRAL is not a URL: {error}"))
+        })?;
+        let shown = without_login(&url);
         let remedy = format!(
             "Name a mirror of Maven Central with DOYEN_MAVEN_CENTRAL, or put the file into {}",
             folder.display()
         );
-        let refuse = |why: String| io::Error::other(format!("cannot fetch {url}: {why}. {remedy}"));
-        let bytes = bytes.map_err(|error| refuse(error.to_string()))?;
+        let refuse =
+            |why: String| io::Error::other(format!("cannot fetch {shown}: {why}. {remedy}"));
+        let bytes = download(&url).await.map_err(refuse)?;
         let found = hex(&Sha256::digest(&bytes));
         if found != self.sha256 {
             let expected = self.sha256;
@@ -292,7 +293,7 @@ pub(crate) async fn fetch_libraries(
     for library in [CONFIG, SCALACTIC_2_12, SCALACTIC_2_13] {
         if !folder.join(library.name()).is_file() {
             progress(&format!("fetching {}", library.name()));
-            library.fetch(folder, None).await?;
+            library.fetch(folder).await?;
         }
     }
     Ok(())
@@ -316,12 +317,12 @@ fn scratch_in(folder: &Path) -> io::Result<tempfile::TempDir> {
     made.map_err(|e| named(&e, "cannot write into", folder))
 }
 
-/// Its standard output; an error has all that it printed.
-async fn run(command: &mut Command) -> io::Result<Vec<u8>> {
+/// Runs a command to its end. An error contains all that it printed.
+async fn run(command: &mut Command) -> io::Result<()> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = output.await?;
     if output.status.success() {
-        return Ok(output.stdout);
+        return Ok(());
     }
     let printed = [output.stderr, output.stdout].concat();
     let printed = String::from_utf8_lossy(&printed);
