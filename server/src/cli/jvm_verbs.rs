@@ -103,7 +103,8 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     }
     let context = settings::Settings::parse(&defaults.to_string())?;
     let environment = environment::allowed();
-    let spark = Installation::find(&context, &server.python, &environment).await?;
+    let spark = Installation::find(&context, &server.python, &environment).await;
+    let spark = spark.map_err(|error| error.to_string())?;
     let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
     let part = folders.install(&progress).await;
     let part = part.map_err(|error| format!("cannot install the job API: {error}"))?;

@@ -34,13 +34,10 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
     let environment = environment::allowed();
     let spark = match Installation::find(&context, &interpreter(server), &environment).await {
         Ok(spark) => spark,
-        Err(why) => {
-            let default = (
-                &*why,
-                "set SPARK_HOME to an installation of Spark 3.5 or later",
-            );
-            let (evidence, remedy) = why.split_once(". ").unwrap_or(default);
-            return vec![Finding::new(verdict, "spark", evidence, remedy)];
+        Err(error) => {
+            let default = "set SPARK_HOME to an installation of Spark 3.5 or later";
+            let remedy = error.remedy.as_deref().unwrap_or(default);
+            return vec![Finding::new(verdict, "spark", error.problem, remedy)];
         }
     };
     let (version, scala, home) = (&spark.version, &spark.scala, spark.home.display());

@@ -28,6 +28,30 @@ pub(crate) struct Installation {
     pub(super) java_version: Option<u32>,
 }
 
+/// Why there is no usable Spark or Java.
+#[derive(Debug, thiserror::Error)]
+#[error("{problem}.{}", .remedy.as_ref().map(|remedy| format!(" {remedy}")).unwrap_or_default())]
+pub(crate) struct InstallationError {
+    pub(crate) problem: String,
+    pub(crate) remedy: Option<String>,
+}
+
+impl InstallationError {
+    const fn new(problem: String) -> Self {
+        Self {
+            problem,
+            remedy: None,
+        }
+    }
+
+    fn with_remedy(problem: String, remedy: impl Into<String>) -> Self {
+        Self {
+            problem,
+            remedy: Some(remedy.into()),
+        }
+    }
+}
+
 impl Installation {
     /// Spark is that of the setting `spark.home`, else of `SPARK_HOME`, else PySpark.
     ///
@@ -37,7 +61,7 @@ impl Installation {
         settings: &Settings,
         python: &str,
         environment: &BTreeMap<String, String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InstallationError> {
         let variable = |name: &str| environment.get(name).filter(|value| !value.is_empty());
         let (home, source) = match (settings.text("spark.home"), variable("SPARK_HOME")) {
             (Some(home), _) => (PathBuf::from(home), "the setting spark.home"),
@@ -46,12 +70,14 @@ impl Installation {
         };
         let shown = home.display();
         if !home.join("bin/spark-submit").is_file() {
-            return Err(format!(
-                "{source} is {shown}, but there is no bin/spark-submit in it."
-            ));
+            return Err(InstallationError::new(format!(
+                "{source} is {shown}, but there is no bin/spark-submit in it"
+            )));
         }
         let (scala, version) = versions(&home).ok_or_else(|| {
-            format!("{source} is {shown}, but there is no jars/spark-core_*.jar in it.")
+            InstallationError::new(format!(
+                "{source} is {shown}, but there is no jars/spark-core_*.jar in it"
+            ))
         })?;
         let java = java(variable("JAVA_HOME"), variable("PATH"))?;
         let installation = Self {
@@ -111,13 +137,13 @@ impl Installation {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), InstallationError> {
         let version = &self.version;
         if self.line() < (3, 5) {
-            return Err(format!(
-                "{} is Spark {version}; Doyen needs Spark 3.5 or later.",
+            return Err(InstallationError::new(format!(
+                "{} is Spark {version}; Doyen needs Spark 3.5 or later",
                 self.home.display()
-            ));
+            )));
         }
         let min = *self.supported_java().start();
         let max = if self.line() <= (4, 1) {
@@ -126,10 +152,12 @@ impl Installation {
             u32::MAX
         };
         match self.java_version {
-            Some(java) if !(min..=max).contains(&java) => Err(format!(
-                "{} is Java {java}, with which Spark {version} does not start. Install Java 17 \
-                 and set JAVA_HOME.",
-                self.java.display()
+            Some(java) if !(min..=max).contains(&java) => Err(InstallationError::with_remedy(
+                format!(
+                    "{} is Java {java}, with which Spark {version} does not start",
+                    self.java.display()
+                ),
+                "Install Java 17 and set JAVA_HOME.",
             )),
             _ => Ok(()),
         }
@@ -139,7 +167,8 @@ impl Installation {
 async fn pyspark_home(
     python: &str,
     environment: &BTreeMap<String, String>,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, InstallationError> {
+    const NOT_FOUND: &str = "Spark was not found: SPARK_HOME is not set";
     const OR_SPARK: &str = "Or install Spark and set SPARK_HOME or the setting spark.home.";
     let output = Command::new(python)
         .args(["-c", FIND_PYSPARK])
@@ -150,19 +179,23 @@ async fn pyspark_home(
         .output()
         .await
         .map_err(|error| {
-            format!(
-                "Spark was not found: SPARK_HOME is not set, and {python} cannot be started \
-                 ({error}). Install Python 3.8 or later with `pip install pyspark==3.5.6`, or name \
-                 one by the setting python.executable. {OR_SPARK}"
+            InstallationError::with_remedy(
+                format!("{NOT_FOUND}, and {python} cannot be started ({error})"),
+                format!(
+                    "Install Python 3.8 or later with `pip install pyspark==3.5.6`, or name one \
+                     by the setting python.executable. {OR_SPARK}"
+                ),
             )
         })?;
     let printed = String::from_utf8_lossy(&output.stdout);
     match printed.lines().next_back() {
         Some(home) if output.status.success() && !home.is_empty() => Ok(PathBuf::from(home)),
-        _ => Err(format!(
-            "Spark was not found: SPARK_HOME is not set, and PySpark is not there for {python}. \
-             Install it with `{python} -m pip install pyspark==3.5.6`, or name another Python by \
-             the setting python.executable. {OR_SPARK}"
+        _ => Err(InstallationError::with_remedy(
+            format!("{NOT_FOUND}, and PySpark is not there for {python}"),
+            format!(
+                "Install it with `{python} -m pip install pyspark==3.5.6`, or name another Python \
+                 by the setting python.executable. {OR_SPARK}"
+            ),
         )),
     }
 }
@@ -186,7 +219,7 @@ fn versions(home: &Path) -> Option<(String, String)> {
     })
 }
 
-fn java(home: Option<&String>, path: Option<&String>) -> Result<PathBuf, String> {
+fn java(home: Option<&String>, path: Option<&String>) -> Result<PathBuf, InstallationError> {
     let (folders, place) = match home {
         Some(home) => (
             vec![Path::new(home).join("bin")],
@@ -199,9 +232,9 @@ fn java(home: Option<&String>, path: Option<&String>) -> Result<PathBuf, String>
     };
     let mut candidates = folders.into_iter().map(|folder| folder.join("java"));
     candidates.find(|java| java.is_file()).ok_or_else(|| {
-        format!(
-            "Java is not there ({place}). Install Java 17, e.g. `apt-get install \
-             openjdk-17-jre-headless`, or set JAVA_HOME."
+        InstallationError::with_remedy(
+            format!("Java is not there ({place})"),
+            "Install Java 17, e.g. `apt-get install openjdk-17-jre-headless`, or set JAVA_HOME.",
         )
     })
 }
@@ -237,7 +270,9 @@ mod tests {
         }
         let home = folder.path().to_string_lossy().into_owned();
         let environment = ["SPARK_HOME", "JAVA_HOME"].map(|name| (name.to_owned(), home.clone()));
-        Installation::find(&Settings::default(), "no-python", &environment.into()).await
+        let found =
+            Installation::find(&Settings::default(), "no-python", &environment.into()).await;
+        found.map_err(|error| error.to_string())
     }
 
     #[tokio::test]
@@ -250,6 +285,7 @@ mod tests {
         for (core, java, part) in [
             ("2.13-4.1.3", "11.0.2", "is Java 11, with which Spark 4.1.3"),
             ("2.12-3.5.6", "25", "is Java 25"),
+            ("2.12-3.5.6", "25", "does not start. Install Java 17"),
             ("2.11-2.4.7", "1.8.0", "needs Spark 3.5 or later"),
         ] {
             let error = find(core, java).await.unwrap_err();

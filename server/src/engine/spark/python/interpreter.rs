@@ -58,7 +58,8 @@ impl Python {
         base: &EngineBase,
     ) -> Result<Installation, String> {
         let environment = self.environment_of_jvm(&base.environment);
-        Installation::find(&base.settings, &self.driver, &environment).await
+        let found = Installation::find(&base.settings, &self.driver, &environment).await;
+        found.map_err(|error| error.to_string())
     }
 
     /// The workers of a `local` master inherit it.
