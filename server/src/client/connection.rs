@@ -1,23 +1,24 @@
 //! Where the servers are and how to log in: flags, the environment and files.
 
 use super::error::Error;
-use crate::net::tls::pem::authorities;
+use crate::net::client::{self, Proxy, Trust};
+use crate::net::host::has_loopback_host;
+use crate::net::tls::pem::{self, authorities};
 use crate::support::encoding::Encoding;
+use crate::support::errors::root_cause;
+use crate::support::named_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use reqwest::Identity;
 use reqwest::header::HeaderValue;
-use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use url::{Host, Url};
+use url::Url;
 
 const URL_DEFAULT: &str = "http://127.0.0.1:8090";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Far above any token or bundle of certificates.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Flags of every command that calls a server.
 #[derive(Clone, Debug, Default, Args)]
@@ -111,24 +112,20 @@ impl ConnectionArgs {
     /// An HTTP client for these servers. It uses no proxy and follows no redirect, so a login goes
     /// nowhere else.
     pub(crate) fn http_client(&self, servers: &[Url]) -> Result<reqwest::Client, Error> {
-        let mut builder = reqwest::Client::builder()
-            .user_agent(concat!("doyen/", env!("CARGO_PKG_VERSION")))
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
+        let is_plain = servers.iter().all(|server| server.scheme() == "http");
+        let trust = match file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
+            _ if is_plain => Trust::Nobody,
+            Some(path) => Trust::Only(authorities(&path).map_err(Error::Usage)?),
+            None => Trust::SystemAnd(Vec::new()),
+        };
+        let mut builder = client::builder(trust, Proxy::Never)
+            .user_agent(client::USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT);
-        if servers.iter().all(|server| server.scheme() == "http") {
-            // Plain HTTP must work on a host that has no trusted certificates.
-            builder = builder.tls_certs_only([]);
-        } else {
-            if let Some(path) = file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
-                builder = builder.tls_certs_only(authorities(&path).map_err(Error::Usage)?);
-            }
-            if let Some(identity) = self.identity()? {
-                builder = builder.identity(identity);
-            }
+        if !is_plain && let Some(identity) = self.identity()? {
+            builder = builder.identity(identity);
         }
         builder.build().map_err(|error| {
-            let cause = super::failover::cause(&error);
+            let cause = root_cause(&error);
             Error::Usage(format!(
                 "cannot set up TLS: {cause}; check --ca-file, --cert-file and --key-file"
             ))
@@ -143,28 +140,15 @@ impl ConnectionArgs {
                 None => Ok(None),
             };
         };
-        let mut pem = read_text(&certificate)?;
-        if let Some(key) = key {
-            pem = format!("{pem}\n{}", read_text(&key)?);
-        }
-        Identity::from_pem(pem.as_bytes()).map(Some).map_err(|_| {
-            Error::Usage(format!(
-                "{}: expected a PEM certificate, with its unencrypted key there or in --key-file",
-                certificate.display()
-            ))
-        })
+        let identity = pem::identity(&certificate, key.as_deref());
+        let usage = |why| Error::Usage(format!("{why}; check --cert-file and --key-file"));
+        identity.map(Some).map_err(usage)
     }
 }
 
 /// Whether what is sent to this server can be read on the network.
 pub(crate) fn is_exposed(server: &Url) -> bool {
-    let is_loopback = match server.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        Some(Host::Domain(name)) => name == "localhost",
-        None => false,
-    };
-    server.scheme() == "http" && !is_loopback
+    server.scheme() == "http" && !has_loopback_host(server)
 }
 
 /// Reads a duration such as `30s`.
@@ -202,8 +186,10 @@ fn secret(flag: Option<&Path>, name: &str) -> Result<Option<String>, Error> {
     let Some(path) = file(flag, &format!("{name}_FILE")) else {
         return Ok(None);
     };
-    let text = read_text(&path)?;
-    match text.trim_end_matches(['\r', '\n']) {
+    let text = named_file::read_text(&path);
+    let text =
+        text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))?;
+    match text.trim_end_matches('\n') {
         "" => Err(Error::Usage(format!("{} is empty", path.display()))),
         secret => Ok(Some(secret.to_owned())),
     }
@@ -222,10 +208,6 @@ fn variable(name: &str) -> Result<Option<String>, Error> {
         .map(|value| value.into_string())
         .transpose()
         .map_err(|_| Error::Usage(format!("{name} is not valid UTF-8")))
-}
-
-fn read_text(path: &Path) -> Result<String, Error> {
-    read_bounded(File::open(path), path, FILE_BYTES_MAX)
 }
 
 /// Reads text of at most `limit` bytes, in UTF-8 or as its byte order mark says.

@@ -2,7 +2,7 @@
 
 use super::{Error, Service};
 use crate::auth::caller::Caller;
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use doyen_core::input::RequestKey;
 use doyen_core::store::transaction::Query;
 use sha2::{Digest, Sha256};

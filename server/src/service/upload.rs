@@ -1,7 +1,7 @@
 //! An upload is spooled to a file while it is hashed, and then copied to the binary store.
 
 use super::{Error, Service};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use bytes::Bytes;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{Stream, StreamExt};

@@ -1,14 +1,18 @@
 //! Small tools that every layer uses.
 
-#[cfg(feature = "server")]
+#[cfg_attr(not(feature = "server"), expect(dead_code, reason = "charsets"))]
 pub(crate) mod encoding;
 #[cfg(feature = "server")]
 pub(crate) mod errors;
 #[cfg(feature = "server")]
 pub mod exit;
 #[cfg(feature = "server")]
+pub(crate) mod hex;
+#[cfg(feature = "server")]
 pub(crate) mod lock;
 pub(crate) mod named_file;
+#[cfg_attr(not(feature = "server"), expect(dead_code, reason = "timeouts"))]
+pub(crate) mod retry;
 pub mod rotated;
 #[cfg(feature = "server")]
 pub(crate) mod task_runner;

@@ -1,7 +1,7 @@
 //! `/contexts`.
 
 use super::support::{THEN, World, context};
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::hex;
 use axum::body::Body;
 use doyen_core::identity::ContextId;
 use doyen_core::output::Answer;

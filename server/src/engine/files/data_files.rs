@@ -6,7 +6,8 @@
 
 use crate::engine::driver_launcher::BinaryFetcher;
 use crate::engine::environment::DATA_FILES;
-use crate::storage::binaries::checked::hex;
+use crate::support::hex::random_secret;
+use crate::support::retry::RetryPolicy;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
@@ -26,7 +27,7 @@ use subtle::ConstantTimeEq;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const REQUEST_BYTES_MAX: u64 = 8 * 1024;
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
@@ -74,12 +75,10 @@ impl DataFiles {
 
     /// Serves jobs from now on. Returns the value of their variable [`DATA_FILES`].
     pub(crate) fn serve(self) -> io::Result<String> {
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
         let name = format!("doyen-data-{}", uuid::Uuid::new_v4().simple());
         let listener = net::UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
         listener.set_nonblocking(true)?;
-        let (files, secret) = (Arc::new(self), hex(&random));
+        let (files, secret) = (Arc::new(self), random_secret()?);
         let address = format!("{name}/{secret}");
         tokio::spawn(Arc::clone(&files).accept(UnixListener::from_std(listener)?, secret.into()));
         tokio::spawn(async move {
@@ -152,11 +151,11 @@ impl DataFiles {
     }
 
     async fn record(&self, key: &Key) -> Result<Option<DataRecord>, String> {
-        let until = Instant::now() + STORE_WITHIN;
+        let mut retry = RetryPolicy::every(RETRY_PAUSE).within(STORE_WITHIN).start();
         let found = loop {
             match self.metadata.read(Query::keys([key.clone()])).await {
                 ReadOutcome::Snapshot(found) => break found,
-                ReadOutcome::Failed { .. } if Instant::now() < until => sleep(RETRY_PAUSE).await,
+                ReadOutcome::Failed { .. } if retry.wait().await => {}
                 ReadOutcome::Failed { reason } => {
                     return Err(format!("the store is out of reach: {reason}"));
                 }

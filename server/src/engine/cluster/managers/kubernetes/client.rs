@@ -1,8 +1,11 @@
 //! A client of one namespace of the API server, with the credentials of Spark's own settings.
 
 use crate::engine::cluster::manager::Target;
-use crate::engine::cluster::root_cause;
-use reqwest::{Certificate, Client, Identity, Method, StatusCode, redirect};
+use crate::net::client::{self, Proxy, Trust};
+use crate::net::tls::pem;
+use crate::support::errors::{has_cause, root_cause};
+use crate::support::named_file;
+use reqwest::{Client, Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,26 +50,18 @@ impl ApiClient {
         };
         let account = Path::new(SERVICE_ACCOUNT);
         let credentials = Credentials::of(&target.properties, prefix, is_tls, account)?;
-        let mut client = Client::builder()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
+        let trust = match credentials.file("caCertFile").map(pem::authorities) {
+            Some(read) => Trust::Only(read.map_err(|why| format!("{prefix}caCertFile: {why}"))?),
+            None if is_tls => Trust::SystemAnd(Vec::new()),
+            None => Trust::Nobody,
+        };
+        let mut client = client::builder(trust, Proxy::Never)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT);
-        if let Some(pem) = credentials.read("caCertFile")? {
-            let roots = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-            if roots.is_empty() {
-                return Err(format!("{prefix}caCertFile holds no PEM certificate"));
-            }
-            client = client.tls_certs_only(roots);
-        } else if !is_tls {
-            client = client.tls_certs_only([]);
-        }
-        if let Some(key) = credentials.read("clientKeyFile")? {
-            let certificate = credentials.read("clientCertFile")?.unwrap_or_default();
-            let identity = Identity::from_pem(format!("{key}\n{certificate}").as_bytes());
-            client = client.identity(identity.map_err(|_| {
-                format!("{prefix}clientKeyFile and clientCertFile must both be PEM files")
-            })?);
+        if let Some(key) = credentials.file("clientKeyFile") {
+            let identity = pem::identity(key, credentials.file("clientCertFile"));
+            let at_keys = |why| format!("{prefix}clientKeyFile and clientCertFile: {why}");
+            client = client.identity(identity.map_err(at_keys)?);
         }
         let api = Self {
             client: client.build().map_err(|error| root_cause(&error))?,
@@ -112,8 +107,11 @@ impl ApiClient {
             message: format!("the Kubernetes API server at {} {reason}", self.url),
         };
         let unanswered = |error: reqwest::Error| {
+            let is_untrusted = has_cause(&error, |cause: &rustls::Error| {
+                matches!(cause, rustls::Error::InvalidCertificate(_))
+            });
             let reason = root_cause(&error.without_url());
-            let hint = if reason.contains("certificate") {
+            let hint = if is_untrusted {
                 format!(" (check {prefix}caCertFile)")
             } else {
                 String::new()
@@ -176,14 +174,18 @@ impl Credentials {
         ))
     }
 
+    fn file(&self, name: &str) -> Option<&Path> {
+        self.0.get(name).map(Path::new)
+    }
+
     /// The text of the file that a setting names.
     fn read(&self, name: &str) -> Result<Option<String>, String> {
         let Some(path) = self.0.get(name) else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(path)
+        let text = named_file::read_text(Path::new(path))
             .map_err(|error| format!("cannot read {path} ({}{name}): {error}", self.1))?;
-        Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
+        Ok(Some(text))
     }
 }
 
