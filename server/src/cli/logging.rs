@@ -29,7 +29,7 @@ pub const FILTER: &str = "DOYEN_LOG";
 /// `DOYEN_LOG` is no filter.
 pub fn start(format: LogFormat, log: Box<dyn Write + Send>) -> Result<WorkerGuard, String> {
     let text = std::env::var(FILTER).unwrap_or_else(|_| "info".to_owned());
-    let filter = EnvFilter::try_new(&text)
+    let filter = EnvFilter::try_new(crate::compat::log_filter(&text))
         .map_err(|error| format!("{FILTER}: found `{text}`, expected e.g. info: {error}"))?;
     let (lines, guard) = NonBlockingBuilder::default()
         .buffered_lines_limit(LINES_MAX)

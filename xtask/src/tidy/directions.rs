@@ -1,4 +1,4 @@
-//! Imports point one way: down the layers of core, and never in a circle between folders.
+//! Imports point one way: down the layers of core and of the server, and never in a circle between folders.
 
 use super::source::code;
 use super::{Complaint, Source};
@@ -20,11 +20,29 @@ const LAYERS: [&[&str]; 9] = [
 /// What `cluster` may name of `records`; the other records are those of jobs.
 const CLUSTER_RECORDS: [&str; 4] = ["cluster", "layout", "singleton", "Rest"];
 
-/// What the stores may name of their crate: they are compiled without the feature `server`.
-const WITHOUT_SERVER: [&str; 4] = ["named_file", "rotated", "store", "tls"];
+/// The layers of the server, the lowest first.
+const SERVER_LAYERS: [&[&str]; 14] = [
+    &["support"],
+    &["net"],
+    &["storage"],
+    &["auth"],
+    &["config"],
+    &["engine"],
+    &["tasks"],
+    &["service"],
+    &["api"],
+    &["client"],
+    &["admin"],
+    &["app"],
+    &["cli", "compat"],
+    &["fuzzing", "main"],
+];
+
+/// The crates of HTTP servers, which the service must not name.
+const HTTP_CRATES: [&str; 3] = ["axum", "hyper", "maud"];
 
 /// The crates whose folders are checked.
-const LIBRARIES: [&str; 2] = ["core/src/", "runtime/src/"];
+const LIBRARIES: [&str; 3] = ["core/src/", "runtime/src/", "server/src/"];
 
 /// The only part of the simulator that runs the real runtime.
 const WITH_RUNTIME: &str = "sim/src/backend/madsim";
@@ -45,7 +63,8 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
         return Vec::new();
     };
     let in_core = path.starts_with("core/");
-    if in_core && layer(module[0]).is_none() {
+    let layers: &[&[&str]] = if in_core { &LAYERS } else { &SERVER_LAYERS };
+    if layer(layers, module[0]).is_none() {
         let name = module[0];
         let text = format!("module `{name}` has no layer: add it to xtask/src/tidy/directions.rs");
         return vec![Complaint::new(path, 0, text)];
@@ -60,10 +79,22 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
         );
         Some(Complaint::new(path, line, text))
     };
-    imports(&source.text, &module)
-        .into_iter()
+    let imports = imports(&source.text, &module).into_iter();
+    imports
         .filter_map(complaint)
+        .chain(http_in_service(source))
         .collect()
+}
+
+fn http_in_service(source: &Source) -> impl Iterator<Item = Complaint> {
+    let lines = (1..).zip(source.text.lines());
+    let lines = lines.filter(|_| source.path.starts_with("server/src/service/"));
+    lines.filter_map(|(number, line)| {
+        let mut crates = HTTP_CRATES.iter();
+        let name = crates.find(|name| code(line).contains(&format!("{name}::")))?;
+        let text = format!("the service knows no HTTP: use `{name}` in a door, below `api`");
+        Some(Complaint::new(&source.path, number, text))
+    })
 }
 
 /// Checks the folders of the libraries: each has its root in `mod.rs`, and none imports itself by way
@@ -135,15 +166,19 @@ fn core_rule(own: &str, import: &[String]) -> Option<&'static str> {
         ("cluster", ["records", record, ..]) if !CLUSTER_RECORDS.contains(record) => {
             Some("but the cluster knows no jobs")
         }
-        (_, [first, ..]) if layer(first).is_none() => Some("which has no layer"),
-        (_, [first, ..]) if layer(first) > layer(own) => Some("which lies above it"),
-        _ => None,
+        _ => layer_rule(&LAYERS, own, &import[0]),
     }
 }
 
 fn server_rule(own: &str, import: &[String]) -> Option<&'static str> {
-    let is_allowed = !WITHOUT_SERVER.contains(&own) || WITHOUT_SERVER.contains(&import[0].as_str());
-    (!is_allowed).then_some("which needs the feature `server`")
+    layer_rule(&SERVER_LAYERS, own, &import[0])
+}
+
+fn layer_rule(layers: &[&[&str]], own: &str, imported: &str) -> Option<&'static str> {
+    match layer(layers, imported) {
+        None => Some("which has no layer"),
+        found => (found > layer(layers, own)).then_some("which lies above it"),
+    }
 }
 
 /// The module of a file below `root`. `None` for other files, for the crate's root and for tests,
@@ -155,8 +190,8 @@ fn module<'a>(path: &'a str, root: &str) -> Option<Vec<&'a str>> {
     (parts != ["lib"] && !parts.iter().any(is_test)).then_some(parts)
 }
 
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
+fn layer(layers: &[&[&str]], module: &str) -> Option<usize> {
+    layers.iter().position(|layer| layer.contains(&module))
 }
 
 /// Every path of a module that begins with `crate::` or `super::`, from the crate's root, with its
@@ -294,8 +329,14 @@ mod tests {
                 "core/src/cluster/tests/x.rs",
                 "use crate::process::Process;",
             ),
-            ("server/src/store/x.rs", "use crate::rotated::append;"),
-            ("server/src/run/x.rs", "use crate::http::Router;"),
+            (
+                "server/src/storage/x.rs",
+                "use crate::support::rotated::append;",
+            ),
+            (
+                "server/src/api/x.rs",
+                "use {axum::Router, crate::service::Error};",
+            ),
             ("runtime/src/host.rs", "use crate::anything::At;"),
         ] {
             assert_eq!(complaints(path, text), [""; 0], "{path}: {text}");
@@ -327,9 +368,16 @@ mod tests {
             ),
             ("core/src/new.rs", "", "`new` has no layer"),
             (
-                "server/src/store/x.rs",
+                "server/src/storage/x.rs",
                 "use crate::config::C;",
-                "the feature `server`",
+                "above it",
+            ),
+            ("server/src/app/x.rs", "use crate::http::H;", "has no layer"),
+            ("server/src/new.rs", "", "`new` has no layer"),
+            (
+                "server/src/service/x.rs",
+                "use axum::Json;",
+                "knows no HTTP",
             ),
         ] {
             let found = complaints(path, text);
