@@ -316,7 +316,7 @@ mod catalogue {
         ExpiresWhileBusy "expires-while-busy" ["harmless_expiry"],
         /// A server refuses a request while it has room for one more (C6).
         FullTooSoon "full-too-soon" ["truthful_answers"],
-        /// A job whose write had an unknown outcome is refused without looking for it (W4).
+        /// A request whose write had an unknown outcome is refused, though it may take effect (W4, C5).
         RefusesInDoubt "refuses-in-doubt" ["truthful_answers"],
         /// Keep-majority gives a tie to the oldest member, not to the lowest address (R4).
         TieGoesToOldest "tie-goes-to-oldest" ["justified_downing"],

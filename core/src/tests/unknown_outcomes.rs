@@ -1,13 +1,14 @@
 //! Submissions whose outcome was not known when they were answered (rules W3, W4).
 
-use super::fixtures::{context_id, job, job_id, job_key};
+use super::fixtures::{call_id, context_id, creation, gateway, job, job_id, job_key, key, new_job};
 use super::jobs::{ends, gateway_with_context};
 use super::world::{Say, World, layout, ms, secs};
 use crate::output::Answer;
+use crate::records::call::{CallOutcome, CallState, KeyObject, KeyRecord};
 use crate::records::context::ContextState;
 use crate::records::job::{JobRefusal, JobState, Payload};
 use crate::store::encode;
-use crate::store::transaction::CommitOutcome;
+use crate::store::transaction::{CommitOutcome, Transaction};
 
 /// Of two submissions one was carried out, and its job refused and withdrawn. The other
 /// one comes late, and does not make the job again.
@@ -161,4 +162,95 @@ fn w4_a_job_that_came_into_the_context_before_is_followed_there() {
     world.pass(secs(2));
     let refused = Answer::JobRefused(JobRefusal::ContextGone);
     assert_eq!(world.answer_to(1), Some(&refused));
+}
+
+/// Another server's request takes the key while our write is held. Returns that write.
+fn key_is_taken(world: &mut World, request: &str, object: KeyObject, say: Say) -> Transaction {
+    let (_, late) = world.held.front().unwrap().clone();
+    let record = KeyRecord {
+        request: request.into(),
+        object,
+        rest: Default::default(),
+    };
+    world.other(|other| other.create(layout().idempotency("ab1"), encode(&record)));
+    world.let_go(say);
+    late
+}
+
+fn arrives_once_the_key_is_free(world: &mut World, late: &Transaction) -> bool {
+    world.other(|other| other.delete_any(layout().idempotency("ab1")));
+    matches!(world.comes_late(late), CommitOutcome::Committed { .. })
+}
+
+#[test]
+fn c5_a_job_in_doubt_is_not_refused_for_its_key() {
+    for (say, answer) in [
+        (Say::Commit, Answer::KeyMismatch),
+        (Say::Unknown, Answer::Unknown),
+    ] {
+        let mut world = gateway_with_context();
+        world.hold(job_key(1));
+        let mut job = new_job(1, true);
+        job.key = key("ab1", "body");
+        world.submits_job(1, job);
+        let late = key_is_taken(&mut world, "other", KeyObject::Job(job_id(2)), say);
+        assert_eq!(world.answer_to(1), Some(&answer));
+        assert!(answer != Answer::Unknown || arrives_once_the_key_is_free(&mut world, &late));
+    }
+}
+
+fn gateway_with_held_call() -> World {
+    let mut world = gateway();
+    world.hold(layout().call(&call_id(1)));
+    world.asks_with(1, creation("etl"), key("ab1", "body"), secs(30));
+    world
+}
+
+#[test]
+fn c5_a_call_in_doubt_is_not_refused_for_its_key() {
+    for (say, answer) in [
+        (Say::Commit, Answer::KeyMismatch),
+        (Say::Unknown, Answer::Unknown),
+    ] {
+        let mut world = gateway_with_held_call();
+        let late = key_is_taken(&mut world, "other", KeyObject::Call(call_id(2)), say);
+        assert_eq!(world.answer_to(1), Some(&answer));
+        assert!(answer != Answer::Unknown || arrives_once_the_key_is_free(&mut world, &late));
+    }
+}
+
+#[test]
+fn c5_a_call_in_doubt_shares_the_success_of_its_keys_call_but_not_a_refusal() {
+    let context = context_id(2);
+    let created = CallOutcome::ContextCreated { context };
+    for (say, outcome, is_shared) in [
+        (Say::Unknown, created, true),
+        (Say::Unknown, CallOutcome::ContextExists, false),
+        (Say::Commit, CallOutcome::ContextExists, true),
+    ] {
+        let mut world = gateway_with_held_call();
+        let shared = Answer::Call(outcome.clone());
+        world.others_call_is(2, creation("etl"), CallState::Settled { outcome });
+        let call = world.store.get(&layout().call(&call_id(2))).unwrap();
+        let settled = call.value.clone();
+        world.other(|holder| holder.create(layout().settled(&call_id(2)), settled));
+        key_is_taken(&mut world, "body", KeyObject::Call(call_id(2)), say);
+        let answer = if is_shared { shared } else { Answer::Unknown };
+        assert_eq!(world.answer_to(1), Some(&answer));
+    }
+}
+
+#[test]
+fn c5_a_call_in_doubt_does_not_share_the_expiry_of_its_keys_call() {
+    let mut world = gateway_with_held_call();
+    world.others_call(2, creation("etl"));
+    key_is_taken(
+        &mut world,
+        "body",
+        KeyObject::Call(call_id(2)),
+        Say::Unknown,
+    );
+    world.pass(secs(40));
+    assert_eq!(world.settled(2), Some(CallOutcome::Expired));
+    assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
 }

@@ -38,6 +38,8 @@ pub(super) struct CallRequest {
     deadline: Time,
     /// How far its record was when we looked last.
     progress: Option<CallState>,
+    /// A write of our call had an unknown outcome, and may still arrive (W4).
+    in_doubt: bool,
 }
 
 impl CallRequest {
@@ -51,6 +53,7 @@ impl CallRequest {
             stage: Stage::Writing,
             deadline,
             progress: None,
+            in_doubt: false,
         }
     }
 
@@ -91,7 +94,7 @@ impl CallRequest {
             planted!(UnknownIsExpired if *outcome == CommitOutcome::Unknown =>
                 return Next::Answer(Answer::Call(CallOutcome::Expired)));
             return match outcome {
-                CommitOutcome::Committed { .. } => Next::Answer(Answer::Call(CallOutcome::Expired)),
+                CommitOutcome::Committed { .. } => self.answer(CallOutcome::Expired),
                 // Somebody changed it meanwhile: look once more, then answer as it stands.
                 CommitOutcome::Refused { .. } => Next::Look(self.records(&layout)),
                 CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
@@ -99,6 +102,7 @@ impl CallRequest {
                 }
             };
         }
+        self.in_doubt |= *outcome == CommitOutcome::Unknown;
         match outcome {
             CommitOutcome::Committed { .. } => {
                 self.stage = Stage::Waiting;
@@ -143,7 +147,7 @@ impl CallRequest {
         let settled = layout.settled(&self.watched);
         if let Some(record) = node.decode::<CallRecord>(found, &settled, "a settled call") {
             return match record.value.progress {
-                CallState::Settled { outcome } => Next::Answer(Answer::Call(outcome)),
+                CallState::Settled { outcome } => self.answer(outcome),
                 CallState::Open | CallState::Accepted { .. } => Next::Answer(Answer::Unknown),
             };
         }
@@ -162,6 +166,23 @@ impl CallRequest {
         }
     }
 
+    /// Answers with the outcome of the watched call.
+    fn answer(&self, outcome: CallOutcome) -> Next {
+        if outcome.keeps_key() || self.watched == self.call.id {
+            return Next::Answer(Answer::Call(outcome));
+        }
+        self.refuse_for_key(Answer::Call(outcome))
+    }
+
+    /// Refuses because another request has, or had, our key. Once the key is free, a write in doubt
+    /// can still arrive and be carried out (C5). A job's own context that is created so late runs
+    /// no job, so that job's refusal holds.
+    fn refuse_for_key(&self, refusal: Answer) -> Next {
+        planted!(RefusesInDoubt => return Next::Answer(refusal));
+        let may_arrive = self.in_doubt && self.unless.is_none();
+        Next::Answer(if may_arrive { Answer::Unknown } else { refusal })
+    }
+
     /// Our key belongs to another request. That of a job's own context does so until the context ends,
     /// though the job was refused and the job's key, at which our giver looks, is free: then the end is
     /// waited for (C5).
@@ -173,7 +194,7 @@ impl CallRequest {
         object: KeyObject,
     ) -> Next {
         let (Some(_), KeyObject::Call(call)) = (&self.unless, object) else {
-            return Next::Answer(Answer::KeyMismatch);
+            return self.refuse_for_key(Answer::KeyMismatch);
         };
         let settled = layout.settled(&call);
         let was_asked_for = self.others.replace(call.clone()) == Some(call);
@@ -219,7 +240,7 @@ impl CallRequest {
                 let context = context.clone();
                 Next::Answer(Answer::CallInProgress { context })
             }
-            CallState::Settled { outcome } => Next::Answer(Answer::Call(outcome.clone())),
+            CallState::Settled { outcome } => self.answer(outcome.clone()),
             CallState::Open => match known.remaining(node.store_time_reached()) {
                 Some(remaining) => Next::AgainAfter(remaining.max(RETRY_FIRST)),
                 None => {

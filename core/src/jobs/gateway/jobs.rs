@@ -479,7 +479,7 @@ impl JobRequest {
         let key = self.job.key.clone()?;
         let record = node.decode::<KeyRecord>(found, &layout.idempotency(&key.digest), "a key")?;
         match read_key(&record.value, &key.request) {
-            KeyAnswer::Mismatch => Some(Next::Answer(Answer::KeyMismatch)),
+            KeyAnswer::Mismatch => Some(Next::Answer(self.key_mismatch())),
             KeyAnswer::Object(KeyObject::Job(job)) if job != self.watched => {
                 self.watched = job;
                 self.stage = Stage::Following;
@@ -632,6 +632,17 @@ impl JobRequest {
         self.missed = false;
         self.stage = Stage::Denied(answer);
         Next::Look(self.records(layout))
+    }
+
+    /// The key belongs to a different request. A refusal of that one frees the key, and then a write
+    /// in doubt can still arrive and run (C5).
+    fn key_mismatch(&self) -> Answer {
+        planted!(RefusesInDoubt => return Answer::KeyMismatch);
+        if self.in_doubt {
+            Answer::Unknown
+        } else {
+            Answer::KeyMismatch
+        }
     }
 
     /// The context changed, so that no write of the job can come any more: it is there, or never will be.

@@ -4,6 +4,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | the code of a job whose submission was refused never runs, before or after (J2, W4) | nothing |
+//! | a context operation that was refused never succeeds (C5, W4) | nothing |
 //! | "validation failed" is answered only for an invalid job (J2) | nothing |
 //! | "key used for another request" follows a different request with that key (C5) | nothing |
 //! | "too many requests" comes from a server that holds its limit of them (C6) | equal settings |
@@ -11,14 +12,16 @@
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
+use crate::oracle::support::records::Change;
 use crate::oracle::support::report::{ensure, violation};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::seen::{Deed, NodeId, Seen};
-use doyen_core::identity::JobId;
+use doyen_core::identity::{CallId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::{Answer, Output};
+use doyen_core::records::call::CallState;
 use doyen_core::records::job::JobRefusal;
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +38,10 @@ pub(crate) struct TruthfulAnswers {
     started: BTreeSet<JobId>,
     /// The jobs whose submission was refused, with the answer.
     refused: BTreeMap<JobId, Answer>,
+    /// The context operation of each unanswered request that makes one.
+    calls: BTreeMap<RequestId, CallId>,
+    /// The context operations that were refused, with the answer.
+    refused_calls: BTreeMap<CallId, Answer>,
 }
 
 #[derive(Debug)]
@@ -50,7 +57,7 @@ impl Oracle for TruthfulAnswers {
     }
 
     fn listens(&self) -> u32 {
-        kinds::CLIENT | kinds::COMMAND | kinds::ANSWER | kinds::DEED | kinds::LIFE
+        kinds::CLIENT | kinds::COMMAND | kinds::ANSWER | kinds::DEED | kinds::LIFE | kinds::STORE
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -74,6 +81,9 @@ impl Oracle for TruthfulAnswers {
             } if !matches!(command, Command::Forget { .. }) => {
                 let held = self.held.entry(*node).or_default();
                 held.extend(command.request());
+                if let Command::Call { request, call } = command.unpinned() {
+                    self.calls.insert(*request, call.id.clone());
+                }
             }
             Seen::Output {
                 node,
@@ -81,6 +91,9 @@ impl Oracle for TruthfulAnswers {
             } => {
                 self.held.entry(*node).or_default().remove(request);
                 self.check_reason(at, *node, *request, answer, facts)?;
+                if let Some(call) = self.calls.remove(request).filter(|_| refuses_call(answer)) {
+                    self.refused_calls.insert(call, answer.clone());
+                }
                 if let Some(job) = self.refused_job(*request, answer) {
                     self.refused.insert(job.clone(), answer.clone());
                     self.check_never_runs(at, &job)?;
@@ -93,13 +106,42 @@ impl Oracle for TruthfulAnswers {
                 self.started.insert(job.clone());
                 self.check_never_runs(at, job)?;
             }
+            Seen::Store(_) => self.check_never_succeeds(at, facts)?,
             _ => {}
         }
         Ok(())
     }
 }
 
+/// Whether this answer tells its client that a context operation has no effect.
+const fn refuses_call(answer: &Answer) -> bool {
+    match answer {
+        Answer::Call(outcome) => !outcome.keeps_key(),
+        Answer::KeyMismatch | Answer::TooMany { .. } | Answer::NotReady { .. } => true,
+        _ => false,
+    }
+}
+
 impl TruthfulAnswers {
+    fn check_never_succeeds(&self, at: Time, facts: &Facts) -> Result<(), Violation> {
+        for change in &facts.changes {
+            if let Change::Settled(id, step) = change
+                && let Some(answer) = self.refused_calls.get(id)
+                && let Some(CallState::Settled { outcome }) = step.now().map(|call| &call.progress)
+            {
+                ensure!(
+                    NAME,
+                    at,
+                    !outcome.keeps_key(),
+                    "refused and carried out",
+                    "the operation {id} was answered with \"{}\", but it succeeded",
+                    describe::answer(answer)
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// The job that this answer tells its client was not taken.
     fn refused_job(&self, request: RequestId, answer: &Answer) -> Option<JobId> {
         let request = self.requests.get(&request)?;
