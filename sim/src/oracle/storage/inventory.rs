@@ -34,13 +34,17 @@ pub(super) fn is_in_history(id: &str, facts: &Facts) -> bool {
         || records.ended.contains_key(&context)
 }
 
+/// Whether this object is the content of a binary, which is named by its hash alone.
+pub(super) fn is_binary(object: &str) -> bool {
+    !object.contains('-')
+}
+
 /// Whether a user of this record needs the object.
 pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> bool {
     if let Some(job) = job_of_log(key) {
         // The simulated driver names the transaction after the segment.
         return stored.written_by.0 == object && is_in_history(job, facts);
     }
-    let is_binary = !object.contains('-');
     let is_used = match kind(key) {
         Kind::Context | Kind::Other => true,
         Kind::Job => {
@@ -48,7 +52,7 @@ pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> 
             job.is_some_and(|job| !job.value.state.is_final())
         }
         // The history shows a job's configuration and result, and only the name of its binary.
-        Kind::Done => !is_binary,
+        Kind::Done => !is_binary(object),
         _ => false,
     };
     // A hash also begins other names. In a context's settings its closing quote is escaped.

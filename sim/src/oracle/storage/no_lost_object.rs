@@ -7,9 +7,10 @@
 //! | the history keeps a job or context for `cleanup-after` | accurate store timestamps |
 //!
 //! A request may lose an object if it takes an hour from choosing the object to recording it. In a
-//! simulation that hour is [`SEARCH_AGAIN_AFTER`].
+//! simulation that hour is [`SEARCH_AGAIN_AFTER`]. A request records an object once, except for an
+//! upload in doubt whose binary was deleted meanwhile (O2, O4).
 
-use super::inventory::{Inventory, is_in_history, job_of_log, needs};
+use super::inventory::{Inventory, is_binary, is_in_history, job_of_log, needs};
 use crate::env::tasks::SEARCH_AGAIN_AFTER;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -132,7 +133,8 @@ impl NoLostObject {
                 };
                 for (id, chosen) in requests.iter().filter(|(id, _)| is_its(id)) {
                     let is_first = self.recorded.insert((object.clone(), id.clone()));
-                    if is_first && at.since(*chosen) >= SEARCH_AGAIN_AFTER {
+                    let is_upload = is_binary(object) && stored.written_by.0.starts_with(id);
+                    if (is_first || is_upload) && at.since(*chosen) >= SEARCH_AGAIN_AFTER {
                         self.excused.insert(object.clone());
                     }
                 }
