@@ -3,11 +3,12 @@
 use crate::oracle::support::facts::Facts;
 use crate::trace::seen::NodeId;
 use doyen_core::identity::{Identity, Incarnation};
+use doyen_core::input::LinkEvent;
 use doyen_core::records::cluster::Roster;
 use doyen_core::time::Time;
 use doyen_core::wire::Beat;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ struct Heartbeat {
     /// It arrived before the receiver knew that it is a member. A joiner forgets such heartbeats
     /// with every roster that is without their sender, so nothing follows from them.
     before_admission: bool,
+    /// The receiver got proof of the sender's death afterwards (S4).
+    is_sender_dead: bool,
 }
 
 /// The link between two servers, as one of them sees it.
@@ -58,6 +61,8 @@ pub(super) fn all_beat(roster: &Roster, facts: &Facts) -> bool {
 pub(super) struct Connectivity {
     heard: BTreeMap<Incarnation, BTreeMap<Incarnation, Heartbeat>>,
     whole: BTreeMap<Incarnation, Time>,
+    /// Each server with the peers whose connection to it broke.
+    broken: BTreeSet<(Incarnation, Incarnation)>,
 }
 
 impl Connectivity {
@@ -101,6 +106,7 @@ impl Connectivity {
             mutual: beat.hears.contains(me),
             apart: None,
             before_admission: false,
+            is_sender_dead: false,
         };
         match heard.entry(beat.from.incarnation) {
             Entry::Occupied(last) if last.get().sequence >= beat.sequence => return,
@@ -123,12 +129,37 @@ impl Connectivity {
         let connected = |one: &Identity| {
             let last = heard
                 .get(&one.incarnation)
-                .filter(|last| !last.before_admission);
+                .filter(|last| !last.before_admission && !last.is_sender_dead);
             one == me || last.is_some_and(|one| one.mutual && clock.since(one.clock) < detection)
         };
         let would_know = all_beat(roster, facts) && roster.lists(me);
         if taken.mutual && would_know && roster.listed.iter().all(connected) {
             self.whole.insert(me.incarnation, at);
+        }
+    }
+
+    /// Records proofs of death (S4). A server reports no event for one about a member that it does
+    /// not monitor, but it forgets that member's last heartbeat.
+    pub(super) fn link(&mut self, server: Incarnation, event: &LinkEvent, facts: &Facts) {
+        match event {
+            LinkEvent::Up { peer } => _ = self.broken.remove(&(server, peer.incarnation)),
+            LinkEvent::Down { peer } => _ = self.broken.insert((server, peer.incarnation)),
+            _ => {}
+        }
+        let (Some(roster), Some(heard)) = (facts.roster(), self.heard.get_mut(&server)) else {
+            return;
+        };
+        for member in &roster.listed {
+            let is_dead = match event {
+                LinkEvent::Up { peer } => peer.address == member.address && peer != member,
+                LinkEvent::Refused { address } => {
+                    *address == member.address && self.broken.remove(&(server, member.incarnation))
+                }
+                _ => false,
+            };
+            if let Some(last) = heard.get_mut(&member.incarnation) {
+                last.is_sender_dead |= is_dead;
+            }
         }
     }
 

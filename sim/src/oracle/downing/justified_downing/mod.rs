@@ -72,7 +72,7 @@ impl Oracle for JustifiedDowning {
     }
 
     fn listens(&self) -> u32 {
-        let told = kinds::BEAT | kinds::SNAPSHOT;
+        let told = kinds::BEAT | kinds::LINK | kinds::SNAPSHOT;
         told | kinds::STORE | kinds::COMMIT | kinds::VIEWS | kinds::EVENT
     }
 
@@ -135,6 +135,7 @@ impl JustifiedDowning {
         };
         match input {
             Input::Beat(beat) => self.connectivity.beat(at, node, clock, beat, facts),
+            Input::Link(event) => (self.connectivity).link(life.identity.incarnation, event, facts),
             Input::Read {
                 outcome: ReadOutcome::Snapshot(_),
                 ..
