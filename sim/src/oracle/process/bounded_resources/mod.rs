@@ -13,6 +13,7 @@ use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen};
 use doyen_core::gossip::{Gossip, MEMBERS_MAX, TOMBSTONES_MAX};
+use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
@@ -78,7 +79,7 @@ impl Oracle for BoundedResources {
 
     fn listens(&self) -> u32 {
         let outputs = kinds::SEND | kinds::COMMIT | kinds::READ | kinds::EFFECT;
-        outputs | kinds::EVENT | kinds::VIEWS
+        outputs | kinds::MESSAGE | kinds::EVENT | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
@@ -97,11 +98,8 @@ impl Oracle for BoundedResources {
             Seen::Output { node, output } => {
                 let counts = self.nodes.entry(*node).or_default();
                 match output {
-                    Output::Send { to, message } => {
+                    Output::Send { message, .. } => {
                         counts.sends += 1;
-                        if let Message::Placement(request) = message {
-                            self.repeats.requested(to, request);
-                        }
                         if let Message::Gossip { gossip, .. } = message {
                             return sized(at, gossip);
                         }
@@ -115,6 +113,20 @@ impl Oracle for BoundedResources {
                         }
                     }
                     _ => {}
+                }
+                Ok(())
+            }
+            Seen::Input {
+                node,
+                input:
+                    Input::Message {
+                        message: Message::Placement(request),
+                        ..
+                    },
+                ..
+            } => {
+                if let Some(life) = facts.last_at_node(*node) {
+                    self.repeats.requested(&life.identity, request);
                 }
                 Ok(())
             }

@@ -7,9 +7,9 @@
 //! | verifying an attempt; deleting objects | at any time | they follow reads |
 //!
 //! A new holder starts afresh, since it does not know what was done before. Times are by the
-//! process's own clock. Each request of another server allows one more launch or kill: two holders
-//! may request the same, the network may delay a request past a take-over, and doubling either is
-//! harmless (E2, E5).
+//! process's own clock. Each request that arrives from another server allows one more launch or
+//! kill: two holders may request the same, the network may delay a request past a take-over, and
+//! doubling either is harmless (E2, E5).
 
 use super::NAME;
 use crate::oracle::Violation;
@@ -54,7 +54,7 @@ impl RecentEffects {
         self.lately.remove(&life.identity.incarnation);
     }
 
-    /// Notes a message from the singleton holder to another server.
+    /// Notes a message of a singleton holder that this server has received.
     pub(super) fn requested(&mut self, of: &Identity, request: &Placement) {
         let wanted = match request {
             Placement::Launch(context) => (context.intent.as_ref())
