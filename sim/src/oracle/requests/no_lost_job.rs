@@ -8,7 +8,8 @@
 //! | a reported result is stored within [`STORED`] | a quiet period |
 //! | every acknowledged job ends | the faults end; see [`liveness`] |
 //!
-//! Rules J2 to J5.
+//! A job that is stored as refused needs no result for a failure that was reported after its
+//! engine's end: its start came too late to run. Rules J2 to J5.
 
 use super::callback_delivery::without_callback;
 use crate::oracle::support::facts::Facts;
@@ -57,6 +58,14 @@ struct Report {
     running: bool,
     /// It came with the engine's end, so the job may pass to the next attempt instead (J6).
     may_resume: bool,
+}
+
+impl Report {
+    /// Whether the store still lacks what was reported of this unfinished job.
+    fn is_missing_from(&self, job: &JobRecord) -> bool {
+        let is_refused = matches!(job.state, JobState::Refused { .. });
+        !is_refused || self.running || self.result.is_some()
+    }
 }
 
 impl Oracle for NoLostJob {
@@ -236,13 +245,13 @@ impl NoLostJob {
         if life.role != Role::Driver || !step.now().is_some_and(ended) {
             return Ok(());
         }
-        let is_open = |id: &JobId| {
-            let record = facts.records.jobs.get(id);
-            record.is_some_and(|job| job.value.context == *context)
+        let is_open = |id: &JobId, report: &Report| {
+            let record = facts.records.jobs.get(id).map(|job| &job.value);
+            record.is_some_and(|job| job.context == *context && report.is_missing_from(job))
         };
         let is_due = |report: &Report| report.node == life.node && !report.may_resume;
         let mut known = self.reports.iter().filter(|(_, report)| is_due(report));
-        let left = known.find(|((id, _), _)| is_open(id));
+        let left = known.find(|((id, _), report)| is_open(id, report));
         ensure!(
             NAME,
             at,
@@ -373,11 +382,12 @@ impl NoLostJob {
         }
         for ((id, _), report) in self.reports.iter().filter(|(_, one)| !one.may_resume) {
             let lives = facts.at_node(report.node).is_some();
-            let known = facts.records.jobs.contains_key(id);
+            let record = facts.records.jobs.get(id);
+            let is_open = record.is_some_and(|job| report.is_missing_from(&job.value));
             ensure!(
                 NAME,
                 at,
-                !(lives && known) || at.since(report.at) < STORED,
+                !(lives && is_open) || at.since(report.at) < STORED,
                 "not stored in time",
                 "the result of job {id} was reported {:.3?} ago and is not stored",
                 at.since(report.at)
