@@ -7,7 +7,7 @@
 //! | a job says `DELIVERED` only if a request was accepted, and `FAILED` only after its last attempt | nothing |
 //! | a job reports at least as many attempts as there were requests, and changes in nothing else | nothing |
 //! | an accepted callback is neither sent again nor reported as `FAILED` | no fault since its job ended |
-//! | the delivery of every ended job's callback ends with a report | the faults end; the store's clock never jumps |
+//! | every job with a callback is refused, or ends and gets a report of the delivery | the faults end; the store's clock never jumps |
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -20,7 +20,7 @@ use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::records::callback::CallbackStatus;
-use doyen_core::records::job::JobRecord;
+use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +32,8 @@ const NAME: &str = "callback_delivery";
 pub(crate) struct CallbackDelivery {
     /// What each callback's receiver got.
     received: BTreeMap<JobId, Received>,
+    /// Jobs with a callback that have not ended. No other oracle waits for an unacknowledged one.
+    open: BTreeSet<JobId>,
     /// Ended jobs without a report of their callback.
     due: BTreeSet<JobId>,
 }
@@ -53,13 +55,20 @@ impl Oracle for CallbackDelivery {
 
     fn seen(&mut self, _: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
-            let Change::Done(job, step) = change else {
-                continue;
+            let (jobs, job, waits) = match change {
+                Change::Job(job, step) => {
+                    let is_open = step.now().is_some_and(|job| {
+                        matches!(job.state, JobState::Submitted | JobState::Running)
+                    });
+                    (&mut self.open, job, is_open)
+                }
+                Change::Done(job, step) => (&mut self.due, job, step.now().is_some()),
+                _ => continue,
             };
-            if step.now().is_none() {
-                self.due.remove(job);
+            if !waits {
+                jobs.remove(job);
             } else if self.received.contains_key(job) && !store_clock_jumps(facts) {
-                self.due.insert(job.clone());
+                jobs.insert(job.clone());
             }
         }
         Ok(())
@@ -79,10 +88,13 @@ impl Oracle for CallbackDelivery {
     }
 
     fn is_settled(&self) -> bool {
-        self.due.is_empty()
+        self.open.is_empty() && self.due.is_empty()
     }
 
     fn waits_for(&self) -> Option<String> {
+        if let Some(job) = self.open.first() {
+            return Some(format!("job {job} has a callback, and has not ended"));
+        }
         let job = self.due.first()?;
         Some(format!("job {job} has ended, and its callback has not"))
     }
