@@ -1,7 +1,7 @@
 //! Every input of a process: one closed enum, so that a run can be recorded and replayed.
 
 use crate::identity::{Address, CallId, ContextId, Identity, Incarnation, JobId};
-use crate::records::call::CallOperation;
+use crate::records::call::{CallOperation, DeletionMode};
 use crate::records::context::IntentNumber;
 use crate::records::job::{ClassPathEntry, JobError, JobRefusal, Payload};
 use crate::store::transaction::{Change, CommitOutcome, ReadOutcome};
@@ -191,6 +191,27 @@ pub struct NewCall {
     pub wait: Duration,
 }
 
+impl NewCall {
+    /// A call that deletes the context `name`. It has no idempotency key.
+    #[must_use]
+    pub fn delete_context(
+        id: CallId,
+        user: impl Into<String>,
+        name: impl Into<String>,
+        mode: DeletionMode,
+        wait: Duration,
+    ) -> Self {
+        Self {
+            id,
+            user: user.into(),
+            route: mode.route().to_owned(),
+            key: None,
+            operation: CallOperation::DeleteContext { name: name.into() },
+            wait,
+        }
+    }
+}
+
 /// The context of its own that a job gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAdhoc {
@@ -298,6 +319,13 @@ pub enum EffectReport {
         /// What it took: `cancelled`, `terminated` or `killed`.
         rung: String,
     },
+    /// Server: the response to a `Verify` without an owner, while the launch is known to wait.
+    LaunchWaiting {
+        /// For which context.
+        context: ContextId,
+        /// What it waits for, worded to follow "waiting for".
+        cause: String,
+    },
 }
 
 /// What is known of an attempt's processes.
@@ -309,4 +337,17 @@ pub enum Verdict {
     Alive,
     /// Cannot be told: another host, no permission.
     Unknown,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_has_the_route_that_released_servers_expect() {
+        let route =
+            |mode| NewCall::delete_context(CallId::new("c"), "u", "n", mode, Duration::ZERO).route;
+        assert_eq!(route(DeletionMode::Graceful), "DELETE /contexts");
+        assert_eq!(route(DeletionMode::Forced), "DELETE /contexts?force=true");
+    }
 }

@@ -9,7 +9,6 @@
 //! | a request's digest | which digests are equal | idempotency keys (C5) |
 //! | a context's settings | its size, and [`DECISIVE_SETTINGS`] | placement and restarts (E10, E12) |
 
-use crate::jobs::application::WAITING_FOR;
 use crate::records::cluster::Secret;
 use crate::records::restart::RestartPolicy;
 use serde::Serialize;
@@ -147,16 +146,10 @@ impl Redaction<'_> {
 
 /// A text of the same size, also as a JSON string.
 pub(super) fn placeholder(text: &str) -> String {
-    // The holder quotes a launcher's output if it begins like this.
-    let (start, rest) = match text.strip_prefix(WAITING_FOR) {
-        Some(rest) => (WAITING_FOR, rest),
-        None => ("", text),
-    };
-    let (short, long) = escapes(rest);
-    let plain = repeat_n('*', rest.len() - short - long);
+    let (short, long) = escapes(text);
+    let plain = repeat_n('*', text.len() - short - long);
     let filler = plain.chain(repeat_n('\n', short));
-    let filler = filler.chain(repeat_n('\u{1}', long));
-    start.chars().chain(filler).collect()
+    filler.chain(repeat_n('\u{1}', long)).collect()
 }
 
 /// How many bytes JSON escapes with two characters, and how many with six.

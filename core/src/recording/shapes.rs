@@ -190,6 +190,7 @@ pub(super) const REPORT: Shape = Object(
             Object(&["context", "intent"], &[("error", ERROR)]),
         ),
         ("Verified", DRIVER),
+        ("LaunchWaiting", Object(&["context"], &[("cause", Text)])),
     ],
 );
 pub(super) const PLACEMENT: Shape = Object(

@@ -165,6 +165,15 @@ fn fields_and_records_that_no_shape_lists_are_not_recorded() {
 }
 
 #[test]
+fn a_waiting_launch_is_recorded_without_its_cause() {
+    let report = |cause: &str| {
+        let (context, cause) = (ContextId::new("c"), cause.to_owned());
+        Input::EffectReport(crate::input::EffectReport::LaunchWaiting { context, cause })
+    };
+    assert_eq!(as_recorded(&report("cores")), report("*****"));
+}
+
+#[test]
 fn settings_keep_their_sizes_and_what_is_decided_from_them() {
     let policy = RestartPolicy::new(RestartWhen::Always);
     let settings = json!({

@@ -2,6 +2,7 @@
 
 use crate::identity::{CallId, ContextId, JobId};
 use crate::records::Rest;
+use crate::records::extension::Extension;
 use crate::records::job::JobError;
 use crate::store::Versioned;
 use crate::time::Stamp;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The field of [`CallRecord::pin`].
-const PIN: &str = "pin";
+pub(super) const PIN: Extension<ContextId> = Extension::new("pin");
 
 /// What a call asks of the holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +126,25 @@ impl CallOutcome {
     }
 }
 
+/// How a context is deleted. It is stored in the call's route, which released records already have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeletionMode {
+    /// The driver is asked to stop.
+    Graceful,
+    /// The deletion does not wait for the driver (E13).
+    Forced,
+}
+
+impl DeletionMode {
+    pub(crate) const fn route(self) -> &'static str {
+        match self {
+            Self::Graceful => "DELETE /contexts",
+            Self::Forced => CallRecord::FORCED_DELETE,
+        }
+    }
+}
+
 /// A call: open → accepted → settled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallRecord {
@@ -143,7 +163,7 @@ pub struct CallRecord {
     /// How far it is.
     pub progress: CallState,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::call")]
     pub rest: Rest,
 }
 
@@ -155,17 +175,17 @@ impl CallRecord {
     /// Whether it is a deletion that does not wait for the driver.
     #[must_use]
     pub fn is_forced(&self) -> bool {
-        self.route == Self::FORCED_DELETE
+        self.route == DeletionMode::Forced.route()
     }
 
     /// The only context that it may delete (C7). A holder before release 0.3.0 ignores this.
     #[must_use]
     pub fn pin(&self) -> Option<ContextId> {
-        self.rest.get(PIN)?.as_str().map(ContextId::new)
+        PIN.get(&self.rest)
     }
 
     pub(crate) fn set_pin(&mut self, context: &ContextId) {
-        self.rest.insert(PIN.to_owned(), context.as_str().into());
+        PIN.set(&mut self.rest, context);
     }
 }
 

@@ -6,6 +6,7 @@
 
 use crate::identity::JobId;
 use crate::records::Rest;
+use crate::records::extension::Extension;
 use crate::records::job::{JobError, JobRecord};
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub const PENDING_CALLBACKS_MAX: usize = 10_000;
 
 /// The field of a final job that holds the report.
-const REPORT: &str = "callback";
+pub(super) const REPORT: Extension<CallbackReport> = Extension::new("callback");
 
 /// How far delivery has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,11 +110,11 @@ impl JobRecord {
     /// How the delivery of its callback ended, once it has.
     #[must_use]
     pub fn callback(&self) -> Option<CallbackReport> {
-        CallbackReport::deserialize(self.rest.get(REPORT)?).ok()
+        REPORT.get(&self.rest)
     }
 
     pub(crate) fn set_callback(&mut self, report: &CallbackReport) {
-        let report = serde_json::to_value(report).unwrap_or_default();
-        self.rest.insert(REPORT.to_owned(), report);
+        REPORT.clear(&mut self.rest);
+        REPORT.set(&mut self.rest, report);
     }
 }

@@ -129,7 +129,7 @@ pub struct ContextRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::context")]
     pub rest: Rest,
 }
 
@@ -224,7 +224,7 @@ pub struct LifeRecord {
     #[serde(default, skip_serializing_if = "is_none")]
     pub room: u32,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::life")]
     pub rest: Rest,
 }
 

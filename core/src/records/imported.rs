@@ -6,13 +6,14 @@
 
 use crate::identity::JobId;
 use crate::records::Rest;
+use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use serde::{Deserialize, Serialize};
 
 /// The field of a job's record that marks it as imported.
-const FIELD: &str = "imported";
+pub(super) const FIELD: Extension<String> = Extension::new("imported");
 
 /// The pointer from an imported job's id to its record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,8 +50,8 @@ impl JobRecord {
     /// `None` for a job that was submitted to Doyen.
     #[must_use]
     pub fn imported(&self) -> Option<Completeness> {
-        self.rest.get(FIELD).map(|value| match value.as_str() {
-            Some("partial") => Completeness::Partial,
+        FIELD.text(&self.rest).map(|word| match word {
+            "partial" => Completeness::Partial,
             _ => Completeness::Whole,
         })
     }
@@ -61,7 +62,7 @@ impl JobRecord {
             Completeness::Whole => "whole",
             Completeness::Partial => "partial",
         };
-        self.rest.insert(FIELD.to_owned(), word.into());
+        FIELD.set(&mut self.rest, &word.to_owned());
     }
 }
 

@@ -216,7 +216,7 @@ pub struct JobRecord {
     /// The digest under which its key of idempotency lies, if it has one.
     pub key: Option<String>,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::job")]
     pub rest: Rest,
 }
 

@@ -8,6 +8,8 @@ pub mod callback;
 pub mod cluster;
 pub mod context;
 pub mod data;
+mod decoders;
+mod extension;
 pub mod given_up;
 pub mod imported;
 pub mod job;

@@ -6,16 +6,15 @@
 use crate::identity::Incarnation;
 use crate::records::Rest;
 use crate::records::context::{ContextRecord, LifeRecord};
+use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
 use crate::time::Stamp;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::time::Duration;
 
-const RESTARTS: &str = "restarts";
-const LEASE: &str = "lease";
-const ATTEMPT: &str = "attempt";
+pub(super) const RESTARTS: Extension<Restarts> = Extension::new("restarts");
+pub(super) const LEASE: Extension<Lease> = Extension::new("lease");
+pub(super) const ATTEMPT: Extension<u32> = Extension::new("attempt");
 
 /// After which ends a context is started again. A context that was deleted never is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +39,7 @@ pub struct RestartPolicy {
     pub backoff_ms: u64,
     /// The limit of that delay.
     pub max_backoff_ms: u64,
-    /// An attempt that was ready for this long starts the count of consecutive restarts anew.
+    /// An attempt that was ready for this long resets the count of consecutive restarts.
     pub reset_after_ms: u64,
     /// How long an engine may run after its driver sent its last stored renewal (E7).
     pub lease_ms: u64,
@@ -75,7 +74,8 @@ impl RestartPolicy {
         if !settings.contains(Self::SETTING) {
             return None;
         }
-        field(&serde_json::from_str(settings).ok()?, Self::SETTING)
+        let settings: Rest = serde_json::from_str(settings).ok()?;
+        Self::deserialize(settings.get(Self::SETTING)?).ok()
     }
 
     /// The duration of the lease, within its limits.
@@ -156,7 +156,7 @@ impl ContextRecord {
     /// Its restarts so far.
     #[must_use]
     pub fn restarts(&self) -> Restarts {
-        field(&self.rest, RESTARTS).unwrap_or_default()
+        RESTARTS.get(&self.rest).unwrap_or_default()
     }
 
     /// The number of its current or last attempt, from 1.
@@ -166,7 +166,7 @@ impl ContextRecord {
     }
 
     pub(crate) fn set_restarts(&mut self, restarts: &Restarts) {
-        set_field(&mut self.rest, RESTARTS, restarts);
+        RESTARTS.set(&mut self.rest, restarts);
     }
 }
 
@@ -174,11 +174,13 @@ impl LifeRecord {
     /// The lease of the driver that wrote this record, if it holds one.
     #[must_use]
     pub fn lease(&self) -> Option<Lease> {
-        field(&self.rest, LEASE).filter(|lease: &Lease| Some(lease.driver) == self.driver)
+        LEASE
+            .get(&self.rest)
+            .filter(|lease| Some(lease.driver) == self.driver)
     }
 
     pub(crate) fn set_lease(&mut self, lease: &Lease) {
-        set_field(&mut self.rest, LEASE, lease);
+        LEASE.set(&mut self.rest, lease);
     }
 }
 
@@ -187,27 +189,11 @@ impl JobRecord {
     /// context without a restart policy.
     #[must_use]
     pub fn attempt(&self) -> Option<u32> {
-        field(&self.rest, ATTEMPT)
+        ATTEMPT.get(&self.rest)
     }
 
     pub(crate) fn set_attempt(&mut self, attempt: u32) {
-        set_field(&mut self.rest, ATTEMPT, &attempt);
-    }
-}
-
-fn field<T: DeserializeOwned>(rest: &Rest, name: &str) -> Option<T> {
-    T::deserialize(rest.get(name)?).ok()
-}
-
-/// Members that a newer release added to an object stay (W7).
-fn set_field(rest: &mut Rest, name: &str, value: &impl Serialize) {
-    // Plain structures with text keys, for which serde_json cannot fail.
-    let value = serde_json::to_value(value).unwrap_or_default();
-    match (rest.get_mut(name), value) {
-        (Some(Value::Object(old)), Value::Object(new)) => old.extend(new),
-        (_, value) => {
-            rest.insert(name.to_owned(), value);
-        }
+        ATTEMPT.set(&mut self.rest, &attempt);
     }
 }
 

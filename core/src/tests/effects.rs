@@ -158,6 +158,20 @@ fn e2_a_launch_that_nobody_took_in_time_ends_its_context() {
 }
 
 #[test]
+fn e2_the_error_of_a_launch_that_timed_out_says_what_it_waited_for() {
+    let mut world = World::holder();
+    world.asks(1, creation("etl"));
+    world.tell(Input::EffectReport(EffectReport::LaunchWaiting {
+        context: context_id(1),
+        cause: "free cores".to_owned(),
+    }));
+    world.pass(ms(30_100));
+    let text = "Context failed to connect back within initialization time \
+                (forked-jvm-init-timeout): it was waiting for free cores";
+    assert_eq!(world.ended(1).unwrap().error, Some(error(text)));
+}
+
+#[test]
 fn e1_a_launch_that_failed_ends_its_context_at_once() {
     for (number, ended) in [(2, false), (1, true)] {
         let mut world = World::holder();

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use doyen_core::identity::CallId;
 use doyen_core::input::NewCall;
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome};
+use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::transaction::Query;
 use futures_util::{StreamExt, stream};
@@ -74,16 +74,9 @@ async fn stop_all(app: Arc<App>, live: Vec<ContextRecord>, user: String) -> Vec<
 
 async fn stop(app: &App, context: &ContextRecord, user: String) -> Result<bool, Failure> {
     let deadline = Instant::now() + app.settings.context_creation_timeout;
-    let call = NewCall {
-        id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user,
-        route: "DELETE /contexts".to_owned(),
-        key: None,
-        operation: CallOperation::DeleteContext {
-            name: context.name.clone(),
-        },
-        wait: app.settings.context_deletion_timeout,
-    };
+    let id = CallId::new(uuid::Uuid::now_v7().to_string());
+    let wait = app.settings.context_deletion_timeout;
+    let call = NewCall::delete_context(id, user, &context.name, DeletionMode::Graceful, wait);
     let pin = Some(context.id.clone());
     match app.gateway.call_pinned(call, pin).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {

@@ -16,7 +16,7 @@ use axum::response::Response;
 use doyen_core::identity::{CallId, ContextId};
 use doyen_core::input::NewCall;
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord};
+use doyen_core::records::call::{CallOperation, CallOutcome, DeletionMode};
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
 };
@@ -250,20 +250,13 @@ fn init_error(error: &JobError) -> Response {
 /// `DELETE /contexts/<name>`: stop it.
 pub(crate) async fn delete(app: &App, named: &Named<'_>, asked: &Asked) -> Outcome {
     let name = named.name();
-    let route = match asked.query.boolean("force")? {
-        Some(true) => CallRecord::FORCED_DELETE,
-        Some(false) | None => "DELETE /contexts",
+    let mode = match asked.query.boolean("force")? {
+        Some(true) => DeletionMode::Forced,
+        Some(false) | None => DeletionMode::Graceful,
     };
-    let call = NewCall {
-        id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user: asked.caller.owner().to_owned(),
-        route: route.to_owned(),
-        key: None,
-        operation: CallOperation::DeleteContext {
-            name: name.to_owned(),
-        },
-        wait: app.settings.context_deletion_timeout,
-    };
+    let id = CallId::new(uuid::Uuid::now_v7().to_string());
+    let wait = app.settings.context_deletion_timeout;
+    let call = NewCall::delete_context(id, asked.caller.owner(), name, mode, wait);
     Ok(match app.gateway.call_pinned(call, named.pin()).await {
         Answer::Call(CallOutcome::ContextStopped { .. }) => {
             reply::success(StatusCode::OK, Some("Context stopped"))

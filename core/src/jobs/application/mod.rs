@@ -30,7 +30,8 @@ use crate::store::transaction::Snapshot;
 use std::fmt;
 use std::str::FromStr;
 
-/// How a launcher's report on a driver that has not started begins, if it knows the reason.
+/// How release 0.2 marked the report on a waiting launch. Launchers now send
+/// [`LaunchWaiting`](crate::input::EffectReport::LaunchWaiting).
 pub const WAITING_FOR: &str = "waiting for ";
 
 /// Names one submission of a driver. Its text is a valid Java class name, YARN tag and Kubernetes

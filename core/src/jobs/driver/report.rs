@@ -44,7 +44,9 @@ impl Attempt {
                 self.over(&job, outcome);
             }
             // Reports to a server.
-            EffectReport::Launched { .. } | EffectReport::Verified { .. } => {}
+            EffectReport::Launched { .. }
+            | EffectReport::LaunchWaiting { .. }
+            | EffectReport::Verified { .. } => {}
         }
     }
 

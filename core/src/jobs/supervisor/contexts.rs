@@ -183,7 +183,8 @@ impl Supervisor {
             let mut message =
                 "Context failed to connect back within initialization time".to_owned();
             if let Some(waiting) = &self.local(id).waiting {
-                message = format!("{message} (forked-jvm-init-timeout): it was {waiting}");
+                message =
+                    format!("{message} (forked-jvm-init-timeout): it was waiting for {waiting}");
             }
             let error = JobError::new("java.lang.RuntimeException", message);
             self.end_attempt(node, id, records, ContextState::Error, Some(error));

@@ -18,7 +18,6 @@ mod view;
 use crate::cluster::Pending;
 use crate::identity::{CallId, ContextId};
 use crate::input::{EffectReport, Verdict};
-use crate::jobs::application::WAITING_FOR;
 use crate::jobs::contacts::Contacts;
 use crate::jobs::purpose::{NodeHandle, Purpose, SupervisorOp};
 use crate::once::Once;
@@ -139,15 +138,8 @@ impl Supervisor {
     }
 
     pub(crate) fn reported(&mut self, node: &NodeHandle<'_>, report: &EffectReport) {
-        if let EffectReport::Verified {
-            context,
-            driver: None,
-            last_output,
-            ..
-        } = report
-            && last_output.starts_with(WAITING_FOR)
-        {
-            self.local(context).waiting = Some(last_output.clone());
+        if let EffectReport::LaunchWaiting { context, cause } = report {
+            self.local(context).waiting = Some(cause.clone());
         }
         match report {
             EffectReport::Launched {
@@ -186,6 +178,7 @@ impl Supervisor {
                 error: None,
                 ..
             }
+            | EffectReport::LaunchWaiting { context, .. }
             | EffectReport::Verified { context, .. } => {
                 let next = node.now().after(self.verify_interval(context));
                 self.local(context).verify_at = Some(next);

@@ -63,7 +63,7 @@ impl Supervisor {
             if local.since_of.is_none() {
                 local.since = node.now();
             }
-            context.set_server(server);
+            context.set_server(&server);
         }
         context.intent = Some(Intent {
             number,

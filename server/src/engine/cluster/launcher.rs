@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
 use doyen_core::jobs::application::executors::Earlier;
-use doyen_core::jobs::application::{DeathCheck, WAITING_FOR, is_cluster_mode};
+use doyen_core::jobs::application::{DeathCheck, is_cluster_mode};
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
 use doyen_core::records::key::Layout;
@@ -289,14 +289,10 @@ impl Launcher for ClusterLauncher {
             context,
             owner: None,
         } = &effect
-            && let Some(what) = self.mode.launch_waits_for(context)
+            && let Some(cause) = self.mode.launch_waits_for(context)
         {
-            let report = EffectReport::Verified {
-                context: context.clone(),
-                driver: None,
-                verdict: Verdict::Alive,
-                last_output: format!("{WAITING_FOR}{what}"),
-            };
+            let context = context.clone();
+            let report = EffectReport::LaunchWaiting { context, cause };
             tokio::spawn(async move { reports.send(report).await });
         } else if matches!(effect, Effect::Verify { .. } | Effect::Kill { .. }) {
             self.check(effect, reports).await;
