@@ -1,8 +1,8 @@
 //! One key of the configuration: what it is called, what it takes, what becomes of it.
 
+use super::hocon::value::{Located, Tree};
 use super::keys::current_name;
 use super::units::{duration, show_duration, show_size, size};
-use super::value::{Located, Tree};
 use doyen_core::config::switch;
 use doyen_core::identity::Address;
 use serde::Serialize;

@@ -4,21 +4,20 @@
 //! [`keys`] says which keys exist and reads them. [`settings`] is what the program uses, and
 //! [`report`] is what operators see.
 
+mod aliases;
 mod args;
 mod checks;
 mod configuration;
 mod context_defaults;
 mod defaults;
 pub(crate) mod effective;
-mod fault;
 pub(crate) mod features;
-mod hdfs;
+#[cfg(any(test, feature = "fuzzing"))]
+mod fuzzing;
 mod hocon;
-mod jdbc;
 mod key;
 #[cfg(test)]
 mod mutation_tests;
-mod postgres;
 pub(crate) mod predecessor;
 mod protection;
 pub(crate) mod spark_settings;
@@ -26,9 +25,7 @@ mod spray;
 mod stores;
 mod times;
 mod units;
-mod value;
 mod values;
-mod zookeeper;
 
 pub mod keys;
 pub mod report;
@@ -37,17 +34,17 @@ pub mod settings;
 pub use args::ConfigArgs;
 pub(crate) use checks::is_loopback;
 pub(crate) use configuration::{Configuration, Scope};
-pub use fault::{BodyError, Fault, Origin, Sources};
+#[cfg(feature = "fuzzing")]
+pub(crate) use fuzzing::access_settings;
+pub use hocon::fault::{BodyError, Fault, Origin, Sources};
+pub use hocon::value::{Located, Tree};
 pub use hocon::{BODY_MAX, DEPTH_MAX, Document, parse_file, parse_untrusted};
 pub(crate) use hocon::{Input, Snapshot, body_to_json};
 pub use key::{Effect, KeyDoc, Kind, Typed};
 pub use keys::key_table;
-#[cfg(feature = "fuzzing")]
-pub(crate) use protection::fuzzing::access_settings;
 pub use report::{ConfigErrors, Problem, Report};
 pub use settings::{BinaryKind, Settings, StoreKind};
 pub use units::duration;
-pub use value::{Located, Tree};
 pub use values::Source;
 
 /// The path of these items in release 0.1.

@@ -4,14 +4,15 @@
 //! stores count. Doyen's keys for logins, such as `doyen.zookeeper.login-file`, apply too.
 
 use super::checks::Context;
+use super::defaults;
 use super::features::object_stores;
 use super::hocon::parse_file;
-use super::jdbc::Database;
 use super::report::{ConfigErrors, Report};
 use super::settings::problem;
+use super::stores::jdbc::Database;
 use super::stores::{BinaryClass, METADATA, SQL_CLASS, ZOOKEEPER_CLASS, binary_class};
+use super::stores::{hdfs, postgres, zookeeper};
 use super::values::Values;
-use super::{defaults, hdfs, postgres, zookeeper};
 use crate::storage::binaries::hdfs::{HdfsConfigError, HdfsOptions};
 use crate::storage::binaries::s3::{Location, S3Options};
 use crate::storage::metadata::postgres::PostgresOptions;

@@ -1,6 +1,6 @@
 //! What people are told about a configuration: understood, unknown, without effect, wrong.
 
-use super::fault::cut;
+use super::hocon::fault::cut;
 use super::values::Source;
 use serde::Serialize;
 use std::fmt;

@@ -3,9 +3,9 @@
 use super::checks::{self, Context};
 use super::configuration::{self, Configuration, Scope};
 use super::context_defaults::{self, PYTHON, object};
-use super::fault::{Fault, Sources};
 use super::features::{Features, downing};
 use super::hocon::Input;
+use super::hocon::fault::{Fault, Sources};
 use super::report::{ConfigErrors, Problem, Report};
 use super::stores;
 use super::times;

@@ -1,8 +1,8 @@
 //! spark-jobserver up to 0.10 has its HTTP settings under `spray.can.server`.
 
 use super::hocon::Document;
+use super::hocon::value::{Located, Tree};
 use super::report::Report;
-use super::value::{Located, Tree};
 use std::collections::BTreeMap;
 
 /// The keys that mean the same under `akka.http.server`. `protection` handles `ssl-encryption`.

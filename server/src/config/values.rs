@@ -1,11 +1,11 @@
 //! What a configuration says for each key of the table, with sources and everything wrong at once.
 
 use super::hocon::Document;
+use super::hocon::value::{Located, Tree};
 use super::key::{Effect, KeyDoc, Kind, Typed};
 use super::keys::{all, current_name, lookup, nearest, older_name, row};
 use super::report::{Aside, Problem, Report, Understood, Unknown};
 use super::spark_settings::masked;
-use super::value::{Located, Tree};
 use doyen_core::identity::Address;
 use serde::Serialize;
 use serde_json::Value;

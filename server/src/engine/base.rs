@@ -1,9 +1,9 @@
 //! What an engine and its jobs work with.
 
-use super::cluster::executors::Succession;
 use super::copies::Copies;
 use super::driver_setup::DriverSetup;
 use super::keeper_client::Keeper;
+use super::managers::executors::Succession;
 use super::paths::DriverFolder;
 use super::settings::Settings;
 use doyen_core::records::context::ContextRecord;

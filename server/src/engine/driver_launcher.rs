@@ -7,7 +7,6 @@
 //! ```
 
 use super::base::EngineBase;
-use super::cluster::executors::Succession;
 use super::copies::Copies;
 pub use super::driver_setup::{
     BinaryFetcher, DriverSetup, EngineDefaults, NotFetched, ResultStore,
@@ -16,6 +15,7 @@ use super::job::{self, JobControl, JobEnd, JobFiles, raised, unless_over};
 use super::job_defaults;
 use super::keeper_client::Keeper;
 pub use super::keeper_client::KeeperCommand;
+use super::managers::executors::Succession;
 use super::paths::DriverFolder;
 use super::process_engine;
 use super::result::keep_result;

@@ -1,11 +1,11 @@
 //! Reads configuration files and finds the files that `include` names.
 
 use super::Input;
+use super::fault::{Fault, Origin, Sources};
 use super::limits::{FILE_MAX, INCLUDE_DEPTH_MAX, INCLUDES_MAX};
 use super::parser::Loader;
 use super::snapshot::Snapshot;
 use super::tree::{Definition, Fields, Key, Node, assign};
-use crate::config::fault::{Fault, Origin, Sources};
 use crate::support::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
 use crate::support::named_file;
 use hocon::HoconValue;

@@ -2,7 +2,7 @@
 
 use super::lexer::{Kind, Lexer};
 use super::limits::DEPTH_MAX;
-use crate::config::value::{Located, Tree};
+use super::value::{Located, Tree};
 use hocon::ScalarType;
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
 //! Splits a text into tokens, one at a time.
 
-use crate::config::fault::{Fault, Origin};
+use super::fault::{Fault, Origin};
 use crate::support::encoding::{NOT_UTF_8, UNDECODABLE};
 use hocon::ScalarType;
 use std::borrow::Cow;

@@ -8,6 +8,7 @@
 //! `}`, and its resolver has no bound on work, overflows the stack on some cycles and forgets where a
 //! value was written.
 
+pub(super) mod fault;
 mod include;
 mod json;
 mod lexer;
@@ -18,13 +19,13 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod tree;
+pub(super) mod value;
 
 pub use limits::{BODY_MAX, DEPTH_MAX};
 pub(crate) use snapshot::Snapshot;
 pub(super) use tree::{Assigned, Assignment};
 
-use super::fault::{BodyError, Fault, Origin, Sources};
-use super::value::Located;
+use fault::{BodyError, Fault, Origin, Sources};
 use include::{Files, WORKING_DIRECTORY};
 use parser::Loader;
 use resolve::{Fallbacks, resolve};
@@ -33,6 +34,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tree::Fields;
+use value::Located;
 
 /// Reads the body of a request, HOCON or JSON. An empty text is an empty object.
 ///

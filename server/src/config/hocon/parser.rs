@@ -1,10 +1,10 @@
 //! The grammar: reads tokens into definitions, within the limits.
 
+use super::fault::{Fault, Origin};
 use super::include::{Files, Form, Include};
 use super::lexer::{BARE_CR, Kind, Lexer, Token};
 use super::limits::{DEPTH_MAX, OBJECTS_MAX, VALUES_MAX};
 use super::tree::{Assignment, Definition, Fields, Key, Node, Substitution, assign, merge};
-use crate::config::fault::{Fault, Origin};
 use hocon::{ScalarType, ScalarValue};
 use std::collections::BTreeSet;
 

@@ -7,10 +7,10 @@
 //! Every function takes a `focus`: a path below the value. Only that path is resolved, and the other
 //! fields are left out. This is how one field of an object can refer to another.
 
+use super::fault::{Fault, Origin};
 use super::limits::{CALLS_MAX, EXPANSION_MAX, OBJECTS_MAX, STEPS_MAX};
 use super::tree::{Definition, Fields, Node, Substitution};
-use crate::config::fault::{Fault, Origin};
-use crate::config::value::{Located, Tree};
+use super::value::{Located, Tree};
 use hocon::{ScalarType, ScalarValue};
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! A parsed text before substitutions: every key with everything that was assigned to it.
 
-use crate::config::fault::Origin;
+use super::fault::Origin;
 use hocon::ScalarValue;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -4,8 +4,8 @@
 //! are recognized in the spelling of every release of spark-jobserver, and also in a wrong block.
 
 use crate::config::hocon::Document;
+use crate::config::hocon::value::{Located, Tree};
 use crate::config::report::{Problem, Report};
-use crate::config::value::{Located, Tree};
 use doyen_core::config::switch;
 
 /// Keys that are not checked here: those that are read, and Spark's settings.

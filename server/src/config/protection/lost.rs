@@ -3,9 +3,9 @@
 //! All of this is valid HOCON and may be meant, such as a `${?TOKEN_FILE}` that only some hosts set.
 
 use super::{GUARDS, Guard, foreign, is_off};
+use crate::config::hocon::value::{Located, Tree};
 use crate::config::hocon::{Assigned, Assignment, Document};
 use crate::config::report::Report;
-use crate::config::value::{Located, Tree};
 
 /// Blocks that exist only to protect.
 const BLOCKS: [&str; 6] = [

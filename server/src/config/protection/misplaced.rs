@@ -4,10 +4,10 @@
 
 use super::{GUARDS, Guard, is_off};
 use crate::config::hocon::Document;
+use crate::config::hocon::value::{Located, Tree};
 use crate::config::key::{Effect, Kind};
 use crate::config::keys::row;
 use crate::config::report::{Problem, Report};
-use crate::config::value::{Located, Tree};
 
 /// No misspelling of a key is longer, in bytes.
 const NAME_MAX: usize = 64;

@@ -7,16 +7,14 @@
 //! | written, and then dropped by HOCON or left empty | [`lost`] | warning |
 
 mod foreign;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(super) mod fuzzing;
 mod lost;
 mod misplaced;
 #[cfg(test)]
 mod tests;
 
+use super::hocon::value::Located;
 use super::hocon::{Assignment, Document};
 use super::report::Report;
-use super::value::Located;
 use doyen_core::config::switch;
 
 /// A key without which a server, or its connection to a store, is less protected.

@@ -1,7 +1,7 @@
 //! Slips in protective keys, as tables.
 
-use super::fuzzing::{REQUESTS, access_settings, assert_met_or_reported};
 use super::*;
+use crate::config::fuzzing::{REQUESTS, access_settings, assert_met_or_reported};
 use crate::config::{Configuration, Input, Scope, Snapshot, keys};
 use std::collections::BTreeMap;
 

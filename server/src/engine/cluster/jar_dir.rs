@@ -3,9 +3,9 @@
 //! Its master takes no upload, and its workers run whatever a URL gives them. From a directory
 //! that they mount, the jars do not cross the staging port (rule M5).
 
-use super::manager::Tag;
 use super::package::sha256_of;
 use super::tag_jar;
+use crate::engine::managers::manager::Tag;
 use crate::support::errors::named;
 use std::fs::{self, Permissions};
 use std::io;

@@ -2,17 +2,20 @@
 //! says so (rules M1, M5).
 
 use super::clusters::Cluster;
-use super::executors::end_executors;
 use super::jar_dir::SharedJars;
 use super::launcher::ClusterMode;
-use super::manager::{Application, Manager, State, Submission, SubmitError, Tag, Target};
 use super::package::{Content, LaunchSecret, PROGRAMS, Package, SECRET, checksums};
 use super::reach::Needs;
-use super::staging::{HOST_JAR, Offer, Staged, Staging, program_checksums};
+use super::staging::{Offer, Staged, Staging, program_checksums};
 use crate::config::BinaryKind;
 use crate::config::features::cluster_mode::DriverConfig;
 use crate::engine::environment::{ATTEMPT, mark};
 use crate::engine::held;
+use crate::engine::managers::executors::end_executors;
+use crate::engine::managers::manager::HOST_JAR;
+use crate::engine::managers::manager::{
+    Application, Manager, State, Submission, SubmitError, Tag, Target,
+};
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;
 use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};

@@ -2,14 +2,14 @@
 //! (rules M1 and M3). All other effects pass on to the launcher of this host.
 
 use super::clusters::{Cluster, Clusters};
-use super::executors::end_executors;
 use super::launch::{Launch, describe};
-use super::manager::Target;
-use super::managers;
 use super::staging::Staging;
 use crate::config::Settings as ServerSettings;
 use crate::config::features::cluster_mode::ClusterModeSettings;
 use crate::engine::launcher::Surroundings;
+use crate::engine::managers;
+use crate::engine::managers::executors::end_executors;
+use crate::engine::managers::manager::Target;
 use crate::engine::settings::Settings;
 use crate::engine::spark::{Installation, JvmFolders, placed};
 use crate::engine::{environment, held};

@@ -11,12 +11,9 @@
 //! proves a death and what is killed is decided in [`doyen_core::jobs::application`].
 
 mod clusters;
-pub(crate) mod executors;
 mod jar_dir;
 mod launch;
 mod launcher;
-mod manager;
-mod managers;
 mod package;
 mod reach;
 mod reaper;
@@ -25,13 +22,3 @@ mod staging;
 mod tag_jar;
 
 pub(crate) use launcher::{ClusterLauncher, ClusterMode, ClusterSetup};
-pub(crate) use manager::Target;
-
-/// The innermost cause: the errors of HTTP clients say little by themselves.
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut root = error;
-    while let Some(cause) = root.source() {
-        root = cause;
-    }
-    root.to_string()
-}

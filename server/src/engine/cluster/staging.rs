@@ -12,10 +12,11 @@
 //! The port has no TLS: a worker checks program and libraries against checksums that come another way.
 
 use super::jar_dir::SharedJars;
-use super::manager::Tag;
 use super::package::sha256_of;
 use super::tag_jar;
 use crate::engine::held;
+use crate::engine::managers::manager::HOST_JAR;
+use crate::engine::managers::manager::Tag;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
@@ -31,7 +32,6 @@ use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio_util::io::ReaderStream;
 
-pub(super) const HOST_JAR: &str = "doyen-host.jar";
 pub(super) const PACKAGE: &str = "package";
 pub(super) const FAILURE: &str = "failure";
 const PROGRAM: &str = "doyen";

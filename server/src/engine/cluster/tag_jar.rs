@@ -2,7 +2,7 @@
 //!
 //! The formats are chapter 4 of the JVM specification, and ZIP without compression.
 
-use super::manager::{BOOTSTRAP_CLASS, Tag};
+use crate::engine::managers::manager::{BOOTSTRAP_CLASS, Tag};
 
 /// Its name on the staging port.
 pub(super) const NAME: &str = "doyen-launch.jar";

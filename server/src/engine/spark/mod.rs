@@ -20,7 +20,6 @@ mod succession;
 
 pub(crate) use installation::Installation;
 pub(crate) use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
-pub(crate) use submit::kerberos_option;
 
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};

@@ -10,6 +10,7 @@ use super::{JAR, failed};
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
+use crate::engine::java_options::{java_property, kerberos_option};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
 use crate::engine::result::RESULT_BYTES_MAX;
 use crate::storage::binaries::checked::hex;
@@ -208,20 +209,6 @@ impl Submission<'_> {
             .of(fetched, &entry, base.context.id.as_str(), &JAR);
         Ok(text_of(&copy.await?.keep()))
     }
-}
-
-/// The option that passes `KRB5_CONFIG` on: Java ignores that variable. It may list several files,
-/// of which Java can take one.
-pub(crate) fn kerberos_option(environment: &BTreeMap<String, String>) -> Option<String> {
-    let file =
-        std::env::split_paths(environment.get("KRB5_CONFIG")?).find(|file| file.is_file())?;
-    Some(java_property("java.security.krb5.conf", &file))
-}
-
-/// The option that sets a system property to a path, quoted for Spark's launcher.
-fn java_property(name: &str, path: &Path) -> String {
-    let quoted = text_of(path).replace('\\', "\\\\").replace('"', "\\\"");
-    format!("\"-D{name}={quoted}\"")
 }
 
 fn text_of(path: &Path) -> String {

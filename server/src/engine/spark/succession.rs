@@ -3,8 +3,8 @@
 use super::installation::Installation;
 use super::placed;
 use crate::engine::base::EngineBase;
-use crate::engine::cluster::Target;
-use crate::engine::cluster::executors::{end_executors, unconfirmed};
+use crate::engine::managers::executors::{end_executors, unconfirmed};
+use crate::engine::managers::manager::Target;
 use doyen_core::jobs::application::executors::Earlier;
 
 const PROVIDER: &str = "spark.master-provider";

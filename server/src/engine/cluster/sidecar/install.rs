@@ -2,9 +2,9 @@
 
 use super::SidecarArgs;
 use crate::engine::cluster::package::{Checksums, LaunchSecret, Package, sha256_of, write_private};
-use crate::engine::cluster::root_cause;
 use crate::engine::cluster::staging::{FAILURE, PACKAGE};
 use crate::engine::launcher::DriverCommand;
+use crate::engine::managers::root_cause;
 use crate::engine::paths::{DriverFolder, make_private, plain_name, tail_of};
 use crate::engine::spark::placed::{PLACED, Placed};
 use crate::engine::{environment, variables};

@@ -1,10 +1,15 @@
 //! Which stores a configuration names, and whether its servers can share them.
 
+pub(super) mod hdfs;
+pub(super) mod jdbc;
+pub(super) mod postgres;
+pub(super) mod zookeeper;
+
 use super::checks::{Context, MASTERS, is_loopback};
 use super::features::object_stores::{self, BINARY_STORE, JDBC_URL, S3_URL};
-use super::jdbc::Database;
 use super::settings::{BinaryKind, Cluster, StoreKind};
-use super::{hdfs, postgres, zookeeper};
+use jdbc::Database;
+
 use crate::storage::binaries::s3::Location;
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! Requests to the REST APIs of ResourceManagers and NodeManagers.
 
-use crate::engine::cluster::root_cause;
+use crate::engine::managers::root_cause;
 use reqwest::header::{ACCEPT, DATE};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::Value;

@@ -2,11 +2,10 @@
 //! it, so that the two cannot differ.
 
 mod akka;
-mod aliases;
 mod doyen;
 mod spark;
 
-pub(super) use aliases::{current_name, lookup, older_name};
+pub(super) use super::aliases::{current_name, lookup, older_name};
 
 use super::key::Effect::Used;
 use super::key::{Effect, KeyDoc, Kind};

@@ -1,6 +1,6 @@
 //! What a pod's status says about the driver or executor in it.
 
-use crate::engine::cluster::manager::{BOOTSTRAP_CLASS, State};
+use crate::engine::managers::manager::{BOOTSTRAP_CLASS, State};
 use doyen_core::jobs::application::executors::ExecutorState;
 use serde_json::Value;
 

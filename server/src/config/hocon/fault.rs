@@ -65,7 +65,7 @@ impl Fault {
 
 /// The beginning and the end of a message that has a long text of somebody in its middle: what is
 /// wrong and what to do stay, and logs and answers stay readable.
-pub(super) fn cut(message: String) -> String {
+pub(in crate::config) fn cut(message: String) -> String {
     const HEAD: usize = 700;
     const TAIL: usize = 290;
     if message.len() <= HEAD + TAIL {

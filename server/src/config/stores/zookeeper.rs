@@ -1,7 +1,7 @@
 //! How ZooKeeper is reached, as the predecessor's keys and ours say it.
 
-use super::checks::{Context, shared_file as file};
-use super::units::show_duration;
+use crate::config::checks::{Context, shared_file as file};
+use crate::config::units::show_duration;
 use crate::storage::metadata::zookeeper::{
     Login, RECONNECT_MAX, Scheme, Tls, ZooKeeperError, ZooKeeperOptions,
 };
@@ -18,7 +18,7 @@ const CERTIFICATE: &str = "doyen.zookeeper.tls.certificate-file";
 const KEY: &str = "doyen.zookeeper.tls.key-file";
 
 /// Everything that the store is opened with; what cannot be meant is refused.
-pub(super) fn options(context: &mut Context<'_>) -> ZooKeeperOptions {
+pub(in crate::config) fn options(context: &mut Context<'_>) -> ZooKeeperOptions {
     let values = context.values;
     let mut options = ZooKeeperOptions::new(&values.text(SERVERS), &values.text(DIR));
     if values.source(SERVERS).place().is_none() {

@@ -1,7 +1,7 @@
 //! The executors of earlier attempts (rule E14). On YARN an application includes its executors.
 
 use super::{Yarn, report};
-use crate::engine::cluster::manager::{Application, Manager, State};
+use crate::engine::managers::manager::{Application, Manager, State};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 
 impl Yarn {

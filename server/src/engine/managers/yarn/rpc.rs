@@ -1,8 +1,8 @@
 //! Kills an application over Hadoop's RPC, as `yarn application -kill` does. `spark-submit` runs
 //! Hadoop's client, so that it has the credentials of a submission.
 
-use crate::engine::cluster::manager::{SubmitError, Target};
-use crate::engine::cluster::managers::spark_submit;
+use crate::engine::managers::manager::{SubmitError, Target};
+use crate::engine::managers::spark_submit;
 use std::time::Duration;
 
 const CLIENT_CLASS: &str = "org.apache.hadoop.yarn.client.cli.ApplicationCLI";

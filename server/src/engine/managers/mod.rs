@@ -1,15 +1,17 @@
 //! The cluster managers, chosen by `spark.master`.
 
+pub(crate) mod executors;
 mod kubernetes;
+pub(super) mod manager;
 mod spark_submit;
 mod standalone;
 mod yarn;
 
-use super::manager::{Manager, Target};
+use manager::{Manager, Target};
 use std::sync::Arc;
 
 /// Whether executors of this master are processes of their own, which a manager can kill.
-pub(super) fn has_manager(master: &str) -> bool {
+fn has_manager(master: &str) -> bool {
     master == "yarn" || master.starts_with("spark://") || master.starts_with("k8s://")
 }
 
@@ -28,4 +30,13 @@ pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
              spark.submit.deployMode=client"
         )),
     }
+}
+
+/// The innermost cause: the errors of HTTP clients say little by themselves.
+pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut root = error;
+    while let Some(cause) = root.source() {
+        root = cause;
+    }
+    root.to_string()
 }

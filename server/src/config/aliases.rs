@@ -1,8 +1,8 @@
 //! Older names of keys. They keep working; messages and the book use the current names.
 
-use super::super::hocon::Document;
-use super::super::report::{Problem, Report};
-use super::super::value::Located;
+use super::hocon::Document;
+use super::hocon::value::Located;
+use super::report::{Problem, Report};
 
 /// The older name and the current one.
 pub(super) const ALIASES: &[(&str, &str)] = &[

@@ -1,16 +1,17 @@
 //! How PostgreSQL is reached, as Doyen's keys or spark-jobserver's JDBC settings say it.
 
-use super::checks::{self, Context};
-use super::features::object_stores::{JDBC_PASSWORD, JDBC_URL, JDBC_USER};
 use super::jdbc::{self, Database, PostgresUrl};
-use super::values::Values;
+use crate::config::checks;
+use crate::config::checks::Context;
+use crate::config::features::object_stores::{JDBC_PASSWORD, JDBC_URL, JDBC_USER};
+use crate::config::values::Values;
 use crate::storage::metadata::postgres::{PostgresOptions, tls};
 use tokio_postgres::Config;
 
-pub(super) const URL: &str = "doyen.postgres.url";
+pub(in crate::config) const URL: &str = "doyen.postgres.url";
 
 /// The database of spark-jobserver's SQL classes.
-pub(super) fn jdbc_database(values: &Values) -> Database {
+pub(in crate::config) fn jdbc_database(values: &Values) -> Database {
     let (user, password) = (
         values.maybe_text(JDBC_USER),
         values.maybe_text(JDBC_PASSWORD),
@@ -23,7 +24,7 @@ pub(super) fn jdbc_database(values: &Values) -> Database {
 }
 
 /// By `doyen.postgres.url`, or else by a JDBC URL of PostgreSQL.
-pub(super) fn options(context: &mut Context<'_>) -> PostgresOptions {
+pub(in crate::config) fn options(context: &mut Context<'_>) -> PostgresOptions {
     match (
         context.values.maybe_text(URL),
         jdbc_database(context.values),
@@ -33,7 +34,10 @@ pub(super) fn options(context: &mut Context<'_>) -> PostgresOptions {
     }
 }
 
-pub(super) fn from_jdbc(context: &mut Context<'_>, converted: PostgresUrl) -> PostgresOptions {
+pub(in crate::config) fn from_jdbc(
+    context: &mut Context<'_>,
+    converted: PostgresUrl,
+) -> PostgresOptions {
     let mut options = from_url(context, JDBC_URL, &converted.url);
     if let Some(password) = converted.password {
         options.config.password(password);
@@ -46,7 +50,7 @@ pub(super) fn from_jdbc(context: &mut Context<'_>, converted: PostgresUrl) -> Po
 }
 
 /// Keeps a password in the JDBC URL out of what `doyen config check` shows.
-pub(super) fn hide_passwords(context: &mut Context<'_>) {
+pub(in crate::config) fn hide_passwords(context: &mut Context<'_>) {
     for row in &mut context.report.understood {
         if row.key == JDBC_URL {
             row.value = jdbc::without_secrets(&row.value);

@@ -5,10 +5,8 @@
 
 mod executors;
 
-use crate::engine::cluster::manager::{
-    Application, Manager, State, Submission, SubmitError, Target,
-};
-use crate::engine::cluster::root_cause;
+use super::manager::{Application, Manager, State, Submission, SubmitError, Target};
+use super::root_cause;
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use executors::App;

@@ -1,7 +1,7 @@
 //! Submits a driver with this server's `spark-submit`, as YARN and Kubernetes require.
 
-use crate::engine::cluster::manager::{BOOTSTRAP_CLASS, Submission, SubmitError, Target};
-use crate::engine::spark::kerberos_option;
+use super::manager::{BOOTSTRAP_CLASS, Submission, SubmitError, Target};
+use crate::engine::java_options::kerberos_option;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;

@@ -13,6 +13,9 @@ use std::time::Duration;
 /// The class that Spark starts. It fetches `doyen` from the staging URL, its only argument.
 pub(crate) const BOOTSTRAP_CLASS: &str = "doyen.host.Bootstrap";
 
+/// The name of the jar with that class.
+pub(crate) const HOST_JAR: &str = "doyen-host.jar";
+
 const DEPLOY_MODE: &str = "spark.submit.deployMode";
 
 /// One cluster. Every method bounds its own time; errors are sentences for operators.

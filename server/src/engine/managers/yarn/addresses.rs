@@ -1,6 +1,6 @@
 //! Finds the web addresses of the ResourceManagers in Hadoop's configuration.
 
-use crate::engine::cluster::manager::Target;
+use crate::engine::managers::manager::Target;
 use crate::storage::binaries::hdfs::yarn_properties;
 use std::collections::BTreeMap;
 use std::path::Path;

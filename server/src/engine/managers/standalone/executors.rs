@@ -5,8 +5,8 @@
 //! lists an executor until it has reaped the process.
 
 use super::{Master, Standalone, Worker, ask, body};
-use crate::engine::cluster::manager::Tag;
-use crate::engine::cluster::root_cause;
+use crate::engine::managers::manager::Tag;
+use crate::engine::managers::root_cause;
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use futures_util::future::join_all;
 use serde::Deserialize;

@@ -5,7 +5,7 @@
 //! new driver.
 
 use super::manager::{Manager, Tag, Target};
-use super::managers;
+use crate::engine::managers;
 use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
 use doyen_core::time::Time;
 use futures_util::{StreamExt, stream};

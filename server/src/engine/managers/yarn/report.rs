@@ -1,6 +1,6 @@
 //! What the ResourceManager's report of an application says about its driver.
 
-use crate::engine::cluster::manager::{State, Tag};
+use crate::engine::managers::manager::{State, Tag};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! A client of one namespace of the API server, with the credentials of Spark's own settings.
 
-use crate::engine::cluster::manager::Target;
-use crate::engine::cluster::root_cause;
+use crate::engine::managers::manager::Target;
+use crate::engine::managers::root_cause;
 use reqwest::{Certificate, Client, Identity, Method, StatusCode, redirect};
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -4,10 +4,8 @@ mod client;
 mod pod;
 mod secrets;
 
+use super::manager::{Application, Manager, State, Submission, SubmitError, Tag, Target};
 use super::spark_submit;
-use crate::engine::cluster::manager::{
-    Application, Manager, State, Submission, SubmitError, Tag, Target,
-};
 use async_trait::async_trait;
 use client::{ApiClient, ApiError, SUBMISSION};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};

@@ -1,14 +1,14 @@
 //! How HDFS is reached, as the predecessor's keys and ours say it.
 
-use super::checks::{Context, readable_file};
+use crate::config::checks::{Context, readable_file};
 use crate::storage::binaries::hdfs::HdfsOptions;
 
-pub(super) const DIR: &str = "spark.jobserver.binarydao.dir";
+pub(in crate::config) const DIR: &str = "spark.jobserver.binarydao.dir";
 const PRINCIPAL: &str = "doyen.hdfs.kerberos-principal";
 const KEYTAB: &str = "doyen.hdfs.kerberos-keytab";
 
 /// Everything that the store is opened with; what cannot be meant is refused.
-pub(super) fn options(context: &mut Context<'_>) -> HdfsOptions {
+pub(in crate::config) fn options(context: &mut Context<'_>) -> HdfsOptions {
     let dir = context.values.maybe_text(DIR);
     let mut options = HdfsOptions::new(dir.as_deref().unwrap_or_default());
     options.kerberos_principal = context.values.maybe_text(PRINCIPAL);

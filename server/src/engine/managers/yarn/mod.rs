@@ -8,11 +8,9 @@ mod rpc;
 #[cfg(test)]
 mod tests;
 
+use super::manager::{Application, Manager, State, Submission, SubmitError, Target};
+use super::root_cause;
 use super::spark_submit;
-use crate::engine::cluster::manager::{
-    Application, Manager, State, Submission, SubmitError, Target,
-};
-use crate::engine::cluster::root_cause;
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use futures_util::future::join_all;

@@ -77,7 +77,7 @@ fn postgres(rest: &str, user: Option<&str>, password: Option<&str>) -> PostgresU
 }
 
 /// The URL without its parameters and user, either of which may hold a password.
-pub(super) fn without_secrets(url: &str) -> String {
+pub(in crate::config) fn without_secrets(url: &str) -> String {
     let start = url.split(['?', ';']).next().unwrap_or_default();
     match start.rsplit_once('@') {
         Some((_, place)) => format!("…@{place}"),
