@@ -14,3 +14,11 @@ pub(crate) mod cli {
     pub use crate::config::ConfigArgs;
     pub use crate::support::text;
 }
+
+/// Former items of `config`.
+#[cfg(feature = "server")]
+pub(crate) mod config {
+    pub mod hocon_guard {
+        pub use crate::config::{Document, parse_file, parse_untrusted};
+    }
+}

@@ -1,7 +1,7 @@
 //! What single values cannot show: how they fit together, and what is refused.
 
 use super::report::{Problem, Report};
-use super::settings::{Cluster, Http};
+use super::types::{Cluster, Http};
 use super::units::show_duration;
 use super::values::Values;
 use doyen_core::identity::Address;

@@ -1,17 +1,23 @@
 //! Reads a configuration once, into the one value from which a process takes all its settings.
 
-use super::checks::Context;
+use super::checks::{self, Context};
+use super::context_defaults::{self, object};
 use super::features::{Features, cluster_mode, downing, engine_user};
 use super::hocon::{Input, Parsed, parse};
 use super::key::Kind;
-use super::report::{ConfigErrors, Report};
-use super::settings::{self, BinaryKind, Settings, problem};
-use super::stores::hdfs;
-use super::values::{Source, Values};
-use super::{defaults, keys, protection, spray, stores};
+use super::report::{Report, Source, problem};
+use super::stores::{self, hdfs};
+use super::types::{BinaryKind, Http, Jobs, Settings};
+use super::values::Values;
+use super::{defaults, keys, protection, spray, times};
 use crate::support::named_file;
+use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// What stands for `infinite`: long enough for any request, short enough for sums of times.
+const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Paths that need not exist before the first start.
 const CREATED: [&str; 3] = [
@@ -54,7 +60,13 @@ impl Configuration {
             mut document,
             snapshot,
             assignments,
-        } = match parse(input, overrides, &environment, Some(protection::concerns)) {
+        } = match parse(
+            input,
+            overrides,
+            &defaults::text(),
+            &environment,
+            Some(protection::concerns),
+        ) {
             Ok(parsed) => parsed,
             Err((sources, fault)) => {
                 let problem = problem(&sources, file.as_deref(), &fault);
@@ -76,7 +88,7 @@ impl Configuration {
             report: &mut report,
             is_site_host: scope != Scope::Nothing,
         };
-        let built = settings::build(&mut context, file, overrides, scope);
+        let built = build(&mut context, file, overrides, scope);
         let configuration = built.map(|(mut settings, mut features)| {
             settings.environment = document.environment;
             if let BinaryKind::S3(options) = &settings.binaries {
@@ -87,28 +99,6 @@ impl Configuration {
         });
         report.cut();
         (configuration, report)
-    }
-
-    /// For the public functions that take [`Settings`] alone, which do not carry the rest. The file
-    /// is read again, and refused unless it sets the same keys in the same places.
-    pub(crate) fn complete(settings: Settings, scope: Scope) -> Result<Self, String> {
-        let file = settings.config_file.as_deref();
-        if let Some(pipe) = file.filter(|file| named_file::is_pipe(file)) {
-            return Err(format!("{} is a pipe: give a file", pipe.display()));
-        }
-        let variables = settings.environment.clone();
-        match Self::inspect(Input::File(file), &settings.overrides, variables, scope) {
-            (Some(again), report) if report.errors.is_empty() => {
-                if again.settings.sources != settings.sources {
-                    return Err("the configuration has changed since it was loaded".to_owned());
-                }
-                for warning in report.warnings() {
-                    tracing::warn!("{warning}");
-                }
-                Ok(Self { settings, ..again })
-            }
-            (_, report) => Err(ConfigErrors(report.errors).to_string()),
-        }
     }
 
     /// Whether a server that was refused with this report may start later with the same text: the
@@ -141,8 +131,95 @@ impl Configuration {
     }
 }
 
+fn build(
+    context: &mut Context<'_>,
+    file: Option<PathBuf>,
+    overrides: &[String],
+    scope: Scope,
+) -> Option<(Settings, Features)> {
+    let values = context.values;
+    let data_dir = checks::data_dir(context);
+    let cluster = checks::cluster(context);
+    let http = http(values);
+    checks::http(context, &http, &cluster);
+    let (store, binaries) = stores::stores(context, &cluster);
+    checks::features(context);
+    let strategy = downing::read(context, cluster.seeds.len());
+    let features = Features::read(context);
+    if scope == Scope::Server {
+        features.verify(context);
+        refuse_pipes_of_drivers(context);
+    }
+    let core = times::core(context, &cluster.seeds, http.request_timeout)?;
+    let token_file = checks::path(context, "doyen.token-file");
+    let cache_dir = checks::path(context, "spark.jobserver.daorootdir");
+    let binaries_dir = checks::path(context, stores::BINARIES_DIR);
+    let data_dir = data_dir?;
+    let cache_dir = cache_dir.unwrap_or_else(|| {
+        let path = data_dir.join("cache");
+        let key = "spark.jobserver.daorootdir";
+        context
+            .report
+            .describe_default(key, path.display().to_string());
+        path
+    });
+    let settings = Settings {
+        config_file: file,
+        overrides: overrides.to_vec(),
+        environment: BTreeMap::new(),
+        http,
+        cluster,
+        cache_dir,
+        binaries_dir: binaries_dir.unwrap_or_else(|| data_dir.clone()),
+        data_dir,
+        store,
+        binaries,
+        spark_master: values.text("spark.master"),
+        context_defaults: context_defaults::of(values),
+        contexts: contexts(values),
+        jobs: jobs(values),
+        stable_after: values.time("custom-downing.stable-after"),
+        engine: values.text("doyen.engine"),
+        python: context_defaults::python(values),
+        token_file,
+        core: core.with_strategy(strategy),
+        sources: values.sources(),
+    };
+    Some((settings, features))
+}
+
+fn http(values: &Values) -> Http {
+    let time = |key| values.maybe_time(key).unwrap_or(FOREVER);
+    Http {
+        bind: values.text("spark.jobserver.bind-address"),
+        port: values.port("spark.jobserver.port"),
+        request_timeout: time("akka.http.server.request-timeout"),
+        idle_timeout: time("akka.http.server.idle-timeout"),
+        max_content_length: values.size("akka.http.server.parsing.max-content-length"),
+        allowed_origins: values.names("doyen.allowed-origins"),
+        host_names: values.names("doyen.host-names"),
+    }
+}
+
+fn jobs(values: &Values) -> Jobs {
+    let max = values.whole("spark.jobserver.max-jobs-per-context");
+    Jobs {
+        max_jobs_per_context: u32::try_from(max).unwrap_or(u32::MAX),
+        short_timeout: values.time("spark.jobserver.short-timeout"),
+        context_creation_timeout: values.time("spark.jobserver.context-creation-timeout"),
+        context_deletion_timeout: values.time("spark.jobserver.context-deletion-timeout"),
+        forked_jvm_init_timeout: values.time("spark.context-settings.forked-jvm-init-timeout"),
+        context_init_timeout: values.time("spark.context-settings.context-init-timeout"),
+        dao_cleanup_after: values.time("spark.jobserver.dao-cleanup-after"),
+    }
+}
+
+fn contexts(values: &Values) -> BTreeMap<String, Value> {
+    object(values.json("spark.contexts")).into_iter().collect()
+}
+
 /// Refuses files that only this process can read, where drivers must read them too.
-pub(super) fn refuse_pipes_of_drivers(context: &mut Context<'_>) {
+fn refuse_pipes_of_drivers(context: &mut Context<'_>) {
     let is_own = |path: &Path| {
         let own = ["/dev/fd", "/dev/stdin", "/proc/self"];
         named_file::is_pipe(path) || own.iter().any(|start| path.starts_with(start))

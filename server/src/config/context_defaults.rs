@@ -1,7 +1,8 @@
 //! What the server's configuration gives to every context.
 
+use super::report::Source;
 use super::spark_settings::DEFAULTED;
-use super::values::{Source, Values};
+use super::values::Values;
 use serde_json::{Map, Value, json};
 
 pub(super) const PYTHON: &str = "spark.context-settings.python.executable";

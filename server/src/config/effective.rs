@@ -3,7 +3,7 @@
 //! `doyen config check --json` prints them as `effective`, and `doyen-sim --config` reads them. Names
 //! and values are those of a schedule's `settings`. They include no address, path or secret.
 
-use super::settings::{Settings, StoreKind};
+use super::types::{Settings, StoreKind};
 use doyen_core::config::{Times, ValidConfig};
 use serde_json::{Map, Value, json};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! One key of the configuration: what it is called, what it takes, what becomes of it.
 
+use super::aliases::current_name;
 use super::hocon::value::{Located, Tree};
-use super::keys::current_name;
 use super::units::{duration, show_duration, show_size, size};
 use doyen_core::config::switch;
 use doyen_core::identity::Address;
@@ -302,6 +302,38 @@ impl KeyDoc {
             meaning: self.meaning,
             alias_of: self.alias_of(),
         })
+    }
+}
+
+/// A row for a key that is used. An empty `default` means that it has none.
+pub(super) const fn key(
+    key: &'static str,
+    kind: Kind,
+    default: &'static str,
+    meaning: &'static str,
+) -> KeyDoc {
+    let default = if default.is_empty() {
+        None
+    } else {
+        Some(default)
+    };
+    KeyDoc {
+        key,
+        kind,
+        default,
+        effect: Effect::Used,
+        meaning,
+    }
+}
+
+/// A row for a key that is known, but has no effect.
+pub(super) const fn other(key: &'static str, effect: Effect) -> KeyDoc {
+    KeyDoc {
+        key,
+        kind: Kind::Any,
+        default: None,
+        effect,
+        meaning: "",
     }
 }
 

@@ -1,8 +1,15 @@
 //! Configuration: HOCON with spark-jobserver's keys, and Doyen's own under `doyen { }`.
 //!
-//! [`parse_file`] turns texts into trees that know where each value was written. The table of
-//! [`keys`] says which keys exist and reads them. [`settings`] is what the program uses, and
-//! [`report`] is what operators see.
+//! Each group imports only those before it:
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `hocon` | turns texts into trees that know where each value was written |
+//! | `key`, `values`, `types`, [`report`], `checks` | a key, the values of all, the released types, and what operators see |
+//! | `features`, `stores`, `times`, `context_defaults` | one module for each section: reads and checks its keys |
+//! | [`keys`], `document`, `reader`, `protection` | the whole table of keys, and what needs it |
+//! | `configuration` | reads all of it once, into one private value |
+//! | [`settings`], `drivers`, `job_defaults` | what is derived from that value for library users, drivers and jobs |
 
 mod aliases;
 mod args;
@@ -10,20 +17,25 @@ mod checks;
 mod configuration;
 mod context_defaults;
 mod defaults;
+mod document;
+pub(crate) mod drivers;
 pub(crate) mod effective;
 pub(crate) mod features;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fuzzing;
 mod hocon;
+mod job_defaults;
 mod key;
 #[cfg(test)]
 mod mutation_tests;
 pub(crate) mod predecessor;
 mod protection;
+mod reader;
 pub(crate) mod spark_settings;
 mod spray;
 mod stores;
 mod times;
+pub(crate) mod types;
 mod units;
 mod values;
 
@@ -34,21 +46,18 @@ pub mod settings;
 pub use args::ConfigArgs;
 pub(crate) use checks::is_loopback;
 pub(crate) use configuration::{Configuration, Scope};
+pub use document::parse_file;
 #[cfg(feature = "fuzzing")]
 pub(crate) use fuzzing::access_settings;
 pub use hocon::fault::{BodyError, Fault, Origin, Sources};
 pub use hocon::value::{Located, Tree};
-pub use hocon::{BODY_MAX, DEPTH_MAX, Document, parse_file, parse_untrusted};
+pub use hocon::{BODY_MAX, DEPTH_MAX, Document, parse_untrusted};
 pub(crate) use hocon::{Input, Snapshot, body_to_json};
 pub use key::{Effect, KeyDoc, Kind, Typed};
 pub use keys::key_table;
-pub use report::{ConfigErrors, Problem, Report};
-pub use settings::{BinaryKind, Settings, StoreKind};
+pub use report::{ConfigErrors, Problem, Report, Source};
+pub use types::{BinaryKind, Settings, StoreKind};
 pub use units::duration;
-pub use values::Source;
 
-/// The path of these items in release 0.1.
 #[doc(hidden)]
-pub mod hocon_guard {
-    pub use super::hocon::{Document, parse_file, parse_untrusted};
-}
+pub use crate::compat::config::*;

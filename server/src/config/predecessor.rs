@@ -5,13 +5,13 @@
 
 use super::checks::Context;
 use super::defaults;
+use super::document::parse_file;
 use super::features::object_stores;
-use super::hocon::parse_file;
-use super::report::{ConfigErrors, Report};
-use super::settings::problem;
+use super::report::{ConfigErrors, Report, problem};
 use super::stores::jdbc::Database;
-use super::stores::{BinaryClass, METADATA, SQL_CLASS, ZOOKEEPER_CLASS, binary_class};
-use super::stores::{hdfs, postgres, zookeeper};
+use super::stores::{
+    BinaryClass, METADATA, SQL_CLASS, ZOOKEEPER_CLASS, binary_class, hdfs, postgres, zookeeper,
+};
 use super::values::Values;
 use crate::storage::binaries::hdfs::{HdfsConfigError, HdfsOptions};
 use crate::storage::binaries::s3::{Location, S3Options};

@@ -1,9 +1,10 @@
 //! What people are told about a configuration: understood, unknown, without effect, wrong.
 
-use super::hocon::fault::cut;
-use super::values::Source;
+use super::hocon::fault::{Fault, Sources, cut};
+
 use serde::Serialize;
 use std::fmt;
+use std::path::Path;
 
 /// Something that keeps the program from starting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -25,6 +26,59 @@ impl fmt::Display for Problem {
             write!(f, "{key}: ")?;
         }
         f.write_str(&self.message)
+    }
+}
+
+/// A fault of the text, before any key was read.
+pub(super) fn problem(sources: &Sources, file: Option<&Path>, fault: &Fault) -> Problem {
+    let place = fault.origin.map(|origin| sources.place(origin));
+    let whole = || file.map(|file| file.display().to_string());
+    Problem {
+        place: place.or_else(whole),
+        key: None,
+        message: fault.message.clone(),
+    }
+}
+
+/// Where a value comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase", tag = "from", content = "place")]
+pub enum Source {
+    /// It is the default.
+    Default,
+    /// A file, as `FILE:LINE:COLUMN`.
+    File(String),
+    /// `--set` of the command line.
+    #[serde(rename = "command line")]
+    CommandLine(String),
+}
+
+impl Source {
+    pub(super) fn of(place: String) -> Self {
+        if place.starts_with("--") {
+            Self::CommandLine(place)
+        } else {
+            Self::File(place)
+        }
+    }
+
+    /// The place, unless the value is the default.
+    #[must_use]
+    pub fn place(&self) -> Option<&str> {
+        match self {
+            Self::Default => None,
+            Self::File(place) | Self::CommandLine(place) => Some(place),
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Default => f.write_str("default"),
+            Self::File(place) => f.write_str(place),
+            Self::CommandLine(_) => f.write_str("command line"),
+        }
     }
 }
 

@@ -1,7 +1,11 @@
 //! Good and bad configurations, as tables.
 
 use super::*;
+use crate::storage::binaries::hdfs::HdfsOptions;
+use crate::storage::metadata::zookeeper::ZooKeeperOptions;
+use doyen_core::identity::Address;
 use std::fs;
+use std::time::Duration;
 
 #[path = "stores_tests.rs"]
 mod stores;

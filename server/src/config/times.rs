@@ -1,7 +1,7 @@
 //! Core's times and limits from the configuration, with the rules between them checked.
 
+use super::aliases::current_name;
 use super::checks::Context;
-use super::keys::current_name;
 use super::report::Problem;
 use super::units::show_duration;
 use super::values::Values;

@@ -12,16 +12,14 @@ pub use super::driver_setup::{
     BinaryFetcher, DriverSetup, EngineDefaults, NotFetched, ResultStore,
 };
 use super::job::{self, JobControl, JobEnd, JobFiles, raised, unless_over};
-use super::job_defaults;
 use super::keeper_client::Keeper;
 pub use super::keeper_client::KeeperCommand;
 use super::managers::executors::Succession;
 use super::paths::DriverFolder;
-use super::process_engine;
 use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::SparkEngine;
-use super::{environment, held};
+use super::{environment, held, job_defaults, process_engine};
 use crate::storage::logs::status::Inspection;
 use async_trait::async_trait;
 use doyen_core::identity::JobId;

@@ -3,8 +3,7 @@
 use super::data::texts;
 use crate::auth::signature::Signer;
 use crate::config::checks::{Context, path};
-use crate::config::key::{KeyDoc, Kind};
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, Kind, key};
 use doyen_core::jobs::callback::RetryPolicy;
 use std::net::IpAddr;
 use std::path::PathBuf;

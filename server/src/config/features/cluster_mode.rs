@@ -1,9 +1,7 @@
-//! Spark's cluster deploy mode: its keys, and the configuration that drivers on workers get.
+//! Spark's cluster deploy mode: its keys, and which keys drivers on workers get.
 
 use crate::config::checks::{self, Context};
-use crate::config::key::{KeyDoc, Kind};
-use crate::config::keys::{key, key_table};
-use crate::config::{Report, Settings, Snapshot, spray};
+use crate::config::key::{KeyDoc, Kind, key};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,8 +12,8 @@ const PROGRAMS_DIR: &str = "doyen.cluster-mode.programs-dir";
 const JAR_DIR: &str = "doyen.cluster-mode.jar-dir";
 const WORKER_FILES: &str = "doyen.cluster-mode.worker-files";
 
-/// What a driver gets of the configuration, besides the paths in [`JOB_ROOTS`].
-const SHIPPED: &[&str] = &[
+/// What a driver gets of the configuration, besides the paths in `doyen.job-config-roots`.
+pub(in crate::config) const SHIPPED: &[&str] = &[
     "akka.cluster",
     "akka.http.server.idle-timeout",
     "akka.http.server.request-timeout",
@@ -24,9 +22,8 @@ const SHIPPED: &[&str] = &[
     "doyen",
     "spark",
 ];
-const JOB_ROOTS: &str = "doyen.job-config-roots";
 /// What only servers use of that. These keys, and the files that they name, stay on their hosts.
-const SERVERS_ONLY: &[&str] = &[
+pub(in crate::config) const SERVERS_ONLY: &[&str] = &[
     "doyen.access",
     "doyen.callbacks",
     "doyen.cluster-mode",
@@ -131,8 +128,7 @@ fn read_worker_files(
         }
         return;
     }
-    let mut table = key_table().into_iter();
-    let names_file = table.any(|row| row.key == key && row.kind == Kind::Path)
+    let names_file = context.values.is_path(key)
         && (context.values.maybe_text(key)).is_some_and(|path| !PathBuf::from(path).is_dir());
     let path = value.as_str().map(PathBuf::from);
     match path.filter(|path| path.is_absolute()) {
@@ -147,74 +143,15 @@ fn read_worker_files(
     }
 }
 
-/// A server's configuration for a driver on another host. No `Debug`: it may hold secrets.
-pub(crate) struct DriverConfig {
-    /// With includes and substitutions resolved.
-    pub(crate) tree: Value,
-    /// The files that it names, by key.
-    pub(crate) files: BTreeMap<String, PathBuf>,
-}
-
-impl DriverConfig {
-    pub(crate) fn of(settings: &Settings, snapshot: &Snapshot) -> Result<Self, String> {
-        let mut document = super::document(settings, snapshot, &settings.overrides_of_drivers())?;
-        spray::rename(&mut document, &mut Report::default());
-        let mut tree = document.root.to_json();
-        let roots: Vec<String> = match tree.pointer(&pointer(JOB_ROOTS)) {
-            Some(Value::String(roots)) => roots.split(',').map(str::to_owned).collect(),
-            Some(roots) => serde_json::from_value(roots.clone()).unwrap_or_default(),
-            None => Vec::new(),
-        };
-        let paths = SHIPPED
-            .iter()
-            .copied()
-            .chain(roots.iter().map(|root| root.trim()));
-        keep(&mut tree, &paths.collect::<Vec<_>>());
-        for (block, name) in SERVERS_ONLY.iter().filter_map(|key| key.rsplit_once('.')) {
-            if let Some(Value::Object(block)) = tree.pointer_mut(&pointer(block)) {
-                block.remove(name);
-            }
-        }
-        let paths = key_table().into_iter().filter(|row| row.kind == Kind::Path);
-        let files = paths.filter_map(|row| {
-            let path = PathBuf::from(tree.pointer(&pointer(row.key))?.as_str()?);
-            path.is_file().then(|| (row.key.to_owned(), path))
-        });
-        let files = files.collect();
-        Ok(Self { tree, files })
-    }
-}
-
 /// Whether drivers use this key too.
 pub(in crate::config) fn is_for_drivers(key: &str) -> bool {
     let is_within = |block: &&str| super::data::is_within(key, block);
     SHIPPED.iter().any(is_within) && !SERVERS_ONLY.iter().any(is_within)
 }
 
-/// Removes what lies outside these dotted paths.
-fn keep(tree: &mut Value, paths: &[&str]) {
-    let Value::Object(fields) = tree else { return };
-    fields.retain(|name, value| {
-        let below = paths
-            .iter()
-            .filter_map(|path| path.strip_prefix(name.as_str())?.strip_prefix('.'));
-        let below: Vec<&str> = below.collect();
-        let is_whole = paths.contains(&name.as_str());
-        if !is_whole {
-            keep(value, &below);
-        }
-        is_whole || value.as_object().is_some_and(|inner| !inner.is_empty())
-    });
-}
-
-fn pointer(key: &str) -> String {
-    format!("/{}", key.replace('.', "/"))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::config::{Configuration, Input, Scope};
+    use crate::config::Settings;
 
     #[test]
     fn workers_name_only_files_that_drivers_read() {
@@ -239,31 +176,5 @@ mod tests {
         ] {
             assert!(errors(entry).unwrap().contains(words), "{entry}");
         }
-    }
-
-    #[test]
-    fn a_driver_gets_resolved_values_and_named_files_but_nothing_of_the_http_side() {
-        let folder = tempfile::tempdir().unwrap();
-        let [file, password] = ["site.conf", "password"].map(|name| folder.path().join(name));
-        std::fs::write(&password, "secret").unwrap();
-        let text = format!(
-            "base = {:?}\nspark.contexts.a.b = 1\nakka.http.server.keystorePW = hunter2\n\
-             app {{ a = 1, b = hunter2 }}\ndoyen.job-config-roots = [app.a]\n\
-             doyen {{ data-dir = ${{base}}, store = postgres, postgres.url = \"postgres://u@h/d\"\n\
-             postgres.password-file = ${{base}}/password }}",
-            folder.path()
-        );
-        std::fs::write(&file, text).unwrap();
-        let input = Input::File(Some(&file));
-        let (read, _) = Configuration::inspect(input, &[], BTreeMap::new(), Scope::Stores);
-        let Configuration { settings, features } = read.unwrap();
-        std::fs::remove_file(&file).unwrap();
-        let config = DriverConfig::of(&settings, &features.snapshot).unwrap();
-        let expected = [("doyen.postgres.password-file".to_owned(), password)];
-        assert_eq!(config.files, expected.into());
-        assert_eq!(config.tree["doyen"]["store"], "postgres");
-        assert_eq!(config.tree["app"]["a"], 1);
-        assert!(!config.tree.to_string().contains("hunter2"));
-        assert!(config.tree["base"].is_null() && config.tree["spark"]["contexts"].is_null());
     }
 }

@@ -1,18 +1,16 @@
 //! What jobs get from outside their request: keys of the server's file, and downloads.
 
 use crate::config::checks::{Context, shared_file};
-use crate::config::hocon::{Snapshot, body_over_defaults_to_json, to_json_text};
-use crate::config::key::{KeyDoc, Kind};
-use crate::config::keys::key;
-use crate::config::settings::Settings;
-use crate::config::{BodyError, Located, Tree};
+use crate::config::hocon::body_over_defaults_to_json;
+use crate::config::hocon::fault::BodyError;
+use crate::config::key::{KeyDoc, Kind, key};
 use crate::net::client::CA_FILE;
 use crate::net::tls::pem::authorities;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-const ROOTS: &str = "doyen.job-config-roots";
+pub(in crate::config) const ROOTS: &str = "doyen.job-config-roots";
 
 /// Blocks that hold the server's own secrets. Keys below them may be listed.
 const PRIVATE: [&str; 6] = [
@@ -41,7 +39,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DataSettings {
-    roots: Vec<String>,
+    pub(in crate::config) roots: Vec<String>,
     pub(crate) ca_file: Option<PathBuf>,
 }
 
@@ -103,43 +101,4 @@ impl DataSettings {
             context.refuse(CA_FILE, why);
         }
     }
-
-    /// `None` if no root is listed.
-    pub(crate) fn job_defaults(
-        &self,
-        settings: &Settings,
-        snapshot: &Snapshot,
-    ) -> Result<Option<JobDefaults>, String> {
-        if self.roots.is_empty() {
-            return Ok(None);
-        }
-        let mut root = super::document(settings, snapshot, &settings.overrides)?.root;
-        let paths = self.roots.iter().map(|path| path.split('.').collect());
-        let paths: Vec<Vec<&str>> = paths.collect();
-        for path in paths.iter().filter(|path| root.get(path).is_none()) {
-            let path = path.join(".");
-            tracing::warn!("{ROOTS} lists `{path}`, which the configuration does not set");
-        }
-        keep(
-            &mut root,
-            &paths.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-        );
-        Ok(Some(JobDefaults(to_json_text(&root).into())))
-    }
-}
-
-/// Removes all that lies outside these paths. Returns whether anything is left.
-fn keep(value: &mut Located, paths: &[&[&str]]) -> bool {
-    if paths.iter().any(|path| path.is_empty()) {
-        return true;
-    }
-    let Tree::Map(fields) = &mut value.tree else {
-        return false;
-    };
-    fields.retain(|key, field| {
-        let below = paths.iter().filter_map(|path| path.split_first());
-        let below = below.filter_map(|(first, rest)| (*first == key.as_str()).then_some(rest));
-        keep(field, &below.collect::<Vec<_>>())
-    });
-    !fields.is_empty()
 }

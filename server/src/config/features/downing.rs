@@ -7,9 +7,8 @@
 use crate::config::checks::Context;
 use crate::config::hocon::Document;
 use crate::config::key::Effect::None as NoEffect;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::Text;
-use crate::config::keys::{key, other};
+use crate::config::key::{KeyDoc, key, other};
 use crate::config::report::Report;
 use crate::config::spray::move_key;
 use doyen_core::config::{Strategy, StrategyError};

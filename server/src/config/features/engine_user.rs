@@ -2,9 +2,8 @@
 
 use crate::auth::engine_user::EngineUser;
 use crate::config::checks::Context;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::Name;
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, key};
 
 pub(crate) const KEY: &str = "doyen.engine-user";
 

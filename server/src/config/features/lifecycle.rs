@@ -1,9 +1,8 @@
 //! Placement and shutdown of drivers, and time limits of contexts.
 
 use crate::config::checks::Context;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Choice, DurationOr, Switch};
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, key};
 
 /// The values of `doyen.placement`.
 pub(crate) const PLACEMENTS: &[&str] = &["spread", "pack", "local"];

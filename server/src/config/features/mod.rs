@@ -1,6 +1,6 @@
 //! Settings that are private to this crate, one module for each feature.
 //!
-//! [`Settings`] is public and has public fields, so it cannot grow without breaking its users.
+//! `Settings` is public and has public fields, so it cannot grow without breaking its users.
 
 pub(crate) mod access;
 pub(crate) mod callbacks;
@@ -15,10 +15,8 @@ pub(crate) mod recorder;
 pub(crate) mod tls;
 
 use super::checks::Context;
-use super::defaults;
-use super::hocon::{Document, Input, Snapshot, parse};
+use super::hocon::Snapshot;
 use super::key::KeyDoc;
-use super::settings::Settings;
 use std::sync::Arc;
 
 /// The settings of all features.
@@ -78,19 +76,5 @@ impl Features {
         self.tls.verify(context);
         engine_user::verify(self.access.engine_user.as_deref(), context);
         self.access.verify(context);
-    }
-}
-
-/// The document of `settings` once more, with these overrides. No file is opened.
-fn document(
-    settings: &Settings,
-    snapshot: &Snapshot,
-    overrides: &[String],
-) -> Result<Document, String> {
-    let mut environment = defaults::variables();
-    environment.extend(settings.environment.clone());
-    match parse(Input::Snapshot(snapshot), overrides, &environment, None) {
-        Ok(parsed) => Ok(parsed.document),
-        Err((_, fault)) => Err(format!("cannot read the configuration: {}", fault.message)),
     }
 }

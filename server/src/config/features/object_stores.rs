@@ -1,9 +1,8 @@
 //! Binaries in S3 and PostgreSQL: their keys, and the options of S3.
 
 use crate::config::checks::{Context, is_loopback, shared_file};
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Choice, Name, Path, Text};
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, key};
 use crate::storage::binaries::s3::{Credentials, Location, S3Options};
 use url::Url;
 

@@ -1,9 +1,8 @@
 //! Logs, progress and events: keys and settings.
 
 use crate::config::checks::Context;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Size, Whole};
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, key};
 use std::ops::RangeInclusive;
 
 const LOG_SIZE: &str = "doyen.max-log-size";

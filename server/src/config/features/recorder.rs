@@ -1,8 +1,7 @@
 //! The flight recorder: keys and settings.
 
 use crate::config::checks::{Context, path};
-use crate::config::key::{KeyDoc, Kind};
-use crate::config::keys::key;
+use crate::config::key::{KeyDoc, Kind, key};
 use std::path::PathBuf;
 
 pub(crate) const ENABLED: &str = "doyen.recorder.enabled";

@@ -2,9 +2,8 @@
 
 use crate::config::checks::{Context, path, shared_file};
 use crate::config::key::Effect::None as NoEffect;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{Choice, Path, Switch, Text};
-use crate::config::keys::{key, other};
+use crate::config::key::{KeyDoc, key, other};
 use crate::net::tls::cluster::ClusterTlsSettings;
 use crate::net::tls::https::{Https, HttpsSettings};
 use crate::net::tls::source::{Identity, Keystore, Trust};

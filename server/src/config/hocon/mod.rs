@@ -1,6 +1,6 @@
 //! HOCON and JSON, read as `com.typesafe:config` reads them: configuration files and request bodies.
 //!
-//! Bytes become text ([`encoding`]), tokens ([`lexer`]), definitions ([`parser`], [`include`],
+//! Bytes become text ([`crate::support::encoding`]), tokens ([`lexer`]), definitions ([`parser`], [`include`],
 //! [`tree`]) and values ([`resolve`]), which [`json`] writes for jobs. The test `hocon` of the
 //! whole-program tests compares the results with that library.
 //!
@@ -110,21 +110,6 @@ pub struct Document {
     pub environment: BTreeMap<String, String>,
 }
 
-/// Reads a configuration file and lays `overrides` (`KEY=VALUE`, from the command line) over it.
-///
-/// Substitutions see these texts, then the defaults, then `environment`.
-///
-/// # Errors
-/// What is wrong, and the texts that its place refers to.
-pub fn parse_file(
-    path: Option<&Path>,
-    overrides: &[String],
-    environment: &BTreeMap<String, String>,
-) -> Result<Document, (Sources, Fault)> {
-    let parsed = parse(Input::File(path), overrides, environment, None)?;
-    Ok(parsed.document)
-}
-
 /// Where the texts of a configuration come from.
 #[derive(Clone, Copy)]
 pub(crate) enum Input<'a> {
@@ -151,10 +136,12 @@ pub(super) struct Parsed {
     pub(super) assignments: Vec<Assignment>,
 }
 
-/// [`parse_file`] for any input. `filter` chooses the assignments to list, by their key's last part.
+/// Reads the input and lays `overrides` over it. Substitutions see these texts, then the HOCON text
+/// `defaults`, then `environment`. `filter` chooses the assignments to list, by their key's last part.
 pub(super) fn parse(
     input: Input<'_>,
     overrides: &[String],
+    defaults: &str,
     environment: &BTreeMap<String, String>,
     filter: Option<fn(&str) -> bool>,
 ) -> Result<Parsed, (Sources, Fault)> {
@@ -162,7 +149,13 @@ pub(super) fn parse(
     loader.filter = filter;
     let working_directory = environment.get(WORKING_DIRECTORY).map(PathBuf::from);
     loader.files = Some(Files::new(input, working_directory.unwrap_or_default()));
-    let root = read_all(&mut loader, input.file().as_deref(), overrides, environment);
+    let root = read_all(
+        &mut loader,
+        input.file().as_deref(),
+        overrides,
+        defaults,
+        environment,
+    );
     let files = loader.files.unwrap_or_default();
     let root = match root {
         Ok(root) => root,
@@ -186,6 +179,7 @@ fn read_all(
     loader: &mut Loader,
     path: Option<&Path>,
     overrides: &[String],
+    default_text: &str,
     environment: &BTreeMap<String, String>,
 ) -> Result<Located, Fault> {
     let mut fields = Fields::new();
@@ -200,7 +194,7 @@ fn read_all(
         loader.add(text, source, &mut fields)?;
     }
     let mut defaults = Fields::new();
-    Loader::default().add(&super::defaults::text(), 0, &mut defaults)?;
+    Loader::default().add(default_text, 0, &mut defaults)?;
     let fallbacks = Fallbacks {
         defaults: &defaults,
         environment,

@@ -2,6 +2,7 @@
 
 use super::limits::{FILE_MAX, INCLUDE_DEPTH_MAX, INCLUDES_MAX, OBJECTS_MAX, VALUES_MAX};
 use super::*;
+use crate::config::parse_file;
 use proptest::prelude::*;
 use serde_json::json;
 

@@ -1,9 +1,8 @@
 //! spark-jobserver's keys outside `spark`: cluster, HTTP, downing, access control.
 
-use super::super::key::Effect::None as NoEffect;
-use super::super::key::KeyDoc;
-use super::super::key::Kind::{Class, Duration, DurationOr, Name, Port, Size, Switch, Text};
-use super::{key, other};
+use crate::config::key::Effect::None as NoEffect;
+use crate::config::key::Kind::{Class, Duration, DurationOr, Name, Port, Size, Switch, Text};
+use crate::config::key::{KeyDoc, key, other};
 
 const NO_AKKA: &str = "Doyen does not use Akka";
 const NO_SQL: &str = "for PostgreSQL, set doyen.postgres.url";

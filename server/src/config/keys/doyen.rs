@@ -1,8 +1,7 @@
 //! Doyen's own keys.
 
-use super::super::key::KeyDoc;
-use super::super::key::Kind::{Choice, Duration, HostNames, Name, Origins, Path, Text, Whole};
-use super::key;
+use crate::config::key::Kind::{Choice, Duration, HostNames, Name, Origins, Path, Text, Whole};
+use crate::config::key::{KeyDoc, key};
 
 /// Doyen's own keys.
 pub(super) const KEYS: &[KeyDoc] = &[

@@ -5,41 +5,10 @@ mod akka;
 mod doyen;
 mod spark;
 
-pub(super) use super::aliases::{current_name, lookup, older_name};
-
+use super::aliases::{current_name, older_name};
 use super::key::Effect::Used;
-use super::key::{Effect, KeyDoc, Kind};
+use super::key::{KeyDoc, Kind};
 use strsim::levenshtein as distance;
-
-pub(super) const fn key(
-    key: &'static str,
-    kind: Kind,
-    default: &'static str,
-    meaning: &'static str,
-) -> KeyDoc {
-    let default = if default.is_empty() {
-        None
-    } else {
-        Some(default)
-    };
-    KeyDoc {
-        key,
-        kind,
-        default,
-        effect: Used,
-        meaning,
-    }
-}
-
-pub(super) const fn other(key: &'static str, effect: Effect) -> KeyDoc {
-    KeyDoc {
-        key,
-        kind: Kind::Any,
-        default: None,
-        effect,
-        meaning: "",
-    }
-}
 
 /// Every key that is known.
 pub(super) fn all() -> impl Iterator<Item = &'static KeyDoc> {

@@ -1,11 +1,10 @@
 //! spark-jobserver's keys under `spark`.
 
-use super::super::key::Effect::{None as NoEffect, NotYet};
-use super::super::key::KeyDoc;
-use super::super::key::Kind::{
+use crate::config::key::Effect::{None as NoEffect, NotYet};
+use crate::config::key::Kind::{
     Addresses, Choice, Class, Duration, Name, Object, Path, Port, Switch, Text, Whole,
 };
-use super::{key, other};
+use crate::config::key::{KeyDoc, key, other};
 
 const NO_SQL: &str = "of the SQL settings, only sqldao.jdbc.url, user and password are read";
 const ALWAYS_FORKED: &str = "every context has its own process";

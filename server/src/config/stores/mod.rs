@@ -7,7 +7,7 @@ pub(super) mod zookeeper;
 
 use super::checks::{Context, MASTERS, is_loopback};
 use super::features::object_stores::{self, BINARY_STORE, JDBC_URL, S3_URL};
-use super::settings::{BinaryKind, Cluster, StoreKind};
+use super::types::{BinaryKind, Cluster, StoreKind};
 use jdbc::Database;
 
 use crate::storage::binaries::s3::Location;

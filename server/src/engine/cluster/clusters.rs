@@ -1,8 +1,7 @@
 //! The Spark clusters that this server has dealt with lately, and their lists of applications.
 
-use crate::engine::held;
-use crate::engine::managers;
 use crate::engine::managers::manager::{Application, Manager, Target};
+use crate::engine::{held, managers};
 use doyen_core::identity::ClusterId;
 use doyen_core::jobs::application::{ManagerRequest, ManagerResponse, Reaper};
 use std::collections::BTreeMap;

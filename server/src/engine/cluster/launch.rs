@@ -8,13 +8,12 @@ use super::package::{Content, LaunchSecret, PROGRAMS, Package, SECRET, checksums
 use super::reach::Needs;
 use super::staging::{Offer, Staged, Staging, program_checksums};
 use crate::config::BinaryKind;
-use crate::config::features::cluster_mode::DriverConfig;
+use crate::config::drivers::DriverConfig;
 use crate::engine::environment::{ATTEMPT, mark};
 use crate::engine::held;
 use crate::engine::managers::executors::end_executors;
-use crate::engine::managers::manager::HOST_JAR;
 use crate::engine::managers::manager::{
-    Application, Manager, State, Submission, SubmitError, Tag, Target,
+    Application, HOST_JAR, Manager, State, Submission, SubmitError, Tag, Target,
 };
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;

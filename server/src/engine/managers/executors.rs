@@ -5,7 +5,6 @@
 //! new driver.
 
 use super::manager::{Manager, Tag, Target};
-use crate::engine::managers;
 use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
 use doyen_core::time::Time;
 use futures_util::{StreamExt, stream};
@@ -31,10 +30,10 @@ pub(crate) async fn end_executors(
     earlier: &Earlier,
     start_timeout: Duration,
 ) -> Option<String> {
-    if !managers::has_manager(&target.master) {
+    if !super::has_manager(&target.master) {
         return None;
     }
-    let ended = match managers::of(target) {
+    let ended = match super::of(target) {
         Ok(manager) => kill_and_confirm(&*manager, earlier, Clearance::limit(start_timeout)).await,
         Err(why) => Err(why),
     };

@@ -80,7 +80,7 @@ impl Target {
         self
     }
 
-    pub(super) fn is_in_client_mode(&self) -> bool {
+    pub(crate) fn is_in_client_mode(&self) -> bool {
         self.properties
             .get(DEPLOY_MODE)
             .is_some_and(|mode| mode == "client")

@@ -11,7 +11,7 @@ use manager::{Manager, Target};
 use std::sync::Arc;
 
 /// Whether executors of this master are processes of their own, which a manager can kill.
-fn has_manager(master: &str) -> bool {
+pub(super) fn has_manager(master: &str) -> bool {
     master == "yarn" || master.starts_with("spark://") || master.starts_with("k8s://")
 }
 

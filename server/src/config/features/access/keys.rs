@@ -1,11 +1,10 @@
 //! The keys of authentication, permissions and the audit log.
 
 use crate::config::key::Effect::None as NoEffect;
-use crate::config::key::KeyDoc;
 use crate::config::key::Kind::{
     Any, Class, Duration, DurationOr, Name, Object, Path, Size, Switch, Text,
 };
-use crate::config::keys::{key, other};
+use crate::config::key::{KeyDoc, key, other};
 
 pub(in crate::config::features) const KEYS: &[KeyDoc] = &[
     key(

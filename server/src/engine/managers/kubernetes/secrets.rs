@@ -1,8 +1,7 @@
 //! The Secrets of a launch: one with the variables of its pods, and one with Doyen's jar, which
 //! thus reaches the driver's pod through the API server (rule M5).
 
-use crate::engine::managers::manager::HOST_JAR;
-use crate::engine::managers::manager::{Submission, SubmitError};
+use crate::engine::managers::manager::{HOST_JAR, Submission, SubmitError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};

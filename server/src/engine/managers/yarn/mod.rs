@@ -9,8 +9,7 @@ mod rpc;
 mod tests;
 
 use super::manager::{Application, Manager, State, Submission, SubmitError, Target};
-use super::root_cause;
-use super::spark_submit;
+use super::{root_cause, spark_submit};
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use futures_util::future::join_all;

@@ -1,0 +1,155 @@
+//! Reads every key of the table from a document, and reports all errors and unknown keys at once.
+
+use super::aliases::lookup;
+use super::hocon::Document;
+use super::hocon::value::{Located, Tree};
+use super::key::{Effect, KeyDoc, Kind, Typed};
+use super::keys::{all, nearest, row};
+use super::report::{Aside, Problem, Report, Source, Understood, Unknown};
+use super::spark_settings::masked;
+use super::values::{Setting, Values};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Unknown keys that get a hint; a file with more of them is not a misspelt one.
+const HINTS_MAX: usize = 100;
+
+/// The most bytes of a key that a report shows.
+const NAME_SHOWN_MAX: usize = 256;
+
+/// What a report shows instead of a secret.
+const HIDDEN: &str = "(hidden)";
+
+/// Whether the value of a key is a secret. A key such as `password-file` only names one.
+fn is_secret(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    let endings = [
+        "pw",
+        "password",
+        "secret",
+        "token",
+        "secret-key",
+        "secret-access-key",
+    ];
+    endings.iter().any(|end| key.ends_with(end))
+}
+
+/// Whether a value has a secret inside: under a key of an object, or as the password of a URL.
+fn holds_secret(value: &Value) -> bool {
+    masked("", value) != *value
+}
+
+/// A value as a report shows it.
+fn shown(key: &str, value: &Typed) -> String {
+    match value {
+        _ if is_secret(key) => HIDDEN.to_owned(),
+        Typed::Text(text) if holds_secret(&text.as_str().into()) => HIDDEN.to_owned(),
+        // The keys of the other objects are the names of users and roles.
+        Typed::Json(json) if key.starts_with("spark.") => masked("", json).to_string(),
+        _ => value.shown(),
+    }
+}
+
+impl Values {
+    /// Reads all keys; what is wrong goes to the report, and the default stands in for it.
+    pub(crate) fn read(document: Option<&Document>, report: &mut Report) -> Self {
+        let mut map = BTreeMap::new();
+        for row in all().filter(|row| row.effect == Effect::Used) {
+            let given = document.and_then(|document| lookup(document, row.key, report));
+            let mut setting = Setting {
+                name: row.key,
+                kind: row.kind,
+                typed: row.default.map(|text| default(row, text)),
+                source: Source::Default,
+            };
+            if let Some((name, value, place)) = given {
+                setting.name = name;
+                match row.read(value) {
+                    Ok(typed) => {
+                        setting.typed = Some(typed);
+                        setting.source = Source::of(place);
+                    }
+                    Err(expected) => report.errors.push(Problem {
+                        place: Some(place),
+                        key: Some(name.to_owned()),
+                        message: if is_secret(name) || holds_secret(&value.to_json()) {
+                            format!("expected {expected}")
+                        } else {
+                            format!("found `{}`, expected {expected}", value.shown())
+                        },
+                    }),
+                }
+            }
+            map.insert(row.key, setting);
+        }
+        let values = Self(map);
+        values.describe(report);
+        if let Some(document) = document {
+            report_unused(document, &document.root, &mut Vec::new(), report);
+        }
+        values
+    }
+
+    fn describe(&self, report: &mut Report) {
+        for setting in self.0.values() {
+            if let Some(typed) = &setting.typed {
+                report.understood.push(Understood {
+                    key: setting.name.to_owned(),
+                    value: shown(setting.name, typed),
+                    source: setting.source.clone(),
+                });
+            }
+        }
+        report.understood.sort_by(|a, b| a.key.cmp(&b.key));
+    }
+}
+
+fn default(row: &KeyDoc, text: &str) -> Typed {
+    let located = super::hocon::parse_value(text);
+    row.read(&located)
+        .unwrap_or_else(|expected| panic!("the default of {} is not {expected}", row.key))
+}
+
+/// Reports every written key that is unknown or has no effect.
+fn report_unused(document: &Document, at: &Located, path: &mut Vec<String>, report: &mut Report) {
+    // No known key is nearly as long, and a long name must not be copied for every key below it.
+    let mut joined = String::new();
+    for part in path.iter() {
+        joined.extend((!joined.is_empty()).then_some('.'));
+        joined.push_str(&part[..part.floor_char_boundary(NAME_SHOWN_MAX)]);
+    }
+    joined.truncate(joined.floor_char_boundary(NAME_SHOWN_MAX));
+    let exact = all().find(|row| row.key == joined);
+    if let (Tree::Map(map), None) = (&at.tree, exact) {
+        for (key, value) in map {
+            // In quotes, dots are a part of the name: such a key is none of the table.
+            let quoted = key.contains('.').then(|| format!("\"{key}\""));
+            path.push(quoted.unwrap_or_else(|| key.clone()));
+            report_unused(document, value, path, report);
+            path.pop();
+        }
+        return;
+    }
+    let place = document.sources.place(at.origin);
+    let aside = |reason: &str| Aside {
+        key: joined.clone(),
+        place: place.clone(),
+        reason: reason.to_owned(),
+    };
+    match row(&joined) {
+        Some(found) if found.kind == Kind::Object && found.effect == Effect::Used => {}
+        Some(found) => match found.effect {
+            Effect::Used => {}
+            Effect::None(reason) => report.without_effect.push(aside(reason)),
+            Effect::NotYet(reason) => report.not_built.push(aside(reason)),
+        },
+        None => report.unknown.push(Unknown {
+            hint: (report.unknown.len() < HINTS_MAX)
+                .then(|| nearest(&joined))
+                .flatten()
+                .map(str::to_owned),
+            key: joined,
+            place,
+        }),
+    }
+}
