@@ -3,11 +3,11 @@
 //!
 //! | state | on | then |
 //! |---|---|---|
-//! | connected with all | somebody is not connected any more | unstable, since now |
-//! | unstable | the set of the unconnected changes | unstable, since now |
-//! | unstable | connected with all | stable; an announcement is void |
+//! | all members connected | a member disconnects | unstable, since now |
+//! | unstable | the set of disconnected members changes | unstable, since now |
+//! | unstable | all members connected | stable; an announcement is void |
 //! | unstable for `stable-after`, preferred | | replace the roster |
-//! | unstable for `stable-after`, not preferred | | announce, wait `witness-delay`, replace |
+//! | unstable for `stable-after`, not preferred | | announce, wait `downing-delay`, replace |
 
 use super::is_preferred;
 use super::joiners::Joiners;
@@ -29,48 +29,49 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const RETRY: Duration = Duration::from_millis(500);
-/// For each older server that seems to be able to list it a joiner waits so long.
-const TURN: Duration = Duration::from_secs(1);
+/// How long a joiner waits for each older server that may be able to admit it.
+const ADMISSION_DELAY: Duration = Duration::from_secs(1);
 
-/// An announcement of this side (R4).
+/// This partition's announcement that it will down the others (R4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Announcement {
     generation: Generation,
     committed: Option<Time>,
 }
 
-/// Who changes the roster, and when.
+/// Decides which member changes the roster, and when.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RosterKeeper {
     pub(crate) joiners: Joiners,
-    /// The listed servers that we are connected with, and those that we are not.
+    /// The members that this server is connected with, and those that it is not.
     connected: BTreeSet<Identity>,
     unconnected: BTreeSet<Identity>,
-    /// Whether a listed server waits to be taken off the roster.
+    /// Whether a member waits to be removed from the roster.
     exiting: bool,
     since: Option<Time>,
-    /// When a listed server was last connected again.
+    /// When a member last reconnected.
     returned: Option<Time>,
     announcement: Option<Announcement>,
     split_read: Option<Version>,
-    /// A split of this generation was read: `stable-after` is skipped, until all are connected again or the
-    /// roster is another one (R4).
+    /// A `split` record of this generation was read. `stable-after` is skipped until all members are
+    /// connected again or the roster changes (R4).
     hurried: Option<Generation>,
-    /// Until when one hears again whom one is connected with: a process that stood still (S5), or that
-    /// begins to exchange heartbeats with others.
+    /// Until when reachability is not yet known: after this process was paused (S5), or began to
+    /// exchange heartbeats with other members.
     settled_at: Time,
     committing: bool,
     retry_at: Option<Time>,
 }
 
 impl RosterKeeper {
-    /// Whether somebody waits to be listed, taken off or forgotten, which may be possible at any time.
+    /// Whether a server waits to be admitted, removed or forgotten, which may become possible at any
+    /// time.
     pub(crate) fn has_waiting(&self) -> bool {
         self.exiting || self.joiners.are_known()
     }
 
-    /// Our own timers fired so late: nobody was heard meanwhile, nor heard us. That silence is
-    /// nobody else's, and decides nothing: one detection time passes before anybody is left out (S5).
+    /// This process was paused, so it neither sent nor received heartbeats. That silence says nothing
+    /// about the others: no member is downed for one detection time (S5).
     pub(crate) fn restart_timers(&mut self, now: Time, late: Duration, detection: Duration) {
         self.since = self.since.map(|since| since.after(late).min(now));
         planted!(WakesDeciding => return);
@@ -79,7 +80,7 @@ impl RosterKeeper {
         }
     }
 
-    /// Who is connected is known within one detection time: until then nobody is left out.
+    /// Reachability is known after one detection time; no member is downed before that.
     pub(crate) fn settle(&mut self, now: Time, detection: Duration) {
         self.settled_at = now.after(detection);
     }
@@ -116,7 +117,8 @@ impl RosterKeeper {
         }
     }
 
-    /// Goes on; `news` tells that heartbeats, roster or membership are others than at the last step.
+    /// Advances the state. `news` is true if heartbeats, roster or membership changed since the last
+    /// step.
     pub(crate) fn step(&mut self, state: &mut State, peers: Peers<'_>, changes: bool) {
         let Some(roster) = state.roster() else {
             return;
@@ -132,8 +134,8 @@ impl RosterKeeper {
             return;
         }
         let next = self
-            .listing(state, roster, peers)
-            .or_else(|| self.delisting(state, roster, peers));
+            .admission(state, roster, peers)
+            .or_else(|| self.removal(state, roster, peers));
         if let Some(next) = next {
             self.change(state, next);
         } else {
@@ -152,7 +154,7 @@ impl RosterKeeper {
                 ..
             }) => at.after(state.times().witness_delay),
             Some(_) => return None,
-            // Where one comes back others do: they have most of the announced time for it.
+            // When one member reconnects, others probably follow: they get most of the announced time.
             None if self.hurried == Some(state.generation()) => {
                 let pause = state.times().witness_delay * 3 / 4;
                 self.returned.map_or(since, |at| at.after(pause))
@@ -179,7 +181,8 @@ impl RosterKeeper {
         }
         planted!(QuietNotRestarted => let moved = false);
         if self.unconnected.is_empty() {
-            // Having been connected with all since it was sent voids an announcement (R4).
+            // An announcement is void if all members were connected at some time after it was sent
+            // (R4).
             let announcement = None;
             planted!(AnnouncementNotVoided => let announcement = self.announcement);
             self.announcement = announcement;
@@ -196,17 +199,17 @@ impl RosterKeeper {
         }
     }
 
-    /// F2: the leader lists a joiner of this generation that is connected with every listed server
-    /// that the leader is connected with. Others list it in their turn, if it is connected as well with
-    /// whom an older one hears: the leader may lack the store, and not know it or not be known to.
-    fn listing(&self, state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Roster> {
+    /// F2: the leader admits a joiner of this generation that is connected with every member that the
+    /// leader is connected with. The leader may have lost the store unnoticed, so other members admit
+    /// it in turn, if it is also connected with every member that an older one can reach.
+    fn admission(&self, state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Roster> {
         if !self.joiners.are_waiting() || state.leaving {
             return None;
         }
         let older = leaders(state, roster, peers);
         let older: Vec<_> = older.take_while(|one| **one != state.me).collect();
         planted!(LeaderAloneLists if !older.is_empty() => return None);
-        let turn = TURN.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
+        let turn = ADMISSION_DELAY.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
         let (now, detection, me) = (state.now, state.times().detection, &state.me);
         let detector = peers.detector;
         let known = |joiner: &Identity| {
@@ -219,7 +222,7 @@ impl RosterKeeper {
                     roster.listed.iter().filter(counts).all(|one| {
                         let replaced = one.address == joiner.address;
                         let hears = theirs.hears.contains(one);
-                        replaced || (hears && is_heard(me, one, joiner, peers))
+                        replaced || (hears && can_reach(me, one, joiner, peers))
                     })
                 })
         };
@@ -244,13 +247,14 @@ impl RosterKeeper {
         (!joiners.is_empty()).then(|| roster.joined_by(&joiners))
     }
 
-    /// Whether a joiner has to be connected with this listed server: we are, or an older one hears it.
+    /// Whether a joiner must be connected with this member: this server is, or an older one can reach
+    /// it.
     fn counts(&self, me: &Identity, one: &Identity, older: &[&Identity], peers: Peers<'_>) -> bool {
-        let heard = |by: &&Identity| *by == one || is_heard(me, by, one, peers);
+        let heard = |by: &&Identity| *by == one || can_reach(me, by, one, peers);
         one != me && (self.connected.contains(one) || older.iter().any(heard))
     }
 
-    /// R4.
+    /// Resolves a network partition (R4).
     fn decide(&mut self, state: &mut State) {
         if state.leaving || self.deadline(state).is_none_or(|due| state.now < due) {
             return;
@@ -261,7 +265,7 @@ impl RosterKeeper {
         let preferred = is_preferred(&state.config, roster, &self.connected);
         planted!(SplitUnannounced => let preferred = true);
         if preferred || self.announcement.is_some() {
-            // `connected` is of this very moment: it is worked out again with every change.
+            // `connected` is current: it is recomputed on every change.
             let next = roster.keeping(&self.connected);
             planted!(SplitNotRecomputed if self.announcement.is_some() => let next = match &state.records.split {
                 Some(split) => roster.keeping(&split.value.connected),
@@ -280,7 +284,7 @@ impl RosterKeeper {
             state.records.split.clone(),
             state.cluster_version(),
         ) else {
-            // A record that cannot be read was reported; it may be repaired.
+            // An unreadable record has been reported, and may be repaired.
             self.retry_at = Some(state.now.after(RETRY));
             return;
         };
@@ -303,9 +307,9 @@ impl RosterKeeper {
         state.commit(transaction, Purpose::Roster(RosterOp::Announce));
     }
 
-    /// R1: no change waits for convergence; who is Exiting is taken off by the leader at once. A
-    /// leaving server that the leader does not take off in time does it itself.
-    fn delisting(&self, state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Roster> {
+    /// R1: no change waits for convergence; the leader removes an Exiting member at once. A leaving
+    /// server removes itself if the leader does not do so in time.
+    fn removal(&self, state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Roster> {
         if !self.exiting {
             return None;
         }
@@ -340,9 +344,10 @@ impl RosterKeeper {
     }
 }
 
-/// Whether a listed server hears another, or a joiner, which beats to all: its own heartbeats tell, or, when
-/// it owes us none, that it does not say the contrary (R3).
-fn is_heard(me: &Identity, by: &Identity, one: &Identity, peers: Peers<'_>) -> bool {
+/// Whether a member can reach another member or a joiner, which sends heartbeats to all. Its own
+/// heartbeats say so; if it sends none to this server, it is enough that it does not report the other
+/// unreachable (R3).
+fn can_reach(me: &Identity, by: &Identity, one: &Identity, peers: Peers<'_>) -> bool {
     if peers.neighbours.contains(me, by) {
         let heard = peers.detector.heard(by);
         heard.is_some_and(|(_, beat)| beat.hears.contains(one))
@@ -351,13 +356,12 @@ fn is_heard(me: &Identity, by: &Identity, one: &Identity, peers: Peers<'_>) -> b
     }
 }
 
-/// R2: the leader is the oldest listed server that one sees reachable, and that has the store as far as
-/// one knows.
+/// R2: the leader is the oldest reachable member that is not known to have lost the store.
 pub(crate) fn leader(state: &State, roster: &Roster, peers: Peers<'_>) -> Option<Identity> {
     leaders(state, roster, peers).next().cloned()
 }
 
-/// The leader, and who would lead after it.
+/// The leader, followed by its successors.
 fn leaders<'a>(
     state: &'a State,
     roster: &'a Roster,
@@ -372,19 +376,19 @@ fn leads(state: &State, roster: &Roster, peers: Peers<'_>) -> bool {
     leader(state, roster, peers).as_ref() == Some(&state.me)
 }
 
-/// How many more servers the roster may list.
+/// How many more members the roster can hold.
 pub(crate) fn free_slots(state: &State, roster: &Roster) -> usize {
     let most = state.limits().members_max;
     most.saturating_sub(roster.listed.len())
 }
 
-/// Whether a joiner takes the place of an earlier incarnation of its.
+/// Whether a joiner replaces an earlier incarnation of itself.
 pub(crate) fn replaces(roster: &Roster, joiner: &Identity) -> bool {
     let mut listed = roster.listed.iter();
     listed.any(|one| one.address == joiner.address)
 }
 
-/// The listed servers that wait to be taken off.
+/// The members that wait to be removed.
 fn exiting<'a>(
     roster: &'a Roster,
     membership: &'a Membership,
@@ -393,10 +397,10 @@ fn exiting<'a>(
     roster.listed.iter().filter(waits)
 }
 
-/// The transaction that replaces the roster. One that leaves anyone out is guarded by `singleton`
-/// too, and takes the singleton for its writer when it leaves out the holder (R5). A holder that takes
-/// itself off leaves the singleton to the oldest that stays, whoever that is: what it still wrote under
-/// the singleton is refused from then on (S3, W2).
+/// The transaction that replaces the roster. If it removes a member, it is also guarded by `singleton`;
+/// if it removes the holder, its writer takes the singleton (R5). A holder that removes itself leaves
+/// the singleton to the oldest remaining member, and its outstanding fenced writes are refused from
+/// then on (S3, W2).
 fn roster_change(state: &mut State, next: Roster) -> Option<Transaction> {
     let layout = state.layout()?;
     let cluster = state.records.cluster.clone()?;

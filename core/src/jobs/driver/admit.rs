@@ -1,4 +1,4 @@
-//! What a listing of the jobs says, and what is done with each job (rule J2).
+//! Applies reads of the jobs, and decides what to do with each job (rule J2).
 
 use super::attempt::Engine;
 use super::ending::Reason;
@@ -17,8 +17,8 @@ use crate::store::transaction::{Page, Query, Snapshot};
 use std::collections::BTreeSet;
 
 impl Jobs {
-    /// Takes a read of these jobs, and of those in doubt. An older version than the one that is known
-    /// is an old answer: passed over.
+    /// Applies a read of these jobs and of those in doubt. A version older than the known one comes
+    /// from a stale response and is ignored.
     pub(super) fn observe(&mut self, found: &Snapshot, read: u64, scope: &Scope, env: &mut Env) {
         let folder = env.keys.jobs.clone();
         let mut present = BTreeSet::new();
@@ -30,8 +30,8 @@ impl Jobs {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
                 Err(error) => {
-                    // Its content says nothing, but it is there: a job that is known goes on, and
-                    // its next write mends the record.
+                    // The record is unreadable but exists: a known job continues, and its next write
+                    // repairs the record.
                     let id = JobId::new(key.name());
                     if let Some(job) = self.table.get_mut(&id) {
                         job.version = job.version.max(stored.version);
@@ -77,7 +77,7 @@ impl Jobs {
         }
     }
 
-    /// The jobs that a page from here to there would show. Those in doubt are read by their names.
+    /// The known jobs in the key range of a page. Jobs in doubt are read by name instead.
     fn known_between(&self, after: &str, last: Option<&str>) -> Vec<JobId> {
         let is_there = |id: &str| id > after && last.is_none_or(|last| id <= last);
         let known = self.table.iter();
@@ -85,7 +85,7 @@ impl Jobs {
         known.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Takes a job that was read; `false` when there is no place for it.
+    /// Adds or updates a job that was read; `false` if there is no room for it.
     fn found(&mut self, found: Versioned<JobRecord>, places: &mut usize, env: &Env) -> bool {
         let id = found.value.id.clone();
         if self.is_over(&id) {
@@ -125,7 +125,7 @@ impl Jobs {
         true
     }
 
-    /// A job is not where it was: its end was stored, or somebody removed it.
+    /// A job's record is gone: its end was stored, or another process removed it.
     fn absent(&mut self, id: &JobId, done: bool, env: &mut Env) {
         let asked = self.asked.contains(id);
         let Some(job) = self.table.get_mut(id) else {
@@ -200,7 +200,7 @@ impl Jobs {
                         job.take_slot(env);
                         (engaged, busy) = (engaged.saturating_add(1), busy.saturating_add(1));
                     } else if engine.is_ready() && !blocked && busy >= slots && !job.is_queued() {
-                        if queue.has_place(&job.record, env) {
+                        if queue.has_room(&job.record, env) {
                             queue.add(&job.record);
                             job.queues = true;
                         } else {
@@ -249,14 +249,14 @@ impl Job {
     }
 }
 
-/// The page behind this one, if anything is there.
+/// The next page, if there is one.
 fn behind(page: &Page, folder: &Key, found: &Snapshot) -> Option<Page> {
     let mut asked = Query::default();
     asked.pages.insert(folder.clone(), page.clone());
     asked.next_pages(found)?.pages.remove(folder)
 }
 
-/// The error of a job whose context ended without being asked.
+/// The error of a job whose context ended unexpectedly.
 pub(super) fn unexpected(env: &Env, cause: Option<&JobError>) -> JobError {
     let cause = cause.cloned().unwrap_or_default();
     JobError {

@@ -1,13 +1,13 @@
-//! The attempt of a driver that owns its context: engine, jobs and life, under one fence
+//! The attempt of a driver that owns its context: engine, jobs and driver status, under one fence
 //! (rules W1, E2, E8).
 
 use super::ending::{Reason, stops_on_job_error};
 use super::env::{Env, look};
 use super::expiry::Expiry;
-use super::life::{Life, Written};
+use super::life::{DriverStatus, WriteResult};
 use super::listing::Scope;
 use super::slots::Jobs;
-use super::take::{Standing, is_stopping, standing};
+use super::take::{Ownership, is_stopping, standing};
 use crate::input::Ticket;
 use crate::output::{Effect, Output};
 use crate::planted::planted;
@@ -17,27 +17,27 @@ use crate::store::transaction::{CommitOutcome, Query, Snapshot, Version};
 use crate::time::{SLEPT, Time};
 use std::time::Duration;
 
-/// How often everything is read again, in case that an event was lost (B1).
-const RELIST: Duration = Duration::from_secs(10);
+/// How often everything is read again, in case an event was lost (B1).
+const RELIST_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the engine may take to end; then the driver exits, and the keeper ends the engine (E4).
-pub(super) const STOP_BOUND: Duration = Duration::from_secs(60);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The engine as the driver knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Engine {
-    /// Told to start.
+    /// It was asked to start.
     Starting,
-    /// Takes jobs.
+    /// It accepts jobs.
     Ready {
         /// Since when.
         at: Time,
     },
-    /// Told to end.
+    /// It was asked to stop.
     Stopping {
         /// Since when.
         since: Time,
     },
-    /// Gone.
+    /// It has exited.
     Ended {
         /// The listing that shows every job that was submitted before.
         listing: u64,
@@ -49,16 +49,16 @@ impl Engine {
         matches!(self, Self::Ready { .. })
     }
 
-    /// Whether it is there and was not told to end.
+    /// Whether it exists and was not asked to stop.
     const fn is_up(self) -> bool {
         matches!(self, Self::Starting | Self::Ready { .. })
     }
 }
 
-/// How an attempt is over.
+/// How an attempt ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// The fence is lost, or nobody hears the driver.
+pub(super) enum AttemptEnd {
+    /// The fence is lost, or no server confirms the driver's heartbeats.
     Lost(String),
     /// Everything is stored.
     Done,
@@ -71,7 +71,7 @@ pub(super) struct Attempt {
     pub(super) engine: Engine,
     pub(super) reason: Option<Reason>,
     pub(super) stop_on_error: bool,
-    pub(super) life: Life,
+    pub(super) life: DriverStatus,
     /// When the context was taken.
     pub(super) began: Time,
     /// The expiry of the lease that the keeper knows.
@@ -85,8 +85,8 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// The context is taken: start its engine, unless it is to stop already.
-    pub(super) fn begin(fence: Version, life: Life, env: &mut Env) -> Self {
+    /// Starts the engine of a context that was just taken, unless the context is already stopping.
+    pub(super) fn begin(fence: Version, life: DriverStatus, env: &mut Env) -> Self {
         let context = env.context().cloned();
         let settings = context.as_ref().map_or("{}", |one| one.settings.as_str());
         let stop_on_error = stops_on_job_error(settings).unwrap_or_else(|error| {
@@ -106,7 +106,7 @@ impl Attempt {
             lease_told: None,
             fence,
             reads_from: env.records.mark(),
-            relist_at: env.now.after(RELIST),
+            relist_at: env.now.after(RELIST_INTERVAL),
             idle_asked: false,
             expiry: Expiry::new(env),
         };
@@ -126,8 +126,13 @@ impl Attempt {
         attempt
     }
 
-    /// Takes a read of context, owner and life.
-    pub(super) fn observe(&mut self, found: &Snapshot, read: u64, env: &mut Env) -> Option<Fate> {
+    /// Applies a read of the context, its owner and the driver status.
+    pub(super) fn observe(
+        &mut self,
+        found: &Snapshot,
+        read: u64,
+        env: &mut Env,
+    ) -> Option<AttemptEnd> {
         if read < self.reads_from {
             return None;
         }
@@ -138,8 +143,8 @@ impl Attempt {
         }
         let key = env.keys.life.clone();
         match look::<LifeRecord>(found, &key, "a driver's status") {
-            Ok(Some(life)) => fate_of(self.life.observe(life, read, env)),
-            Ok(None) => Some(Fate::Lost(format!("`{key}` is gone"))),
+            Ok(Some(life)) => end_of(self.life.observe(life, read, env)),
+            Ok(None) => Some(AttemptEnd::Lost(format!("`{key}` is gone"))),
             Err(error) => {
                 env.warn_of(&key, error.to_string());
                 None
@@ -147,14 +152,14 @@ impl Attempt {
         }
     }
 
-    /// Takes a read of these jobs.
+    /// Applies a read of these jobs.
     pub(super) fn list(
         &mut self,
         found: &Snapshot,
         read: u64,
         scope: &Scope,
         env: &mut Env,
-    ) -> Option<Fate> {
+    ) -> Option<AttemptEnd> {
         let fate = self.fence(found, env);
         if fate.is_none() {
             self.jobs.observe(found, read, scope, env);
@@ -162,34 +167,35 @@ impl Attempt {
         self.soften(fate)
     }
 
-    /// The holder ends an attempt once it read that it is over: what was to be said was said.
-    fn soften(&self, fate: Option<Fate>) -> Option<Fate> {
+    /// The holder ends an attempt once it has read the driver's last status, so nothing is left to
+    /// write.
+    fn soften(&self, fate: Option<AttemptEnd>) -> Option<AttemptEnd> {
         fate.map(|fate| {
             if self.life.says_ended() {
-                Fate::Done
+                AttemptEnd::Done
             } else {
                 fate
             }
         })
     }
 
-    /// A fence that a read shows lost is lost: every read is a barrier (W1, B2).
-    fn fence(&mut self, found: &Snapshot, env: &mut Env) -> Option<Fate> {
+    /// If a read shows that the fence is lost, it is: every read is a barrier (W1, B2).
+    fn fence(&mut self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
         let standing = standing(&env.launch, &env.keys.owner, found);
-        planted!(DriverIgnoresFence if matches!(standing, Ok(Standing::Free(_) | Standing::Lost(_))) =>
+        planted!(DriverIgnoresFence if matches!(standing, Ok(Ownership::Free(_) | Ownership::Lost(_))) =>
             return None);
         match standing {
-            Ok(Standing::Mine(version)) => {
+            Ok(Ownership::Mine(version)) => {
                 self.fence = version;
                 None
             }
-            Ok(Standing::Free(_)) => {
+            Ok(Ownership::Free(_)) => {
                 let context = &env.launch.context;
-                Some(Fate::Lost(format!(
+                Some(AttemptEnd::Lost(format!(
                     "the attempt of context {context} was ended"
                 )))
             }
-            Ok(Standing::Lost(why)) => Some(Fate::Lost(why)),
+            Ok(Ownership::Lost(why)) => Some(AttemptEnd::Lost(why)),
             Err(error) => {
                 let key = env.keys.owner.clone();
                 env.warn_of(&key, error.to_string());
@@ -198,18 +204,18 @@ impl Attempt {
         }
     }
 
-    /// Takes the answer to a commit.
+    /// Handles the outcome of a commit.
     pub(super) fn committed(
         &mut self,
         ticket: Ticket,
         outcome: &CommitOutcome,
         env: &mut Env,
-    ) -> Option<Fate> {
+    ) -> Option<AttemptEnd> {
         if self.jobs.committed(ticket, outcome, env) {
             return None;
         }
         let written = self.life.committed(ticket, outcome, env)?;
-        fate_of(written)
+        end_of(written)
     }
 
     /// Ends the context for this reason, unless it is ending already.
@@ -224,7 +230,7 @@ impl Attempt {
         }
     }
 
-    /// The engine is gone.
+    /// The engine has exited.
     pub(super) fn engine_ended(&mut self, error: Option<JobError>, env: &mut Env) {
         if matches!(self.engine, Engine::Ended { .. }) {
             return;
@@ -238,31 +244,31 @@ impl Attempt {
         self.jobs.end_all(reason, env);
     }
 
-    /// Decides and writes; tells when the attempt is over.
+    /// Decides and writes. Returns how the attempt ended, once it has.
     pub(super) fn pump(
         &mut self,
         heard: Option<Time>,
         is_quiet: bool,
         env: &mut Env,
-    ) -> Option<Fate> {
-        if env.now >= self.alone_at(heard, env) {
-            let last = env.now.since(self.last_sign(heard)).as_secs();
-            return Some(Fate::Lost(format!(
+    ) -> Option<AttemptEnd> {
+        if env.now >= self.isolated_at(heard, env) {
+            let last = env.now.since(self.last_confirmed(heard)).as_secs();
+            return Some(AttemptEnd::Lost(format!(
                 "neither the store nor a server has confirmed this driver for {last} s"
             )));
         }
         if let Some(why) = self.keep_lease(env) {
-            return Some(Fate::Lost(why));
+            return Some(AttemptEnd::Lost(why));
         }
         if env.now >= self.relist_at {
-            self.relist_at = env.now.after(RELIST);
+            self.relist_at = env.now.after(RELIST_INTERVAL);
             env.records.mark();
             env.listing.mark();
         }
         let before = self.engine;
-        self.look_for_reasons(env);
+        self.check_stop_reasons(env);
         self.time_out_restart(env);
-        // Thousands of jobs may wait, and several events tell of each new one.
+        // Thousands of jobs may wait, and each new one causes several events.
         let is_settled = is_quiet && before == self.engine;
         if !is_settled {
             self.jobs.decide(self.engine, self.reason.as_ref(), env);
@@ -278,7 +284,7 @@ impl Attempt {
         None
     }
 
-    fn look_for_reasons(&mut self, env: &mut Env) {
+    fn check_stop_reasons(&mut self, env: &mut Env) {
         let Some(context) = env.context() else {
             return;
         };
@@ -306,9 +312,9 @@ impl Attempt {
             self.stop(Reason::Expired, env);
         }
         if let Engine::Stopping { since } = self.engine
-            && env.now >= since.after(STOP_BOUND)
+            && env.now >= since.after(STOP_TIMEOUT)
         {
-            let bound = STOP_BOUND.as_secs();
+            let bound = STOP_TIMEOUT.as_secs();
             env.warn(format!(
                 "the engine did not end within {bound} s of being told to: the keeper will end it"
             ));
@@ -316,7 +322,7 @@ impl Attempt {
         }
     }
 
-    /// When an ad-hoc context that got no job is over.
+    /// When an ad-hoc context that got no job ends.
     fn idle_at(&self, env: &Env) -> Option<Time> {
         let adhoc = env.context().is_some_and(|one| one.adhoc);
         match self.engine {
@@ -330,7 +336,7 @@ impl Attempt {
         }
     }
 
-    /// Says that the context is over, once every job of it is.
+    /// Reports the end of the context, once all its jobs have ended.
     fn conclude(&mut self, env: &Env) {
         if let (Engine::Ended { listing }, Some(reason)) = (self.engine, &self.reason) {
             let listed = env
@@ -366,21 +372,22 @@ impl Attempt {
         }
     }
 
-    /// When it last gave a sign that was confirmed, by the time of its sending (E8).
-    fn last_sign(&self, heard: Option<Time>) -> Time {
-        self.life.stamped().max(heard.unwrap_or_default())
+    /// When the last confirmed heartbeat or status write was sent (E8).
+    fn last_confirmed(&self, heard: Option<Time>) -> Time {
+        self.life.written_at().max(heard.unwrap_or_default())
     }
 
-    /// Nobody could confirm it while it slept: then it first asks store and servers, for a moment. That is
-    /// no longer than the fifth by which it gives up before its holder does.
-    fn alone_at(&self, heard: Option<Time>, env: &Env) -> Time {
+    /// Nobody could confirm its heartbeats while it was paused, so it first gets a moment to reach the
+    /// store and the servers. That moment is no longer than the fifth of the timeout by which it gives
+    /// up before the holder does.
+    fn isolated_at(&self, heard: Option<Time>, env: &Env) -> Time {
         let fifth = env.config.times().driver_lost_after / 5;
-        let alone = self.last_sign(heard).after(fifth.saturating_mul(4));
+        let alone = self.last_confirmed(heard).after(fifth.saturating_mul(4));
         let woke = env.woke.map(|woke| woke.after(fifth.min(SLEPT)));
         woke.map_or(alone, |asked| alone.max(asked))
     }
 
-    /// What a read of the jobs asks: them, the fence, and what became of those that are in doubt.
+    /// The query for a read of jobs: the jobs, the fence, and the outcomes of those in doubt.
     pub(super) fn listing(&mut self, scope: &Scope, env: &Env) -> Query {
         let owner = env.keys.owner.clone();
         match scope {
@@ -398,14 +405,14 @@ impl Attempt {
         }
     }
 
-    /// The times at which something is to be done.
+    /// The pending deadlines.
     pub(super) fn timers(&self, heard: Option<Time>, env: &Env) -> [Option<Time>; 5] {
         let stop = match self.engine {
-            Engine::Stopping { since } => Some(since.after(STOP_BOUND)),
+            Engine::Stopping { since } => Some(since.after(STOP_TIMEOUT)),
             Engine::Starting | Engine::Ready { .. } | Engine::Ended { .. } => None,
         };
         [
-            Some(self.alone_at(heard, env)),
+            Some(self.isolated_at(heard, env)),
             Some(self.relist_at),
             self.life.due(),
             self.idle_at(env)
@@ -418,20 +425,20 @@ impl Attempt {
     }
 }
 
-fn fate_of(written: Written) -> Option<Fate> {
-    (written == Written::Ended).then_some(Fate::Done)
+fn end_of(written: WriteResult) -> Option<AttemptEnd> {
+    (written == WriteResult::Ended).then_some(AttemptEnd::Done)
 }
 
-/// A context that is final or gone has no attempt any more. The desk has read it in this snapshot,
-/// unless it cannot be read.
-fn context_over(found: &Snapshot, env: &Env) -> Option<Fate> {
+/// A context that is in a terminal state or deleted has no attempt any more. `Env` has the context of
+/// this snapshot, unless it is unreadable.
+fn context_over(found: &Snapshot, env: &Env) -> Option<AttemptEnd> {
     let key = &env.keys.context;
     let Some(stored) = found.records.get(key) else {
-        return Some(Fate::Lost(format!("`{key}` is gone")));
+        return Some(AttemptEnd::Lost(format!("`{key}` is gone")));
     };
     let context = env.read.as_ref().filter(|read| read.is_of(stored))?;
     let state = context.value.state;
     state
         .is_final()
-        .then(|| Fate::Lost(format!("`{key}` is {}", state.name())))
+        .then(|| AttemptEnd::Lost(format!("`{key}` is {}", state.name())))
 }

@@ -1,4 +1,4 @@
-//! Contact with the servers: whom to dial, beats, and who confirmed them (rules E8, E9).
+//! Contact with the servers: which to dial, heartbeats, and their confirmations (rules E8, E9).
 
 use super::env::Env;
 use crate::identity::{Address, Identity};
@@ -10,22 +10,22 @@ use crate::time::Time;
 use crate::wire::Message;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A message's texts are bounded to 256 bytes, a character takes up to four.
+/// Texts in a message are limited to 256 bytes, and a character takes up to four.
 const NAME_CHARS_MAX: usize = 64;
 
-/// How many beats are remembered, to know when a confirmed one was sent: `driver-lost-after` at the
-/// default pace three times over. A heartbeat that is older than that confirms nothing.
-const BEATS_MAX: usize = 1_024;
+/// How many heartbeats are remembered, to know when a confirmed one was sent: three times
+/// `driver-lost-after` at the default interval. The confirmation of an older one is ignored.
+const HEARTBEATS_MAX: usize = 1_024;
 
 /// What a driver knows of the servers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contact {
     links: BTreeSet<Identity>,
-    /// The last roster that names anybody.
+    /// The last roster that was not empty.
     roster: Roster,
-    /// Whom each server named in its last confirmation.
+    /// The servers that each server named in its last confirmation.
     named: BTreeMap<Address, Vec<Identity>>,
-    /// Whom to dial was worked out from the present roster and names.
+    /// The servers to dial were computed from the current roster and confirmations.
     settled: bool,
     dialled: Option<BTreeSet<Address>>,
     rejected: BTreeMap<Address, String>,
@@ -37,7 +37,7 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    /// Takes what the transport learned.
+    /// Handles an event of the transport.
     pub(super) fn link(&mut self, event: LinkEvent, owns: bool, env: &mut Env) {
         match event {
             LinkEvent::Up { peer } => {
@@ -67,7 +67,7 @@ impl Contact {
         }
     }
 
-    /// Takes a roster that was read.
+    /// Applies a roster that was read.
     pub(super) fn observe(&mut self, roster: &Roster) {
         let older = roster.generation < self.roster.generation;
         planted!(KeepsOldRoster => return);
@@ -116,17 +116,17 @@ impl Contact {
         &self.links
     }
 
-    /// The last roster that names anybody.
+    /// The last roster that was not empty.
     pub(super) const fn roster(&self) -> &Roster {
         &self.roster
     }
 
-    /// When the next heartbeat is due; `None` when nobody would get it.
+    /// When the next heartbeat is due; `None` if no server would get it.
     pub(super) fn due(&self) -> Option<Time> {
         (!self.links.is_empty()).then_some(self.beat_at)
     }
 
-    /// Dials when the set changed, beats when it is time, or when ownership changed.
+    /// Dials if the set of servers changed. Sends a heartbeat if one is due or ownership changed.
     pub(super) fn pump(&mut self, owns: bool, env: &mut Env) {
         if !std::mem::replace(&mut self.settled, true) {
             self.dial(env);
@@ -159,14 +159,14 @@ impl Contact {
             return;
         }
         self.sequence = self.sequence.saturating_add(1);
-        if self.beats.len() >= BEATS_MAX {
+        if self.beats.len() >= HEARTBEATS_MAX {
             self.beats.pop_front();
         }
         self.beats.push_back((self.sequence, env.now));
         let message = Message::DriverBeat {
             sequence: self.sequence,
             context: env.launch.context.clone(),
-            // For people only, so a long one may be cut to what a message carries.
+            // The name is only displayed, so a long one may be truncated to fit the message.
             context_name: env.context_name().chars().take(NAME_CHARS_MAX).collect(),
             intent: env.launch.intent,
             owns,

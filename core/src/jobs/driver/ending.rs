@@ -1,4 +1,4 @@
-//! Why a context ends, and the words for it.
+//! Why a context ends, and the errors that report it.
 
 use super::admit::unexpected;
 use super::env::Env;
@@ -14,20 +14,20 @@ use crate::records::job::{JobError, JobRefusal};
 pub(super) enum Reason {
     /// The holder's intent is to stop it.
     Asked,
-    /// Ad-hoc: its job is over, or none came.
+    /// Ad-hoc: its job has ended, or none arrived.
     AdhocDone,
     /// It reached its idle timeout or its maximum age.
     Expired,
     /// A job failed, and `stop-context-on-job-error` is set.
     JobFailed(JobError),
-    /// The driver's host told it to leave.
+    /// The driver's host asked it to shut down.
     Terminated(JobError),
-    /// The engine ended without being asked.
+    /// The engine exited unexpectedly.
     EngineDied(JobError),
 }
 
 impl Reason {
-    /// What `life` says at the end.
+    /// The last phase in the driver status.
     pub(super) fn phase(&self) -> DriverPhase {
         let error = match self {
             Self::Asked | Self::AdhocDone | Self::Expired => None,
@@ -64,7 +64,7 @@ impl Reason {
         }
     }
 
-    /// Whether a rule of the context ended it, and not an accident.
+    /// Whether a rule of the context ended it, rather than a failure.
     pub(super) const fn is_meant(&self) -> bool {
         match self {
             Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => true,
@@ -98,7 +98,7 @@ pub(super) fn stops_on_job_error(settings: &str) -> Result<bool, serde_json::Err
 }
 
 impl Jobs {
-    /// The engine is gone: every job that it had is over.
+    /// The engine has exited, which ends every job that it had.
     pub(super) fn end_all(&mut self, reason: &Reason, env: &Env) {
         let hands_over = reason.is_restartable(env);
         for job in self.table.values_mut() {

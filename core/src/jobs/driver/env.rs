@@ -18,10 +18,10 @@ use crate::store::{RecordError, Versioned, decode};
 use crate::time::{Stamp, StampClock, Time};
 use std::time::Duration;
 
-/// The first pause after the store did not answer.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The first back-off after the store did not respond.
+const BACKOFF_MIN: Duration = Duration::from_millis(200);
+/// The longest back-off.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// What the parts share.
 #[derive(Clone, Debug)]
@@ -33,14 +33,14 @@ pub(super) struct Env {
     pub(super) keys: Keys,
     pub(super) outbox: Outbox,
     pub(super) now: Time,
-    /// When it last woke after it had slept.
+    /// When this process last resumed after a pause.
     pub(super) woke: Option<Time>,
     pub(super) store: StoreLink,
-    /// Reads of context, owner, life and cluster.
+    /// Reads of the context, its owner, the driver status and the cluster.
     pub(super) records: Reader,
     /// Reads of the context's jobs.
     pub(super) listing: Listing,
-    /// How many servers are listed.
+    /// The number of members.
     pub(super) servers: usize,
     /// The context as it was read last.
     pub(super) read: Option<Versioned<ContextRecord>>,
@@ -50,7 +50,7 @@ pub(super) struct Env {
     warned: Once<Key, 1_000>,
 }
 
-/// Where the records of a context lie: asked for at each event and each read.
+/// The keys of a context's records, computed once: each event and each read needs them.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     pub(super) context: Key,
@@ -70,18 +70,18 @@ impl Keys {
         }
     }
 
-    /// What a driver reads to learn where it stands.
+    /// The records from which a driver learns whether it owns its context.
     pub(super) fn standing(&self) -> [Key; 4] {
         let (context, owner, life) = (&self.context, &self.owner, &self.life);
         [cluster_key(), context.clone(), owner.clone(), life.clone()]
     }
 
-    /// Whether a change of this record changes that; its sign of life it writes itself.
+    /// Whether this is one of those records. The driver status is not: the driver writes it itself.
     pub(super) fn are_standing(&self, key: &Key) -> bool {
         *key == self.context || *key == self.owner || *key == cluster_key()
     }
 
-    /// Where a job lies while it is not final.
+    /// The key of a job that is not in a terminal state.
     pub(super) fn job(&self, id: &JobId) -> Key {
         self.jobs.child(id.as_str())
     }
@@ -108,19 +108,19 @@ impl Env {
         }
     }
 
-    /// Tells people something.
+    /// Emits an event for the log.
     pub(super) fn warn(&mut self, text: String) {
         self.outbox.event(ClusterEvent::Warning { text });
     }
 
-    /// Tells people of a damaged record, once.
+    /// Reports a damaged record, once.
     pub(super) fn warn_of(&mut self, key: &Key, text: impl Into<String>) {
         if self.warned.is_new(key.clone()) {
             self.warn(text.into());
         }
     }
 
-    /// The store answered.
+    /// The store responded.
     pub(super) fn store_answered(&mut self, what: Call, stamp: Option<Stamp>) {
         if self.store.answered(self.now, what, stamp) {
             self.outbox
@@ -128,7 +128,7 @@ impl Env {
         }
     }
 
-    /// The store did not answer.
+    /// The store did not respond.
     pub(super) fn store_failed(&mut self, what: Call) {
         if self.store.failed(self.now, what) {
             self.outbox
@@ -155,7 +155,7 @@ impl Env {
 /// One record of a snapshot.
 ///
 /// # Errors
-/// It is there but cannot be read.
+/// The record exists but cannot be decoded.
 pub(super) fn look<T: Record>(
     found: &Snapshot,
     key: &Key,
@@ -168,10 +168,10 @@ pub(super) fn look<T: Record>(
         .transpose()
 }
 
-/// One record of a snapshot that is followed: decoded only when it was written again.
+/// One record of a snapshot, decoded only if it has changed since the last read.
 ///
 /// # Errors
-/// It is there but cannot be read; what was read before stays.
+/// The record exists but cannot be decoded; the earlier value stays.
 pub(super) fn follow<'a, T: Record>(
     last: &'a mut Option<Versioned<T>>,
     found: &Snapshot,
@@ -187,20 +187,20 @@ pub(super) fn follow<'a, T: Record>(
     Ok(last.as_ref())
 }
 
-/// A call of the store.
+/// A kind of store operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
     Read,
     Commit,
 }
 
-/// How the store answers: its clock, and the pause after it did not.
+/// The store's clock, and the back-off after the store did not respond.
 #[derive(Clone, Debug)]
 pub(super) struct StoreLink {
     pub(super) clock: StampClock,
     last_success: Option<Time>,
     reachable: bool,
-    /// Commits are not answered, whatever reads are.
+    /// Commits get no response, even if reads do.
     commits_fail: bool,
     pause: Duration,
     retry_at: Option<Time>,
@@ -213,7 +213,7 @@ impl Default for StoreLink {
             last_success: None,
             reachable: true,
             commits_fail: false,
-            pause: PAUSE_MIN,
+            pause: BACKOFF_MIN,
             retry_at: None,
         }
     }
@@ -226,9 +226,9 @@ impl StoreLink {
         }
         self.last_success = Some(now);
         self.commits_fail &= what == Call::Read;
-        // A pause that began lasts: an answered read between two unanswered commits shortens none.
+        // A back-off is never shortened by a successful read between two failed commits.
         if !self.commits_fail {
-            self.pause = PAUSE_MIN;
+            self.pause = BACKOFF_MIN;
         }
         !std::mem::replace(&mut self.reachable, true)
     }
@@ -239,15 +239,15 @@ impl StoreLink {
         std::mem::replace(&mut self.reachable, false)
     }
 
-    /// Sends nothing for a pause, which doubles until the store answers.
+    /// Starts a back-off, which doubles until the store responds.
     pub(super) fn delay(&mut self, now: Time) {
         if self.retry_at.is_none() {
             self.retry_at = Some(now.after(self.pause));
-            self.pause = self.pause.saturating_mul(2).min(PAUSE_MAX);
+            self.pause = self.pause.saturating_mul(2).min(BACKOFF_MAX);
         }
     }
 
-    /// Ends the pause when its time has come; says whether it ended.
+    /// Ends the back-off if it has expired, and returns whether it did.
     pub(super) fn tick(&mut self, now: Time) -> bool {
         self.retry_at.take_if(|at| *at <= now).is_some()
     }

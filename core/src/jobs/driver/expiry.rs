@@ -22,8 +22,8 @@ pub(super) struct Expiry {
     listing: Option<u64>,
 }
 
-/// A context that has reached its maximum age still waits so long for a further job, so that it neither
-/// ends before its first job nor between two jobs of a sequence.
+/// How long a context past its maximum age still waits for another job, so that it ends neither before
+/// its first job nor between two jobs of a sequence.
 const GRACE: Duration = Duration::from_secs(1);
 
 impl Expiry {

@@ -1,4 +1,4 @@
-//! What a driver writes about its jobs, and the three outcomes of it (rules J2 to J4, W4).
+//! A driver's commits about its jobs, and their three outcomes (rules J2 to J4, W4).
 
 use super::env::Env;
 use super::slots::{Job, JobWrite, Jobs, Outcome, Stage, Step};
@@ -11,11 +11,11 @@ use crate::store::encode;
 use crate::store::model::over_bounds;
 use crate::store::transaction::{CommitOutcome, Transaction, Version};
 
-/// Where the deletion of `job-context` stands in the ending transaction.
+/// The index of the deletion of `job-context` in the transaction that ends a job.
 const INDEX_OPERATION: usize = 2;
 
 impl Jobs {
-    /// Commits what each job waits for.
+    /// Sends the commit that each job is waiting for.
     pub(super) fn write(&mut self, fence: Version, env: &mut Env) {
         for (id, job) in &mut self.table {
             if !env.store.is_open() {
@@ -45,7 +45,7 @@ impl Jobs {
         }
     }
 
-    /// Takes the answer to a commit; `false` when it is not about a job.
+    /// Handles the outcome of a commit; `false` if it is not about a job.
     pub(super) fn committed(
         &mut self,
         ticket: Ticket,
@@ -101,7 +101,7 @@ impl Jobs {
                 } else {
                     job.record.state = JobState::Running;
                 }
-                // A listing may have shown a later version before this answer came.
+                // A listing may have shown a later version before this response arrived.
                 job.version = job.version.max(write.version.next());
                 (job.failures, job.refusals) = (0, 0);
             }
@@ -133,7 +133,7 @@ fn refuse(job: &Job, fence: Version, env: &mut Env) -> Transaction {
     put(&refused, JobState::Refused { refusal }, fence, env)
 }
 
-/// Moves the job's record to `done/`, as it ended. What would not fit is left out, and said (W6).
+/// Moves the job's record to `done/`, with its outcome. What does not fit is dropped and reported (W6).
 fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
     let outcome = match &job.stage {
         Stage::Ending(outcome) => outcome.clone(),
@@ -172,7 +172,7 @@ fn ended(job: &Job, outcome: Outcome) -> JobRecord {
     let ran = job.ran;
     planted!(RanByRecord => let ran = job.record.state == JobState::Running);
     JobRecord {
-        // A result is proof that it ran, whatever the engine said.
+        // A result proves that the job ran, whatever the engine reported.
         never_ran: !ran && outcome.state != JobState::Finished,
         state: outcome.state,
         ended: Some(outcome.ended),

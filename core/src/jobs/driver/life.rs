@@ -1,5 +1,5 @@
-//! The driver's signs of life: `life/<context>`, written under its fence. Each write also renews
-//! the lease of a context with a restart policy (rules E7, E8).
+//! The driver status: the record `life/<context>`, written under the driver's fence. Each write is a
+//! store heartbeat, and renews the lease of a context with a restart policy (rules E7, E8).
 
 use super::env::Env;
 use super::queue::{Queue, QueueCredits};
@@ -24,18 +24,18 @@ pub(super) struct Write {
     pub(super) record: LifeRecord,
 }
 
-/// What came of a write.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Written {
+pub(super) enum WriteResult {
     /// It was committed, and says that the driver is about to exit.
     Ended,
     /// Anything else.
     Other,
 }
 
-/// The record, what it should say, and when it was last written.
+/// The stored status, the status to write next, and the time of the last write.
 #[derive(Clone, Debug)]
-pub(super) struct Life {
+pub(super) struct DriverStatus {
     record: LifeRecord,
     version: Version,
     wanted: DriverPhase,
@@ -43,12 +43,12 @@ pub(super) struct Life {
     doubt: Option<Write>,
     await_read: Option<u64>,
     refusals: u32,
-    stamped: Time,
-    stamp_at: Time,
+    written_at: Time,
+    heartbeat_at: Time,
     lease: Option<Lease>,
 }
 
-impl Life {
+impl DriverStatus {
     /// The record as the taking transaction wrote it.
     pub(super) fn taken(record: LifeRecord, version: Version, sent: Time, env: &Env) -> Self {
         Self {
@@ -60,24 +60,24 @@ impl Life {
             doubt: None,
             await_read: None,
             refusals: 0,
-            stamped: sent,
-            stamp_at: sent.after(write_interval(env)),
+            written_at: sent,
+            heartbeat_at: sent.after(write_interval(env)),
         }
     }
 
-    /// Says from now on that the driver is so far.
+    /// Sets the phase that later writes report.
     pub(super) fn say(&mut self, phase: DriverPhase) {
         self.wanted = phase;
     }
 
-    /// Whether it was told to say that the driver is about to exit.
+    /// Whether the phase to report is that the driver is about to exit.
     pub(super) const fn says_ended(&self) -> bool {
         matches!(self.wanted, DriverPhase::Ended { .. })
     }
 
     /// When the last write that was committed was sent.
-    pub(super) const fn stamped(&self) -> Time {
-        self.stamped
+    pub(super) const fn written_at(&self) -> Time {
+        self.written_at
     }
 
     /// Whether the stored record may still allow servers to queue jobs by themselves.
@@ -88,24 +88,25 @@ impl Life {
 
     /// When the lease expires, counted from the sending of the last committed write (E7).
     pub(super) fn expiry(&self) -> Option<Time> {
-        self.lease.map(|lease| self.stamped.after(lease.duration()))
+        self.lease
+            .map(|lease| self.written_at.after(lease.duration()))
     }
 
-    /// Says from now on that no attempt is to follow this one.
+    /// Makes later writes decline a restart.
     pub(super) const fn decline_restart(&mut self) {
         if let Some(lease) = &mut self.lease {
             lease.declines_restart = true;
         }
     }
 
-    /// When the next stamp is due; `None` while an answer is awaited.
+    /// When the next store heartbeat is due; `None` while a response is awaited.
     pub(super) fn due(&self) -> Option<Time> {
-        (self.write.is_none() && self.await_read.is_none()).then_some(self.stamp_at)
+        (self.write.is_none() && self.await_read.is_none()).then_some(self.heartbeat_at)
     }
 
-    /// Writes when there is something to say, a stamp is due, or the room in the queue should be shared
-    /// out again. A context that takes no jobs has no `queue`: servers queue jobs by themselves for as long as
-    /// the record offers them room, so that is taken back.
+    /// Writes if the status changed, a store heartbeat is due, or the queue credits should be
+    /// redistributed. A context that accepts no jobs has no `queue`, and its credits are revoked:
+    /// servers queue jobs by themselves for as long as the record offers credits.
     pub(super) fn pump(
         &mut self,
         fence: Version,
@@ -115,7 +116,7 @@ impl Life {
     ) {
         let places = queue.map_or(0, |queue| QueueCredits::places(queue, env));
         let news = self.record.phase != self.wanted
-            || env.now >= self.stamp_at
+            || env.now >= self.heartbeat_at
             || (queue.is_none() && self.record.room > 0)
             || room.is_past(places, env);
         if !news || self.due().is_none() || !env.store.is_open() {
@@ -145,13 +146,13 @@ impl Life {
         });
     }
 
-    /// Takes the answer to a write; `None` when it is not one of this record.
+    /// Handles the outcome of a write; `None` if it is not a write of this record.
     pub(super) fn committed(
         &mut self,
         ticket: Ticket,
         outcome: &CommitOutcome,
         env: &mut Env,
-    ) -> Option<Written> {
+    ) -> Option<WriteResult> {
         let write = self.write.take_if(|write| write.ticket == ticket)?;
         match outcome {
             CommitOutcome::Committed { .. } => {
@@ -166,7 +167,7 @@ impl Life {
                 }
             }
             CommitOutcome::Unknown => {
-                planted!(UnknownRenewsLease if self.lease.is_some() => self.stamped = write.sent);
+                planted!(UnknownRenewsLease if self.lease.is_some() => self.written_at = write.sent);
                 self.doubt = Some(write);
                 self.await_read = Some(env.records.mark());
             }
@@ -174,18 +175,18 @@ impl Life {
                 planted!(UnsentIsWritten => self.record = write.record);
             }
         }
-        Some(Written::Other)
+        Some(WriteResult::Other)
     }
 
-    /// Takes a read of the record. An unknown outcome is settled by its id (W4).
+    /// Applies a read of the record. The transaction id settles an unknown outcome (W4).
     pub(super) fn observe(
         &mut self,
         found: Versioned<LifeRecord>,
         read: u64,
         env: &Env,
-    ) -> Written {
+    ) -> WriteResult {
         if self.write.is_some() || self.await_read.is_none_or(|awaited| awaited > read) {
-            return Written::Other;
+            return WriteResult::Other;
         }
         self.await_read = None;
         if let Some(doubt) = self.doubt.take_if(|doubt| doubt.id == found.written_by) {
@@ -198,26 +199,26 @@ impl Life {
         self.record.rest = found.value.rest;
         let mine = found.value.driver == Some(env.launch.identity.incarnation);
         if mine && self.says_ended() && self.record.phase == self.wanted {
-            Written::Ended
+            WriteResult::Ended
         } else {
-            Written::Other
+            WriteResult::Other
         }
     }
 
-    fn adopt(&mut self, write: Write, version: Version, env: &Env) -> Written {
-        self.stamped = self.stamped.max(write.sent);
-        planted!(LeaseFromResponse if self.lease.is_some() => self.stamped = env.now);
+    fn adopt(&mut self, write: Write, version: Version, env: &Env) -> WriteResult {
+        self.written_at = self.written_at.max(write.sent);
+        planted!(LeaseFromResponse if self.lease.is_some() => self.written_at = env.now);
         let next = write.sent.after(write_interval(env));
-        planted!(StampNotRearmed => let next = self.stamp_at);
-        self.stamp_at = next;
+        planted!(StampNotRearmed => let next = self.heartbeat_at);
+        self.heartbeat_at = next;
         self.record = write.record;
         self.version = version;
         self.doubt = None;
         self.refusals = 0;
         if matches!(self.record.phase, DriverPhase::Ended { .. }) {
-            Written::Ended
+            WriteResult::Ended
         } else {
-            Written::Other
+            WriteResult::Other
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Reads of the context's jobs: those that events name, and all of them at the start, after a lost
 //! session, and whenever events may have been missed (rule B1).
 //!
-//! All of them are read in pages, since an answer is bounded and their number is not. While a page
-//! has more jobs than the driver keeps, it is read again before the next one.
+//! All jobs are read in pages, since a response is limited in size and their number is not. A page with
+//! more jobs than the driver keeps is read again before the next one.
 
 use super::reader::{Answered, Reader};
 use crate::identity::JobId;
@@ -11,34 +11,34 @@ use crate::store::transaction::Page;
 use crate::time::Time;
 use std::collections::BTreeSet;
 
-/// How many jobs are read by their names at once; more are read with all.
+/// The most jobs that are read by name at once; with more, all jobs are read.
 const NAMED_MAX: usize = 256;
-/// How many jobs a page has: few enough for one call of a slow store.
+/// How many jobs a page has: few enough for one operation of a slow store.
 const PAGE_RECORDS: usize = 128;
-/// How many a page has at least, after reads that failed.
+/// The minimum size of a page, after failed reads.
 const PAGE_MIN: usize = 16;
 
 /// Which jobs a read asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// The next part of all that are there.
+    /// The next page of all jobs.
     Page(Page),
-    /// These.
+    /// These jobs, by name.
     Named(BTreeSet<JobId>),
 }
 
-/// What is left behind a page that was read.
+/// What remains to be read after a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rest {
     /// Nothing.
     Nothing,
     /// This page.
     Behind(Page),
-    /// Some of the page itself: there was no place for all of its jobs.
+    /// Part of the same page: there was no room for all of its jobs.
     OfPage,
 }
 
-/// A reading of all jobs that is under way.
+/// A read of all jobs that is in progress.
 #[derive(Clone, Debug)]
 struct Round {
     page: Page,
@@ -70,7 +70,7 @@ impl Round {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listing {
     reader: Reader,
-    /// What the next read by names is to ask for.
+    /// The jobs of the next read by name.
     named: BTreeSet<JobId>,
     round: Option<Round>,
     /// Anything may have changed since the round began: another one follows.
@@ -81,7 +81,8 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Anything may have changed: read all. Gives the number of the read that will see it.
+    /// Anything may have changed: read all jobs. Returns the number of the read that will see the
+    /// change.
     pub(super) fn mark(&mut self) -> u64 {
         match &self.round {
             Some(round) if !round.pauses => self.again |= round.is_begun,
@@ -90,7 +91,7 @@ impl Listing {
         self.reader.mark()
     }
 
-    /// This job changed. Gives the number of the read that will see it.
+    /// This job changed. Returns the number of the read that will see the change.
     pub(super) fn name(&mut self, job: &JobId) -> u64 {
         if self.named.len() >= NAMED_MAX && !self.named.contains(job) {
             return self.mark();
@@ -99,7 +100,7 @@ impl Listing {
         self.reader.mark()
     }
 
-    /// There is a place again for jobs of the page that had none.
+    /// There is room again for the page's remaining jobs.
     pub(super) fn go_on(&mut self) {
         if let Some(round) = &mut self.round {
             round.pauses = false;
@@ -116,7 +117,7 @@ impl Listing {
         round.map(|round| &round.page)
     }
 
-    /// What the next read is to ask for: pages and names take turns.
+    /// The scope of the next read: pages and names alternate.
     pub(super) fn wanted(&self) -> Scope {
         let was_page = matches!(self.asked, Some(Scope::Page(_)));
         match self.page() {
@@ -125,7 +126,7 @@ impl Listing {
         }
     }
 
-    /// A read of this was sent.
+    /// A read of this scope was sent.
     pub(super) fn begin(&mut self, asked: Scope, ticket: Ticket, now: Time) {
         match (&asked, &mut self.round) {
             (Scope::Named(_), _) => self.named.clear(),
@@ -136,8 +137,8 @@ impl Listing {
         self.reader.begin(ticket, now);
     }
 
-    /// Takes an answer; `None` when it is none of these reads. What a failed one asked for is wanted
-    /// again.
+    /// Handles a response; `None` if it belongs to another read. The scope of a failed read is
+    /// requested again.
     pub(super) fn answer(&mut self, ticket: Ticket, success: bool) -> Option<(u64, Scope)> {
         let read = self.reader.answer(ticket, success)?;
         let asked = self.asked.clone()?;
@@ -161,7 +162,7 @@ impl Listing {
         }
     }
 
-    /// The page that was asked for was read, and this is left.
+    /// The requested page was read, and `rest` remains.
     pub(super) fn turn(&mut self, rest: Rest) {
         let Some(round) = &mut self.round else {
             return;
@@ -179,7 +180,7 @@ impl Listing {
         }
     }
 
-    /// The first read of the last time that all jobs were read.
+    /// The first read of the last complete round over all jobs.
     pub(super) const fn answered(&self) -> Option<Answered> {
         self.answered
     }
@@ -201,7 +202,7 @@ mod tests {
         }
     }
 
-    /// Sends what is wanted, and takes its answer.
+    /// Sends the next read, and handles its response.
     fn read(listing: &mut Listing, ticket: u64, success: bool) -> (u64, Scope) {
         assert!(listing.is_wanted());
         listing.begin(listing.wanted(), Ticket(ticket), Time::ZERO);

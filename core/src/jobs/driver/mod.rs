@@ -3,12 +3,11 @@
 //! | phase | until | then |
 //! | --- | --- | --- |
 //! | `Taking` | the context is its own, or it comes too late (E2) | `Owning`, stop |
-//! | `Owning` | all is stored; the fence is lost (W1); nobody hears it (E8) | stop, `Fenced` |
+//! | `Owning` | all is stored; the fence is lost (W1); no server confirms it (E8) | stop, `Fenced` |
 //! | `Fenced` | the engine is gone, at most 5 s (E4) | stop |
 //!
-//! In `Owning` nothing is done by a handler itself: inputs change what is known, and after each
-//! of them `Attempt::pump` does whatever is due, so that a lost answer, an event twice and a store
-//! that comes back take the same way.
+//! In `Owning`, handlers only update the state. After each input, `Attempt::pump` does whatever is due,
+//! so a lost response, a duplicate event and a store that comes back all take the same path.
 
 mod admit;
 mod attempt;
@@ -42,7 +41,7 @@ use crate::store::Versioned;
 use crate::store::transaction::CommitOutcome;
 use crate::time::{SLEPT, Time};
 use crate::wire::Message;
-use attempt::{Attempt, Engine, Fate};
+use attempt::{Attempt, AttemptEnd, Engine};
 use contact::Contact;
 use ending::Reason;
 use env::{Call, Env};
@@ -52,7 +51,7 @@ use take::{Taken, Taking};
 
 /// How long a driver that lost its fence waits for its engine's end; then it exits, and the keeper
 /// ends the engine (E4).
-const FENCED_BOUND: Duration = Duration::from_secs(5);
+const FENCED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a driver is launched with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +64,7 @@ pub struct DriverLaunch {
     pub context: ContextId,
     /// The intent that launched it.
     pub intent: IntentNumber,
-    /// Itself, as a process of its host.
+    /// Its process on its host.
     pub process: ProcessId,
     /// Servers to dial until it has read the roster.
     pub servers: Vec<Address>,
@@ -80,7 +79,7 @@ pub struct DriverProcess {
     started: Time,
     /// The cluster as it was read last.
     cluster: Option<Versioned<ClusterRecord>>,
-    /// What was proved last in handshakes.
+    /// The secret that was last given to the transport for handshakes.
     secret: Option<Secret>,
 }
 
@@ -116,12 +115,12 @@ impl DriverProcess {
         }
         let slept = SLEPT.min(self.env.config.times().driver_lost_after / 5);
         let is_late = |due: Time| now >= due.after(slept);
-        // Who was told something since then is not that late: its timers are not asked for.
+        // An input that arrived since then shows that the process was not paused for that long.
         if now.since(self.env.now) >= slept && self.poll_timeout().is_some_and(is_late) {
             self.env.woke = Some(now);
         }
         self.env.now = self.env.now.max(now);
-        // What only makes it read, or look at the time, decides nothing about jobs.
+        // Inputs that only trigger a read or a look at the clock decide nothing about jobs.
         let is_quiet = matches!(input, Input::StoreChanged(_) | Input::Message { .. });
         match input {
             Input::Message { from, message } => self.message(&from, message),
@@ -134,7 +133,7 @@ impl DriverProcess {
             Input::Read { ticket, outcome } => self.read(ticket, outcome),
             Input::StoreChanged(change) => self.changed(&change),
             Input::EffectReport(report) => self.report(report),
-            // Beats are for servers; what a timeout is for is seen below.
+            // Heartbeats are for servers; timeouts are handled below.
             Input::Beat(_) | Input::Timeout => {}
         }
         self.pump(is_quiet);
@@ -145,7 +144,7 @@ impl DriverProcess {
         self.outbox().pop()
     }
 
-    /// See [`crate::process::Process::poll_timeout`]. What is due already waits for an answer.
+    /// See [`crate::process::Process::poll_timeout`]. Deadlines in the past are waiting for a response.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let heard = self.contact.confirmed();
@@ -213,7 +212,7 @@ impl DriverProcess {
         });
     }
 
-    /// Its host is told to end it, by a signal: the context ends without having been asked to.
+    /// The process got a termination signal: the context ends although nobody deleted it.
     fn leave(&mut self) {
         match &mut self.phase {
             Phase::Taking(_) => self.lose("it was told to end before it took its context".into()),
@@ -272,15 +271,15 @@ impl DriverProcess {
         }
     }
 
-    fn meet(&mut self, fate: Option<Fate>) {
+    fn meet(&mut self, fate: Option<AttemptEnd>) {
         match fate {
             None => {}
-            Some(Fate::Done) => self.stop(StopReason::DriverDone),
-            Some(Fate::Lost(why)) => self.lose(why),
+            Some(AttemptEnd::Done) => self.stop(StopReason::DriverDone),
+            Some(AttemptEnd::Lost(why)) => self.lose(why),
         }
     }
 
-    /// The context is not this driver's: its engine ends, nothing is written any more (W1).
+    /// This driver does not own the context: its engine is stopped, and it writes nothing more (W1).
     fn lose(&mut self, what: String) {
         let engine = match &self.phase {
             Phase::Owning(attempt) => attempt.engine,
@@ -295,7 +294,7 @@ impl DriverProcess {
             }
             Engine::Stopping { .. } => {}
         }
-        let until = self.env.now.after(FENCED_BOUND);
+        let until = self.env.now.after(FENCED_TIMEOUT);
         self.phase = Phase::Fenced { what, until };
     }
 
@@ -304,7 +303,7 @@ impl DriverProcess {
         self.phase = Phase::Stopped;
     }
 
-    /// Does whatever is due; `is_quiet`: nothing of jobs, engine or store operations is new.
+    /// Does whatever is due. `is_quiet`: there is no news of jobs, the engine or store operations.
     fn pump(&mut self, is_quiet: bool) {
         let is_quiet = !self.env.store.tick(self.env.now) && is_quiet;
         match &mut self.phase {

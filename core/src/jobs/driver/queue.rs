@@ -1,18 +1,18 @@
 //! The job queue, and the credits with which servers fill it themselves, so that a queued job is
 //! acknowledged by its own write (rule J2).
 //!
-//! `life` says how many jobs each listed server may queue; the version of that record guards each of
-//! them. While nothing waits, and near the bound of the queue, the driver decides about every job.
+//! The driver status says how many jobs each member may queue; the version of that record guards each
+//! of them. While no job waits, and near the queue's limit, the driver decides about every job.
 
 use super::env::Env;
 use crate::records::job::JobRecord;
 
-/// What clients gave for all jobs of a queue: they are read at once, and an answer is bounded.
+/// The limit of the size of all queued jobs: they are read at once, and a response is limited in size.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Room for this much is kept for each job that a server may queue by itself.
+/// The size that is reserved for each queue credit.
 const JOB_BYTES: usize = 32 * 1024;
 
-/// The jobs that wait for a slot, and may.
+/// The jobs that were accepted and wait for a slot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Queue {
     jobs: usize,
@@ -20,24 +20,24 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Whether this job may wait, too.
-    pub(super) fn has_place(self, job: &JobRecord, env: &Env) -> bool {
+    /// Whether the queue has room for this job.
+    pub(super) fn has_room(self, job: &JobRecord, env: &Env) -> bool {
         self.jobs < queue_of(env) && self.bytes.saturating_add(job.given_bytes()) <= BYTES_MAX
     }
 
-    /// This job waits.
+    /// Adds a job.
     pub(super) fn add(&mut self, job: &JobRecord) {
         self.jobs = self.jobs.saturating_add(1);
         self.bytes = self.bytes.saturating_add(job.given_bytes());
     }
 
-    /// This job waits no more.
+    /// Removes a job.
     pub(super) fn remove(&mut self, job: &JobRecord) {
         self.jobs = self.jobs.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(job.given_bytes());
     }
 
-    /// How many more may wait, if any does.
+    /// How many more jobs may wait; 0 while the queue is empty.
     fn free(self, env: &Env) -> usize {
         let large = BYTES_MAX.saturating_sub(self.bytes) / JOB_BYTES;
         match self.jobs {
@@ -47,12 +47,12 @@ impl Queue {
     }
 }
 
-/// What was offered, and what came of it.
+/// The last offer of credits, and how much of it is left.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct QueueCredits {
-    /// To how many servers something was offered last.
+    /// The number of servers at the last offer.
     servers: usize,
-    /// What all of them together may have left of it.
+    /// The most credits that all of them together may have left.
     left: usize,
 }
 
@@ -62,20 +62,21 @@ impl QueueCredits {
         self.left = self.left.saturating_sub(1);
     }
 
-    /// What each server may queue from now on.
+    /// The credits that each server should get now.
     pub(super) fn places(queue: Queue, env: &Env) -> u32 {
         u32::try_from(queue.free(env) / env.servers.max(1)).unwrap_or(u32::MAX)
     }
 
-    /// Whether the last offer should be replaced by this: a server that it did not count would take as much
-    /// as the others. Else not for a few places of many, nor while most of it is left.
+    /// Whether this offer should replace the last one. It must if a new server would use credits that
+    /// were not counted for it. Otherwise small differences are ignored, and so is an offer that is
+    /// mostly unused.
     pub(super) fn is_past(self, places: u32, env: &Env) -> bool {
         let offered = all(places, env);
         let shares_more = (1..env.servers).contains(&self.servers);
         shares_more || (offered > (queue_of(env) / 8).max(1) && offered / 2 > self.left)
     }
 
-    /// This is offered to each server now.
+    /// Records an offer to each server.
     pub(super) fn offered(&mut self, places: u32, env: &Env) {
         self.left = all(places, env);
         self.servers = if places > 0 { env.servers } else { 0 };

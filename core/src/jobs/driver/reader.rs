@@ -30,13 +30,13 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Something changed: read (again). Gives the number of the read that will see the change.
+    /// Requests another read. Returns the number of the read that will see the change.
     pub(super) const fn mark(&mut self) -> u64 {
         self.dirty = true;
         self.sent.saturating_add(1)
     }
 
-    /// Whether an answer is waited for.
+    /// Whether a read is outstanding.
     pub(super) const fn is_outstanding(&self) -> bool {
         self.outstanding.is_some()
     }
@@ -57,7 +57,7 @@ impl Reader {
         });
     }
 
-    /// Takes an answer; `None` when this reader does not wait for it.
+    /// Handles a response; `None` if it belongs to another read.
     pub(super) fn answer(&mut self, ticket: Ticket, success: bool) -> Option<u64> {
         let outstanding = self.outstanding.filter(|one| one.ticket == ticket)?;
         self.outstanding = None;

@@ -9,7 +9,7 @@ use crate::records::layout::{Layout, cluster_key};
 use crate::store::key::Key;
 use crate::store::transaction::{Change, Query, ReadOutcome, Snapshot};
 
-/// What of the store's changes a driver heeds: a host need not tell it of any other.
+/// The store changes that matter to a driver; its host need not deliver any other.
 #[derive(Clone, Debug)]
 pub struct Heeded(Keys);
 
@@ -20,7 +20,7 @@ impl Heeded {
         Self(Keys::new(&Layout::new(cluster), context))
     }
 
-    /// Single records that it reads again and again; all that it heeds but its jobs are of them.
+    /// The single records that it follows. Besides these, only its jobs matter.
     #[must_use]
     pub fn records(&self) -> [Key; 4] {
         self.0.standing()
@@ -32,7 +32,7 @@ impl Heeded {
         &self.0.jobs
     }
 
-    /// Whether it heeds this one.
+    /// Whether this change matters.
     #[must_use]
     pub fn has(&self, change: &Change) -> bool {
         match change {
@@ -84,7 +84,8 @@ impl DriverProcess {
         }
     }
 
-    /// The roster says whom to dial, the secret proves membership. Neither ends a driver (E9, R6).
+    /// The roster names the servers to dial, and the secret proves membership. Neither ends a driver
+    /// (E9, R6).
     fn observe_cluster(&mut self, found: &Snapshot) {
         let key = cluster_key();
         match follow(&mut self.cluster, found, &key, "the cluster") {
@@ -131,7 +132,7 @@ impl DriverProcess {
         }
     }
 
-    /// A job is read again, unless its end was stored: what is left of it then is removed.
+    /// A job is read again, unless its end was stored: then its leftovers are removed.
     pub(super) fn job_changed(&mut self, id: &JobId) {
         let is_over = matches!(&self.phase, Phase::Owning(attempt) if attempt.jobs.is_settled(id));
         if !is_over {

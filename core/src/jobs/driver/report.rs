@@ -1,4 +1,4 @@
-//! What the engine reports of jobs (rule J2). The first end that is reported stands.
+//! The engine's reports about jobs (rule J2). The first end that is reported counts.
 
 use super::attempt::{Attempt, Engine};
 use super::ending::{Reason, stopped_by};
@@ -10,7 +10,7 @@ use crate::input::EffectReport;
 use crate::records::job::{JobError, JobRefusal};
 
 impl Attempt {
-    /// Takes a report. One about a job that the engine does not have says nothing.
+    /// Handles a report. One about a job that the engine does not have is ignored.
     pub(super) fn report(&mut self, report: EffectReport, env: &mut Env) {
         match report {
             EffectReport::EngineReady {
@@ -37,7 +37,7 @@ impl Attempt {
                     return;
                 }
                 let outcome = match &self.reason {
-                    // The end of the engine killed it, nobody asked for this job's death.
+                    // The engine's exit killed it; nobody asked to kill this job.
                     Some(reason) if !asked => Outcome::failed(reason.job_error(env), env.stamp()),
                     Some(_) | None => Outcome::killed(&job, &rung, env.stamp()),
                 };
@@ -65,7 +65,7 @@ impl Attempt {
         let stage = self.jobs.table.get(id).map(|job| &job.stage);
         match stage {
             Some(Stage::Started) => {}
-            // It cannot be unlisted any more (J3).
+            // It can no longer be hidden from job lists (J3).
             Some(Stage::Running) => {
                 let text = format!("The engine refused job {id} after it had said that it runs");
                 return self.failed(id, JobError::new("doyen.EngineError", text), env);
@@ -94,7 +94,7 @@ impl Attempt {
             return;
         }
         if env.policy.is_some() && error.error_class == ENGINE_ENDED {
-            // An engine reports the jobs that its death took along before it reports that death.
+            // An engine reports the jobs that died with it before it reports its own exit.
             self.stop(Reason::EngineDied(error.clone()), env);
         }
         if self.interrupt(id, env) {
@@ -102,7 +102,7 @@ impl Attempt {
         }
         let stopping = matches!(self.engine, Engine::Stopping { .. });
         let error = match &self.reason {
-            // The engine's end takes its jobs with it: that is why it failed.
+            // The job failed because the engine is stopping.
             Some(reason) if stopping => reason.job_error(env),
             Some(_) | None => error,
         };
@@ -112,7 +112,7 @@ impl Attempt {
         self.over(id, Outcome::failed(error, env.stamp()));
     }
 
-    /// A job that the engine had is over.
+    /// A job that the engine had has ended.
     fn over(&mut self, id: &JobId, outcome: Outcome) {
         let Some(job) = self.jobs.table.get_mut(id) else {
             return;

@@ -2,7 +2,7 @@
 //! next attempt (rules E7, J6).
 
 use super::admit::unexpected;
-use super::attempt::{Attempt, Engine, STOP_BOUND};
+use super::attempt::{Attempt, Engine, STOP_TIMEOUT};
 use super::ending::Reason;
 use super::env::Env;
 use super::slots::{Job, Jobs, Outcome, Stage};
@@ -14,7 +14,7 @@ use crate::records::job::{JobError, JobRecord, JobState};
 use crate::records::restart::RestartWhen;
 use crate::time::Time;
 
-/// The class of the error with which an engine reports a job that its own death took along.
+/// The error class with which an engine reports a job that died with it.
 pub(super) const ENGINE_ENDED: &str = "doyen.EngineEnded";
 
 impl Reason {
@@ -41,8 +41,8 @@ impl Attempt {
         reason.is_some_and(|reason| reason.is_restartable(env))
     }
 
-    /// Tells the keeper of a renewed lease. Returns why this driver must exit without another
-    /// write, if it must.
+    /// Reports a renewed lease to the keeper. Returns why this driver must exit without another write,
+    /// if it must.
     pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
         let until = self.life.expiry()?;
         if env.now >= until {
@@ -55,15 +55,15 @@ impl Attempt {
         if self.lease_told.replace(until) != Some(until) {
             env.outbox.push(Output::Effect(Effect::Lease { until }));
         }
-        // To say that it has ended would start the next attempt beside this engine.
+        // Reporting its end would start the next attempt while this engine still runs.
         let is_stuck = matches!(self.engine, Engine::Stopping { since }
-            if env.now >= since.after(STOP_BOUND));
+            if env.now >= since.after(STOP_TIMEOUT));
         (is_stuck && self.hands_over(env))
             .then(|| "the engine does not end: the keeper will end it".to_owned())
     }
 
-    /// When the engine of a restart has had its time to start. The holder times only the first
-    /// start, for which a client waits.
+    /// The deadline for the engine's start after a restart. The holder times only the first start, for
+    /// which a client waits.
     pub(super) fn restart_deadline(&self, env: &Env) -> Option<Time> {
         let restarts = env.context()?.state == ContextState::Restarting;
         (restarts && self.engine == Engine::Starting)
@@ -79,7 +79,7 @@ impl Attempt {
         }
     }
 
-    /// The end of the engine took a job along. True if the job is left to the next attempt.
+    /// A job died with the engine. True if the job is left to the next attempt.
     pub(super) fn interrupt(&mut self, id: &JobId, env: &Env) -> bool {
         self.hands_over(env) && self.jobs.table.get_mut(id).is_some_and(Job::interrupt)
     }
@@ -116,7 +116,7 @@ pub(super) fn attempts_of(job: &JobRecord) -> u32 {
     job.attempt().unwrap_or(ran)
 }
 
-/// What becomes of a job that is not over and that this driver sees for the first time.
+/// The stage of an unfinished job that this driver sees for the first time.
 pub(super) fn first_stage(job: &JobRecord, env: &Env) -> Stage {
     if attempts_of(job) == 0 || (env.policy.is_some() && !job.sync) {
         Stage::Waiting

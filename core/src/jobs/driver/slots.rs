@@ -7,8 +7,8 @@
 //! | `Started` | loads and validates it | – |
 //! | `Running` | runs it | `Running` |
 //! | `Refusing` | is done with it, or never had it | `Refused`, in place (J3) |
-//! | `Ending` | is done with it | final, moved to `done/` |
-//! | `Vanished` | is told to kill it | gone already |
+//! | `Ending` | is done with it | terminal, moved to `done/` |
+//! | `Vanished` | is asked to kill it | gone already |
 
 use super::queue::{Queue, QueueCredits};
 use super::restart::attempts_of;
@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// How many jobs without a slot are kept in memory, beside those that are queued; the rest stays in
 /// the store until these are gone.
 pub(super) const WAITING_MAX: usize = 64;
-/// How many jobs that are over are remembered, so that an old listing does not bring them back.
-const OVER_MAX: usize = 1_024;
-/// The most bytes of a message of an error that a record carries.
+/// How many ended jobs are remembered, so that a stale listing does not bring them back.
+const ENDED_MAX: usize = 1_024;
+/// The size limit of an error's message in a record.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;
-/// The most bytes of a stack that a record carries.
+/// The size limit of a stack trace in a record.
 const STACK_BYTES_MAX: usize = 16 * 1024;
 
 /// How a job ended; kept until the store has it (J4).
@@ -59,7 +59,7 @@ impl Outcome {
         }
     }
 
-    /// It was killed; `rung` says what it took.
+    /// It was killed; `rung` is the step of the escalation that ended it.
     pub(super) fn killed(id: &JobId, rung: &str, ended: Stamp) -> Self {
         let error = JobError {
             message: format!("Job {id} killed"),
@@ -73,7 +73,7 @@ impl Outcome {
     }
 }
 
-/// An error whose texts are within their bounds: the head of the message, the tail of the stack.
+/// Truncates an error's texts to their limits: keeps the head of the message and the tail of the stack.
 pub(super) fn cut(mut error: JobError) -> JobError {
     for text in [&mut error.message, &mut error.error_class] {
         let end = text.floor_char_boundary(MESSAGE_BYTES_MAX.min(text.len()));
@@ -85,7 +85,7 @@ pub(super) fn cut(mut error: JobError) -> JobError {
     error
 }
 
-/// How far a job is.
+/// The progress of a job.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Stage {
     Waiting,
@@ -123,22 +123,22 @@ pub(super) struct Job {
     pub(super) record: JobRecord,
     pub(super) version: Version,
     pub(super) stage: Stage,
-    /// The engine said that it runs, to this driver or to an earlier one.
+    /// The engine reported that it runs, to this driver or to an earlier one.
     pub(super) ran: bool,
     /// An earlier attempt may have run it: it waits for a slot like a queued job, and is never refused.
     pub(super) resumes: bool,
     /// The number of the attempt that this driver makes of it.
     pub(super) attempt: u32,
     pub(super) kill_sent: bool,
-    /// It may wait for a slot.
+    /// It was accepted into the queue.
     pub(super) queues: bool,
     /// The commit under way.
     pub(super) write: Option<JobWrite>,
-    /// The listing that must be answered before anything is decided about it again.
+    /// The read that must complete before the next decision about it.
     pub(super) await_read: Option<u64>,
-    /// Commits that the store did not answer, in a row.
+    /// Consecutive commits without a response.
     pub(super) failures: u32,
-    /// Commits that were refused, in a row.
+    /// Consecutive refused commits.
     pub(super) refusals: u32,
     /// Its `job-context` record was found missing.
     pub(super) index_missing: bool,
@@ -174,14 +174,14 @@ impl Job {
             Stage::Numbering => (!self.is_numbered()).then_some(Step::Number),
             Stage::Started | Stage::Vanished => None,
             Stage::Running => (self.record.state == JobState::Submitted).then_some(Step::Run),
-            // Its client was told that it will run.
+            // Its client already got the response that it will run.
             Stage::Refusing(_) if self.record.queued || self.resumes => Some(Step::End),
             Stage::Refusing(_) => Some(Step::Refuse),
             Stage::Ending(_) => Some(Step::End),
         }
     }
 
-    /// Whether it waits for a slot, and may.
+    /// Whether it was accepted and waits for a slot.
     pub(super) fn is_queued(&self) -> bool {
         self.stage == Stage::Waiting && (self.queues || self.record.queued || self.resumes)
     }
@@ -201,17 +201,17 @@ pub(super) struct Jobs {
     pub(super) table: BTreeMap<JobId, Job>,
     over: BTreeSet<JobId>,
     over_order: VecDeque<JobId>,
-    /// Whose `done` record the outstanding listing asks for.
+    /// The jobs whose `done` records the outstanding read asks for.
     pub(super) asked: BTreeSet<JobId>,
-    /// Jobs that events named had no place here.
+    /// There was no room for jobs that events named.
     pub(super) more: bool,
-    /// Those that wait for a slot, and may.
+    /// The accepted jobs that wait for a slot.
     pub(super) queue: Queue,
-    /// What servers may add to them.
+    /// The credits with which servers add to the queue.
     pub(super) room: QueueCredits,
     /// A job was seen.
     pub(super) seen: bool,
-    /// A job is final or refused, in the store.
+    /// The store has a job in a terminal state, or a refused one.
     pub(super) settled: bool,
 }
 
@@ -222,7 +222,7 @@ impl Jobs {
         self.table.values().filter(is_busy).count()
     }
 
-    /// Jobs that hold a slot: those, and those whose end is not stored yet.
+    /// Jobs that hold a slot: those in the engine, and those whose end is not stored yet.
     pub(super) fn engaged(&self) -> usize {
         let holds =
             |job: &&Job| job.is_busy() || matches!(job.stage, Stage::Numbering | Stage::Ending(_));
@@ -241,14 +241,14 @@ impl Jobs {
         self.table.values().any(kept)
     }
 
-    /// Forgets a job that is over in the store.
+    /// Forgets a job whose end is stored.
     pub(super) fn settle(&mut self, id: &JobId) {
         self.table.remove(id);
         self.settled = true;
         if self.over.insert(id.clone()) {
             self.over_order.push_back(id.clone());
         }
-        if self.over_order.len() > OVER_MAX
+        if self.over_order.len() > ENDED_MAX
             && let Some(oldest) = self.over_order.pop_front()
         {
             self.over.remove(&oldest);
@@ -260,7 +260,7 @@ impl Jobs {
         self.over.contains(id)
     }
 
-    /// Whether nothing that happens to its record matters any more.
+    /// Whether changes of its record can be ignored.
     pub(super) fn is_settled(&self, id: &JobId) -> bool {
         self.is_over(id) && !self.table.contains_key(id)
     }

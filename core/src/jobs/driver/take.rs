@@ -2,14 +2,14 @@
 //!
 //! | found | then |
 //! | --- | --- |
-//! | context absent or final, another intent, another owner | too late: exit |
-//! | the owner is this driver | taken already, the answer was lost (W4) |
+//! | context absent or terminal, another intent, another owner | too late: exit |
+//! | the owner is this driver | taken already, the response was lost (W4) |
 //! | a record missing or unreadable | read again until `driver_take` |
 //! | nobody owns it, the intent is ours | take |
 
 use super::DriverLaunch;
 use super::env::{Env, Keys, look};
-use super::life::Life;
+use super::life::DriverStatus;
 use crate::input::Ticket;
 use crate::planted::planted;
 use crate::records::context::{
@@ -23,16 +23,16 @@ use crate::time::Time;
 
 /// What a read says of this driver and its context.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Standing {
+pub(super) enum Ownership {
     /// This driver owns it; the version is its fence.
     Mine(Version),
     /// Nobody owns it, and the intent is the one that launched this driver.
     Free(Box<Versioned<OwnerRecord>>),
-    /// It is or was another's, or it is over.
+    /// Another driver owns or owned it, or it has ended.
     Lost(String),
 }
 
-/// What the owner record says.
+/// Reads the ownership from the owner record.
 ///
 /// # Errors
 /// The record cannot be read: it neither gives nor takes the fence.
@@ -40,11 +40,16 @@ pub(super) fn standing(
     launch: &DriverLaunch,
     key: &Key,
     found: &Snapshot,
-) -> Result<Standing, RecordError> {
+) -> Result<Ownership, RecordError> {
     let Some(owner) = look::<OwnerRecord>(found, key, "an owner")? else {
-        return Ok(Standing::Lost(format!("`{key}` is gone")));
+        return Ok(Ownership::Lost(format!("`{key}` is gone")));
     };
-    let lost = |why: String| Ok(Standing::Lost(format!("context {}: {why}", launch.context)));
+    let lost = |why: String| {
+        Ok(Ownership::Lost(format!(
+            "context {}: {why}",
+            launch.context
+        )))
+    };
     let is_superseded = owner.value.intent != launch.intent;
     planted!(TakesAnyIntent => let is_superseded = false);
     if is_superseded {
@@ -54,10 +59,12 @@ pub(super) fn standing(
         ));
     }
     match &owner.value.owner {
-        None => Ok(Standing::Free(Box::new(owner))),
-        Some(one) if one.driver == launch.identity.incarnation => Ok(Standing::Mine(owner.version)),
+        None => Ok(Ownership::Free(Box::new(owner))),
+        Some(one) if one.driver == launch.identity.incarnation => {
+            Ok(Ownership::Mine(owner.version))
+        }
         Some(other) => {
-            planted!(TakesOwned => return Ok(Standing::Free(Box::new(owner))));
+            planted!(TakesOwned => return Ok(Ownership::Free(Box::new(owner))));
             lost(format!("driver {} owns it", other.driver))
         }
     }
@@ -69,10 +76,10 @@ pub(super) fn is_stopping(context: &ContextRecord) -> bool {
     context.state == ContextState::Stopping || matches!(told, Some(IntentKind::Stop))
 }
 
-/// What a read makes a driver do that does not own its context yet.
+/// The next step of a driver that does not own its context yet.
 #[derive(Clone, Debug, PartialEq)]
 enum Decision {
-    /// Take it, guarded by these.
+    /// Take it, guarded by these versions.
     Take {
         context: Version,
         owner: Box<Versioned<OwnerRecord>>,
@@ -100,11 +107,11 @@ fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decisi
     let standing = standing(launch, &keys.owner, found)?;
     let life = look::<LifeRecord>(found, &keys.life, "a driver's status");
     Ok(match (standing, life) {
-        (Standing::Lost(why), _) => Decision::Lost(why),
+        (Ownership::Lost(why), _) => Decision::Lost(why),
         (_, Err(error)) => return Err(error),
         (_, Ok(None)) => Decision::Lost(format!("`{}` is not there", keys.life)),
-        (Standing::Mine(fence), Ok(Some(life))) => Decision::Mine(fence, Box::new(life)),
-        (Standing::Free(owner), Ok(Some(life))) => Decision::Take {
+        (Ownership::Mine(fence), Ok(Some(life))) => Decision::Mine(fence, Box::new(life)),
+        (Ownership::Free(owner), Ok(Some(life))) => Decision::Take {
             context: context.version,
             owner,
             life: Box::new(life),
@@ -130,13 +137,13 @@ struct Write {
     record: LifeRecord,
 }
 
-/// What taking led to.
+/// The result of trying to take the context.
 #[derive(Clone, Debug)]
 pub(super) enum Taken {
     /// Not yet.
     NotYet,
     /// The context is this driver's under this fence.
-    Mine(Version, Box<Life>),
+    Mine(Version, Box<DriverStatus>),
     /// Too late.
     Lost(String),
 }
@@ -154,7 +161,8 @@ impl Taking {
                 // Any of the tries may be the one that was committed (E7).
                 let first = self.first_sent.filter(|_| env.policy.is_some());
                 planted!(LeaseFromRead => let first = first.map(|_| env.now));
-                let life = Life::taken(life.value, life.version, first.unwrap_or(self.sent), env);
+                let life =
+                    DriverStatus::taken(life.value, life.version, first.unwrap_or(self.sent), env);
                 Taken::Mine(fence, Box::new(life))
             }
             Ok(Decision::Take {
@@ -218,7 +226,8 @@ impl Taking {
         });
     }
 
-    /// Takes the answer to the taking transaction. Refused and unknown: read, decide again (W4).
+    /// Handles the outcome of the taking transaction. If it is refused or unknown, reads and decides
+    /// again (W4).
     pub(super) fn committed(
         &mut self,
         ticket: Ticket,
@@ -230,7 +239,7 @@ impl Taking {
         };
         match outcome {
             CommitOutcome::Committed { .. } => {
-                let life = Life::taken(write.record, write.life, self.sent, env);
+                let life = DriverStatus::taken(write.record, write.life, self.sent, env);
                 return Taken::Mine(write.owner, Box::new(life));
             }
             CommitOutcome::Refused { .. } => {
