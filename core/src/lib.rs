@@ -1,4 +1,4 @@
-//! Doyen's state machines, without I/O: a [`cluster`] with a fenced singleton, and the [`jobs`] server
+//! Doyen's state machines, without I/O: a [`cluster`] with a fenced singleton, and the job server
 //! that runs on it.
 //!
 //! A state machine takes one [`input::Input`] at a time and returns [`output::Output`]s. It has no
@@ -10,12 +10,11 @@
 //! # Three nodes and a take-over
 //!
 //! ```
-//! use doyen_core::cluster::{Fence, Founding, Handle, Node, Service};
+//! use doyen_core::cluster::{Fence, Founding, Handle, Node, Secret, Service};
 //! use doyen_core::config::Config;
 //! use doyen_core::identity::{Address, ClusterId, Identity, Incarnation};
 //! use doyen_core::input::{Input, LinkEvent};
 //! use doyen_core::output::Output;
-//! use doyen_core::records::cluster::Secret;
 //! use doyen_core::store::model::StoreModel;
 //! use doyen_core::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId};
 //! use doyen_core::time::{Stamp, Time};
@@ -118,17 +117,24 @@
 pub mod cluster;
 mod compat;
 pub mod config;
+#[doc(hidden)]
 pub mod gossip;
 pub mod identity;
 pub mod input;
+#[doc(hidden)]
 pub mod jobs;
 mod once;
+#[doc(hidden)]
 pub mod outbox;
 pub mod output;
+#[doc(hidden)]
 pub mod planted;
 pub mod process;
+#[doc(hidden)]
 pub mod recording;
+#[doc(hidden)]
 pub mod records;
+#[doc(hidden)]
 pub mod splitmix;
 pub mod store;
 #[cfg(test)]

@@ -46,13 +46,16 @@
 //! }
 //! ```
 
+#[doc(hidden)]
 pub mod beat;
+#[doc(hidden)]
 pub mod clock;
 pub mod host;
 pub mod launcher;
 pub mod member;
 mod platform;
 pub mod store;
+#[doc(hidden)]
 pub mod transport;
 
 #[cfg(madsim)]

@@ -1,8 +1,8 @@
 //! Deterministic simulation of Doyen clusters.
 //!
 //! A [`schedule`] lists the servers, the client requests and the faults of one run. A [`backend`]
-//! runs the production state machines of `doyen-core` in the simulated [`env`](mod@env)ironment and
-//! reports everything that happens ([`trace`]). [`oracle`]s check that trace, and [`run`] does all
+//! runs the production state machines of `doyen-core` in the simulated environment and
+//! reports everything that happens as a trace. Oracles check that trace, and [`run`] does all
 //! this for many schedules.
 //!
 //! The same schedule gives the same run: events have a total order, and every random number comes
@@ -40,22 +40,30 @@
 mod availability;
 pub mod backend;
 mod classic;
+#[doc(hidden)]
 pub mod cli;
 mod compat;
+#[doc(hidden)]
 pub mod coverage;
+#[doc(hidden)]
 pub mod env;
+#[doc(hidden)]
 pub mod explain;
 mod fnv;
 mod history;
 pub mod judge;
 mod lab;
+#[doc(hidden)]
 pub mod oracle;
 mod panics;
 mod recording;
 pub mod run;
 pub mod schedule;
+#[doc(hidden)]
 pub mod shrink;
+#[doc(hidden)]
 pub mod story;
+#[doc(hidden)]
 pub mod trace;
 
 #[doc(hidden)]

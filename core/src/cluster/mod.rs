@@ -33,6 +33,8 @@ mod singleton;
 mod state;
 mod status;
 
+#[doc(inline)]
+pub use crate::records::cluster::Secret;
 pub use join::Founding;
 pub use node::Node;
 pub use pending::Pending;

@@ -73,7 +73,7 @@ fn document() -> Outcome<PathBuf> {
     Ok(folder)
 }
 
-/// What a release promises. Its hidden items are not part of that.
+/// What a release promises. Hidden items are not part of that, but hidden top-level modules are.
 fn snapshot(json: &Path, names: &[&str]) -> Outcome<String> {
     let crates = Crates::read(json, names, Hidden::Exclude)?;
     Ok(facts::describe(&crates, "").join("\n") + "\n")

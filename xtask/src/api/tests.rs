@@ -77,3 +77,20 @@ fn additions_and_moves_that_keep_the_old_paths_are_accepted() {
     }
     assert!(report(&moved).contains("small::jobs::Job struct"));
 }
+
+#[test]
+fn a_snapshot_has_the_items_of_hidden_top_level_modules_and_no_other_hidden_item() {
+    let source = "
+        #[doc(hidden)] pub mod jobs {
+            pub fn start() {}
+            #[doc(hidden)] pub fn internal() {}
+            #[doc(hidden)] pub mod nested { pub fn helper() {} }
+        }
+        #[doc(hidden)] pub mod fuzzing { pub fn target() {} }
+        #[doc(hidden)] pub use jobs as former;";
+    let snapshot = snapshot(documented(source).path(), &["small"]).unwrap();
+    assert!(snapshot.contains("small::jobs::start fn"), "{snapshot}");
+    for name in ["internal", "nested", "fuzzing", "former"] {
+        assert!(!snapshot.contains(name), "{snapshot}");
+    }
+}
