@@ -193,7 +193,7 @@ fn imports(text: &str, module: &[&str]) -> Vec<(usize, Vec<String>)> {
 }
 
 /// Reads a path, or a group of them in braces.
-fn expand(rest: &mut &str, before: &[String], paths: &mut Vec<Vec<String>>) {
+pub(super) fn expand(rest: &mut &str, before: &[String], paths: &mut Vec<Vec<String>>) {
     *rest = rest.trim_start();
     if let Some(group) = rest.strip_prefix('{') {
         *rest = group;

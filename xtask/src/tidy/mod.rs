@@ -3,6 +3,7 @@
 mod crates;
 mod directions;
 mod docs;
+mod old_paths;
 mod skips;
 mod source;
 
@@ -92,6 +93,7 @@ fn check(root: &Path) -> Outcome<Vec<Complaint>> {
     let rust: Vec<&Source> = sources.iter().filter(|s| s.path.ends_with(".rs")).collect();
     let mut complaints: Vec<Complaint> = rust.iter().flat_map(|s| source::check(s)).collect();
     complaints.extend(rust.iter().flat_map(|s| directions::check(s)));
+    complaints.extend(rust.iter().flat_map(|s| old_paths::check(s)));
     complaints.extend(rust.iter().flat_map(|s| skips::check(s)));
     complaints.extend(directions::check_folders(&rust));
     let metadata = crates::metadata(root)?;
