@@ -128,7 +128,7 @@ fn driver(args: DriverArgs) -> io::Result<ExitCode> {
 
 /// [`load`] for a command that only uses the stores.
 fn with_settings(
-    config: &ConfigArgs,
+    config: &crate::config::ConfigArgs,
     given: BTreeMap<String, String>,
     go: impl FnOnce(Settings) -> ExitCode,
 ) -> ExitCode {
@@ -168,7 +168,7 @@ fn load(
 
 fn version(args: &JsonArgs) -> ExitCode {
     let version = env!("CARGO_PKG_VERSION");
-    text::line(&if args.json {
+    crate::support::text::line(&if args.json {
         serde_json::json!({ "name": "doyen", "version": version }).to_string()
     } else {
         format!("doyen {version}")

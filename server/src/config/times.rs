@@ -143,7 +143,7 @@ fn broken_rule(values: &Values, error: &ConfigError) -> Problem {
 mod tests {
     use super::*;
     use crate::config::Settings;
-    use doyen_core::downing::keep_oldest::is_preferred;
+    use doyen_core::cluster::downing::keep_oldest::is_preferred;
     use doyen_core::identity::{Identity, Incarnation};
     use doyen_core::records::cluster::{Generation, Roster};
 

@@ -15,7 +15,7 @@ use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, Ch
 use crate::engine::result::RESULT_BYTES_MAX;
 use crate::storage::binaries::checked::hex;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
-use doyen_core::records::key::escape;
+use doyen_core::store::key::escape;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 use super::StoreError;
 use super::frame::ANSWER_BYTES_MAX;
 use crate::storage::metadata::split;
-use doyen_core::records::key::Key;
-use doyen_core::records::model::over_bounds;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::model::over_bounds;
+use doyen_core::store::transaction::{
     CommitOutcome, Operation, Page, PageRoom, Query, ReadOutcome, Snapshot, Stored, Transaction,
     TransactionId, Version,
 };
