@@ -18,6 +18,7 @@ pub(crate) mod cli {
 /// Former items of `config`.
 #[cfg(feature = "server")]
 pub(crate) mod config {
+    /// The path of these items in release 0.1.
     pub mod hocon_guard {
         pub use crate::config::{Document, parse_file, parse_untrusted};
     }
