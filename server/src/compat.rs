@@ -15,6 +15,15 @@ pub(crate) mod cli {
     pub use crate::support::text;
 }
 
+/// Former items of `config`.
+#[cfg(feature = "server")]
+pub(crate) mod config {
+    /// The path of these items in release 0.1.
+    pub mod hocon_guard {
+        pub use crate::config::{Document, parse_file, parse_untrusted};
+    }
+}
+
 /// A filter of `DOYEN_LOG`, with a directive added for each place that a module has moved to.
 #[cfg(feature = "server")]
 pub(crate) fn log_filter(filter: &str) -> String {

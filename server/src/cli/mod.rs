@@ -115,7 +115,7 @@ fn allow_connections() {
 
 /// A driver uses the texts that its server read. It opens `--config` only if it got none: in cluster
 /// mode, from a server of release 0.2, or when it is started by hand.
-fn driver(args: DriverArgs) -> io::Result<ExitCode> {
+fn driver(args: crate::app::DriverArgs) -> io::Result<ExitCode> {
     let (mut given, config) = (variables::take()?, args.config.clone());
     let snapshot = Snapshot::take(&mut given)?;
     let input = match &snapshot {
@@ -128,7 +128,7 @@ fn driver(args: DriverArgs) -> io::Result<ExitCode> {
 
 /// [`load`] for a command that only uses the stores.
 fn with_settings(
-    config: &ConfigArgs,
+    config: &crate::config::ConfigArgs,
     given: BTreeMap<String, String>,
     go: impl FnOnce(Settings) -> ExitCode,
 ) -> ExitCode {
@@ -168,7 +168,7 @@ fn load(
 
 fn version(args: &JsonArgs) -> ExitCode {
     let version = env!("CARGO_PKG_VERSION");
-    text::line(&if args.json {
+    crate::support::text::line(&if args.json {
         serde_json::json!({ "name": "doyen", "version": version }).to_string()
     } else {
         format!("doyen {version}")

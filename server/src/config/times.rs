@@ -1,7 +1,7 @@
 //! Core's times and limits from the configuration, with the rules between them checked.
 
+use super::aliases::current_name;
 use super::checks::Context;
-use super::keys::current_name;
 use super::report::Problem;
 use super::units::show_duration;
 use super::values::Values;
@@ -143,7 +143,7 @@ fn broken_rule(values: &Values, error: &ConfigError) -> Problem {
 mod tests {
     use super::*;
     use crate::config::Settings;
-    use doyen_core::downing::keep_oldest::is_preferred;
+    use doyen_core::cluster::downing::keep_oldest::is_preferred;
     use doyen_core::identity::{Identity, Incarnation};
     use doyen_core::records::cluster::{Generation, Roster};
 

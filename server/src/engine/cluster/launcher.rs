@@ -2,28 +2,27 @@
 //! (rules M1 and M3). All other effects pass on to the launcher of this host.
 
 use super::clusters::{Cluster, Clusters};
-use super::executors::end_executors;
 use super::launch::{Launch, describe};
-use super::manager::Target;
-use super::managers;
 use super::staging::Staging;
 use crate::config::Settings as ServerSettings;
 use crate::config::features::cluster_mode::ClusterModeSettings;
 use crate::engine::launcher::Surroundings;
+use crate::engine::managers::executors::end_executors;
+use crate::engine::managers::manager::Target;
 use crate::engine::settings::Settings;
 use crate::engine::spark::{Installation, JvmFolders, placed};
-use crate::engine::{environment, held};
+use crate::engine::{environment, held, managers};
 use crate::support::task_runner::run_task;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
 use doyen_core::jobs::application::executors::Earlier;
-use doyen_core::jobs::application::{DeathCheck, WAITING_FOR, is_cluster_mode};
+use doyen_core::jobs::application::{DeathCheck, is_cluster_mode};
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
-use doyen_core::records::key::Layout;
-use doyen_core::records::transaction::{Query, ReadOutcome};
+use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
+use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
 use std::collections::{BTreeMap, BTreeSet};
@@ -289,14 +288,10 @@ impl Launcher for ClusterLauncher {
             context,
             owner: None,
         } = &effect
-            && let Some(what) = self.mode.launch_waits_for(context)
+            && let Some(cause) = self.mode.launch_waits_for(context)
         {
-            let report = EffectReport::Verified {
-                context: context.clone(),
-                driver: None,
-                verdict: Verdict::Alive,
-                last_output: format!("{WAITING_FOR}{what}"),
-            };
+            let context = context.clone();
+            let report = EffectReport::LaunchWaiting { context, cause };
             tokio::spawn(async move { reports.send(report).await });
         } else if matches!(effect, Effect::Verify { .. } | Effect::Kill { .. }) {
             self.check(effect, reports).await;

@@ -2,7 +2,7 @@
 //!
 //! The class file format is chapter 4 of the JVM specification.
 
-use super::manager::{BOOTSTRAP_CLASS, Tag};
+use crate::engine::managers::manager::{BOOTSTRAP_CLASS, Tag};
 use std::io::{Cursor, Write};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};

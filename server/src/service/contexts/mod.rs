@@ -17,7 +17,7 @@ use crate::storage::records::record;
 use doyen_core::identity::{CallId, ContextId};
 use doyen_core::input::{NewCall, RequestKey};
 use doyen_core::output::Answer;
-use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord};
+use doyen_core::records::call::{CallOperation, CallOutcome, DeletionMode};
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
 };
@@ -47,14 +47,6 @@ pub(crate) struct Context {
     pub(crate) url: Option<String>,
     /// In cluster mode, what the start of its driver waits for.
     pub(crate) waiting_for: Option<String>,
-}
-
-/// How a context is stopped.
-#[derive(Clone, Copy)]
-pub(crate) enum Stop {
-    Gracefully,
-    /// Its driver is killed.
-    ByForce,
 }
 
 /// The result of a request to stop a context.
@@ -219,7 +211,7 @@ pub(crate) async fn stop(
     service: &Service,
     caller: &Caller,
     name: &str,
-    how: Stop,
+    how: DeletionMode,
 ) -> Result<Stopped, Error> {
     caller.require(Permission::ContextsDelete)?;
     let named = names::resolve(service, caller, name, Usage::Write).await?;
@@ -237,22 +229,16 @@ async fn ask_to_stop(
     user: &str,
     name: &str,
     pin: Option<ContextId>,
-    how: Stop,
+    how: DeletionMode,
 ) -> Answer {
-    let route = match how {
-        Stop::ByForce => CallRecord::FORCED_DELETE,
-        Stop::Gracefully => "DELETE /contexts",
-    };
-    let call = NewCall {
-        id: CallId::new(uuid::Uuid::now_v7().to_string()),
-        user: user.to_owned(),
-        route: route.to_owned(),
-        key: None,
-        operation: CallOperation::DeleteContext {
-            name: name.to_owned(),
-        },
-        wait: service.settings.context_deletion_timeout,
-    };
+    let id = CallId::new(uuid::Uuid::now_v7().to_string());
+    let call = NewCall::delete_context(
+        id,
+        user,
+        name,
+        how,
+        service.settings.context_deletion_timeout,
+    );
     service.gateway.call_pinned(call, pin).await
 }
 

@@ -1,11 +1,11 @@
 //! Stops all contexts of a caller.
 
-use super::{Stop, configured};
+use super::configured;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::{Error, Service};
 use doyen_core::output::Answer;
-use doyen_core::records::call::CallOutcome;
+use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ async fn stop_all(service: Arc<Service>, live: Vec<ContextRecord>, user: String)
 async fn stop(service: &Service, context: &ContextRecord, user: String) -> Result<bool, Error> {
     let deadline = Instant::now() + service.settings.context_creation_timeout;
     let pin = Some(context.id.clone());
-    match super::ask_to_stop(service, &user, &context.name, pin, Stop::Gracefully).await {
+    match super::ask_to_stop(service, &user, &context.name, pin, DeletionMode::Graceful).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
         }

@@ -9,12 +9,13 @@ use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
 use crate::service::contexts::settings::Layer;
-use crate::service::contexts::{self, Stop, Stopped, reset};
+use crate::service::contexts::{self, Stopped, reset};
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue, LOCATION};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use doyen_core::records::call::DeletionMode;
 use doyen_core::records::context::ContextState as State;
 use serde::Serialize;
 use serde_json::Value;
@@ -183,8 +184,8 @@ pub(super) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
 
 pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
     let how = match request.query.boolean("force")? {
-        Some(true) => Stop::ByForce,
-        Some(false) | None => Stop::Gracefully,
+        Some(true) => DeletionMode::Forced,
+        Some(false) | None => DeletionMode::Graceful,
     };
     Ok(
         match contexts::stop(&app.service, &request.caller, request.segment(1), how).await {
