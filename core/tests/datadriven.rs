@@ -5,10 +5,8 @@
 
 use doyen_core::cluster::downing::is_preferred;
 use doyen_core::config::{Config, Strategy, switch};
-use doyen_core::gossip::{Gossip, Tombstones, VectorClock};
+use doyen_core::gossip::{Gossip, Member, ReachabilityTable, Status, Tombstones, VectorClock};
 use doyen_core::identity::{Address, CallId, ContextId, Identity, Incarnation, JobId};
-use doyen_core::membership::{Member, Status};
-use doyen_core::reachability::table::ReachabilityTable;
 use doyen_core::records::cluster::{Generation, Roster};
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::singleton::Epoch;

@@ -1,19 +1,20 @@
 //! Drives the state machines of two servers with inputs that the simulator never makes: damaged
 //! messages, and events in any order.
 
+use doyen_core::cluster::Founding;
 use doyen_core::config::Config;
 use doyen_core::identity::{Address, CallId, ClusterId, ContextId, Identity, Incarnation, JobId};
 use doyen_core::input::{
     Command, EffectReport, Input, LinkEvent, NewCall, NewJob, RequestId, Verdict,
 };
+use doyen_core::jobs::server::ServerProcess;
 use doyen_core::output::{Effect, Output};
 use doyen_core::process::Process;
 use doyen_core::records::call::CallOperation;
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::job::Payload;
-use doyen_core::records::model::StoreModel;
-use doyen_core::records::transaction::{Change, CommitOutcome, ReadOutcome};
-use doyen_core::server::{Founding, ServerProcess};
+use doyen_core::store::model::StoreModel;
+use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use doyen_core::time::{Stamp, Time};
 use doyen_core::wire::codec::{decode_beat, decode_message, encode_beat, encode_message};
 use std::collections::VecDeque;

@@ -10,8 +10,8 @@ use doyen::store::zookeeper::ZooKeeperStore;
 use doyen_core::identity::JobId;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::job::{JobContextRecord, JobRecord, JobState};
-use doyen_core::records::key::{self, Layout};
-use doyen_core::records::transaction::{
+use doyen_core::records::layout::{Layout, cluster_key};
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
 };
 use doyen_core::time::Stamp;
@@ -44,8 +44,8 @@ async fn main() -> Given<()> {
         StoreKind::Postgres(options) => Box::new(PostgresStore::open(options)),
         StoreKind::Embedded => Box::new(EmbeddedStore::open(&settings.data_dir, "doyen".into())?),
     };
-    let found = read(&*store, Query::keys([key::cluster()])).await?;
-    let cluster = found.records.get(&key::cluster());
+    let found = read(&*store, Query::keys([cluster_key()])).await?;
+    let cluster = found.records.get(&cluster_key());
     let cluster: ClusterRecord = serde_json::from_str(&cluster.ok_or("no cluster")?.value)?;
     let layout = Layout::new(&cluster.id);
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;

@@ -2,14 +2,12 @@
 //! counter, and the files that it shows can be read.
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
+use doyen_sim::coverage::CoveragePoint;
+use doyen_sim::env::random::PURPOSES;
 use doyen_sim::oracle;
-use doyen_sim::schedule::format;
-use doyen_sim::schedule::generate::generate;
-use doyen_sim::schedule::settings;
-use doyen_sim::schedule::swarm;
-use doyen_sim::sometimes::Thing;
-use doyen_sim::suite::{Suite, Work};
-use doyen_sim::world::random::PURPOSES;
+use doyen_sim::run::suite::{Suite, Work};
+use doyen_sim::schedule::generate::{generate, swarm};
+use doyen_sim::schedule::{format, settings};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -45,7 +43,7 @@ fn every_fault_and_combination_and_topology_is_on_the_page_of_the_schedule() {
     let page = page("schedule.md");
     for name in swarm::names() {
         let (row, word) = (format!("| `{name}` |"), format!("`{name}`"));
-        let is_topology = doyen_sim::schedule::topology::TOPOLOGIES.contains(&name);
+        let is_topology = doyen_sim::schedule::generate::topology::TOPOLOGIES.contains(&name);
         let told = page.contains(&row) || (is_topology && page.contains(&word));
         assert!(
             told,
@@ -113,7 +111,7 @@ fn every_oracle_has_its_row() {
 #[test]
 fn every_counter_has_its_row() {
     let page = page("coverage.md");
-    for thing in Thing::ALL {
+    for thing in CoveragePoint::ALL {
         let row = format!("| `{}` | {} |", thing.word(), thing.sentence());
         has_row(&page, "coverage.md", &row);
     }

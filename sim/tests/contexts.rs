@@ -8,7 +8,7 @@ use doyen_core::input::{Input, LinkEvent, RequestId};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::job::{JobRefusal, JobState};
-use doyen_sim::world::story::Story as World;
+use doyen_sim::backend::direct::story::Story as World;
 use std::time::Duration;
 
 #[track_caller]
@@ -123,7 +123,7 @@ fn a_driver_outlives_all_servers_and_its_result_is_read_later() {
     }
     assert!(world.run_until(secs(60), |world| common::serves(world, &all)));
     let layout =
-        doyen_core::records::key::Layout::new(&world.view(&all[0]).unwrap().cluster.unwrap());
+        doyen_core::records::layout::Layout::new(&world.view(&all[0]).unwrap().cluster.unwrap());
     let done = layout.done(&accepted.id);
     assert!(
         world.store().records().any(|(key, _)| *key == done),

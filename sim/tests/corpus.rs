@@ -2,12 +2,12 @@
 //! they are written in; those that wait for nothing end as they say.
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
-use doyen_sim::engine::direct::Direct;
-use doyen_sim::report::{Standing, standing};
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::run::report::{Standing, standing};
+use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::fairness;
 use doyen_sim::schedule::format::{read, rules_mismatch, write};
 use doyen_sim::schedule::model::{Expect, Schedule};
-use doyen_sim::trial::trial;
 use std::collections::BTreeSet;
 use std::fs;
 

@@ -2,11 +2,11 @@
 //! way that the version of the rules stands for.
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
-use doyen_sim::engine::direct::Direct;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::run::trial::recorded;
 use doyen_sim::schedule::format::{read, write};
 use doyen_sim::schedule::model::RULES;
 use doyen_sim::trace::trail::Tracker;
-use doyen_sim::trial::recorded;
 use std::fs;
 
 #[test]

@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use doyen_core::time::Time;
-use doyen_sim::engine::{Engine, direct::Direct};
+use doyen_sim::backend::Backend;
+use doyen_sim::backend::direct::Direct;
 use doyen_sim::schedule::format;
 use doyen_sim::trace::seen::{Seen, Sink};
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ mod common;
 use common::{answer, cluster, deciding_calls, delete, holder, others, secs, serves, taken_by};
 use doyen_core::output::{Answer, ClusterEvent, StopReason, TakenBy};
 use doyen_core::records::call::CallOutcome;
-use doyen_sim::world::story::Happened;
+use doyen_sim::backend::direct::story::Happened;
 use std::time::Duration;
 
 #[test]

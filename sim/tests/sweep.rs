@@ -3,19 +3,19 @@
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
 use doyen_core::input::Input;
-use doyen_core::records::transaction::CommitOutcome;
 use doyen_core::splitmix::mix;
+use doyen_core::store::transaction::CommitOutcome;
 use doyen_core::time::Time;
-use doyen_sim::engine::Engine;
-use doyen_sim::engine::direct::Direct;
+use doyen_sim::backend::Backend;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::env::store::EPOCH_MS;
 use doyen_sim::judge::Verdict;
+use doyen_sim::run::sweep::{Counter, Plan, sweep};
+use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::fairness;
 use doyen_sim::schedule::format::{read, write};
 use doyen_sim::schedule::model::{Accident, Act, At, FaultKind, Setting};
-use doyen_sim::sweep::{Counter, Plan, sweep};
 use doyen_sim::trace::seen::{Ended, Seen, Sink};
-use doyen_sim::trial::trial;
-use doyen_sim::world::storage::EPOCH_MS;
 
 const BASE: &str = r#"
 format = 1

@@ -1,13 +1,13 @@
 //! `doyen-sim explain`, looked at in a real browser: opened from a file, used by keys and mouse.
 
 use doyen_core::time::Time;
-use doyen_sim::engine::direct::Direct;
+use doyen_sim::backend::direct::Direct;
 use doyen_sim::explain::page;
 use doyen_sim::explain::picture::Picture;
 use doyen_sim::explain::record::Recorder;
 use doyen_sim::oracle::Violation;
+use doyen_sim::run::trial::recorded;
 use doyen_sim::schedule::format;
-use doyen_sim::trial::recorded;
 use doyen_tests::browser::Browser;
 use doyen_tests::{procfs, wait};
 use serde_json::{Value, json};

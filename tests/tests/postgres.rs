@@ -8,8 +8,8 @@ mod settings;
 mod tls;
 
 use doyen::store::postgres::{PostgresOptions, PostgresStore};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId,
 };
 use doyen_runtime::store::MetaDataDao;

@@ -7,7 +7,7 @@ use doyen_core::input::{Command, EffectReport, Input, Ticket};
 use doyen_core::output::{Answer, BeatPlan, ClusterEvent, Effect, Output, StopReason};
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::cluster::Generation;
-use doyen_core::records::transaction::{Change, Query, Transaction, TransactionId};
+use doyen_core::store::transaction::{Change, Query, Transaction, TransactionId};
 use doyen_core::time::Time;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ async fn store_calls_are_answered_once_each_whatever_becomes_of_them() {
                 transaction: Transaction::new(TransactionId(id.into())),
             });
         }
-        let slow = doyen_core::records::key::cluster();
+        let slow = doyen_core::records::layout::cluster_key();
         for (ticket, query) in [(3, Query::default()), (4, Query::keys([slow]))] {
             let ticket = Ticket(ticket);
             script.outputs.push_back(Output::Read { ticket, query });

@@ -9,7 +9,7 @@ use doyen_core::process::ClusterView;
 use doyen_core::records::call::CallOperation;
 use doyen_core::records::cluster::Generation;
 use doyen_core::records::singleton::Epoch;
-use doyen_core::records::transaction::{
+use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Transaction,
 };
 use doyen_core::time::Time;

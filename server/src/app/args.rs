@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Arguments of `driver`; see `doyen_core::driver::DriverLaunch`.
+/// Arguments of `driver`; see `doyen_core::jobs::driver::DriverLaunch`.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct DriverArgs {
     /// Where the configuration is.

@@ -1,8 +1,8 @@
 //! A driver's store: whatever the store tells of, its driver is told only of what it heeds.
 
 use async_trait::async_trait;
-use doyen_core::driver::Heeded;
-use doyen_core::records::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::jobs::driver::Heeded;
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_runtime::store::{Changes, MetaDataDao};
 use futures_util::StreamExt;
 use std::sync::Arc;

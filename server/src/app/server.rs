@@ -1,7 +1,6 @@
 //! `doyen server`: one job server, put together.
 
 use super::stores::Stores;
-use crate::api;
 use crate::api::http::access::Access;
 use crate::api::rest::metrics::Meters;
 use crate::api::{Gateway, Http, HttpSettings, ServeLimits};
@@ -13,20 +12,20 @@ use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::shutdown::stop_drivers;
 use crate::net::tls::cluster::ClusterTlsSettings;
 use crate::net::tls::https::Https;
-use crate::service;
 use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use crate::support::exit;
 use crate::support::exit::Failure;
 use crate::tasks::Supervisor;
 use crate::tasks::recorder::{CloseOnDrop, Recorded, Recorder};
+use crate::{api, service};
 use async_trait::async_trait;
+use doyen_core::cluster::Founding;
 use doyen_core::identity::{ClusterId, ContextId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
 use doyen_core::output::{Answer, Effect, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::server::Founding;
 use doyen_core::time::Time;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;

@@ -12,7 +12,7 @@ use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
 use crate::storage::metadata::postgres::PostgresStore;
 use crate::storage::metadata::zookeeper::{Watched, ZooKeeperStore};
 use crate::support::exit::Failure;
-use doyen_core::driver::Heeded;
+use doyen_core::jobs::driver::Heeded;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use futures_util::future::{BoxFuture, FutureExt, pending};
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! What `members` prints.
 
 use super::*;
+use doyen_core::gossip::Status;
 use doyen_core::identity::{Address, Identity, Incarnation, Role};
-use doyen_core::membership::Status;
 use doyen_core::records::cluster::Generation;
 
 fn identity(port: u16) -> Identity {

@@ -4,7 +4,7 @@ use super::{Error, Service};
 use crate::support::task_runner::{TaskStore, run_task};
 use async_trait::async_trait;
 use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
-use doyen_core::records::transaction::{
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId,
 };
 use std::future::ready;

@@ -2,9 +2,10 @@
 
 use super::{Error, Service};
 use crate::storage::records::records;
-use doyen_core::records::content::Record;
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::{Query, Snapshot};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::content::Record;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Query, Snapshot};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

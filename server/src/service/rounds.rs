@@ -1,6 +1,6 @@
 //! Reads that wait together share one round of the store (rule B2).
 
-use doyen_core::records::transaction::{Query, ReadOutcome, Snapshot};
+use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
 use doyen_runtime::store::MetaDataDao;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -141,7 +141,7 @@ impl Rounds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_core::records::key::Key;
+    use doyen_core::store::key::Key;
 
     #[test]
     fn a_round_begins_alone_or_beside_one_that_is_no_larger() {

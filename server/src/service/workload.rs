@@ -5,7 +5,7 @@ use crate::storage::records::records;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::context::ContextState::{Restarting, Running, Started, Stopping};
 use doyen_core::records::job::JobState;
-use doyen_core::records::transaction::Query;
+use doyen_core::store::transaction::Query;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::timeout;

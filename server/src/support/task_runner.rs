@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use doyen_core::jobs::retention::{StorageRequest, StorageResponse};
 use doyen_core::jobs::task::{Reply, Step, Task};
-use doyen_core::records::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Time;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;

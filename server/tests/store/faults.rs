@@ -2,8 +2,8 @@
 
 use super::support::{Data, alive, commit_at_last, create, snapshot, until};
 use doyen::store::embedded::EmbeddedStore;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Change, CommitOutcome, Query, ReadOutcome};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome};
 use doyen_runtime::store::MetaDataDao;
 use futures_util::StreamExt;
 use rustix::process::Signal;

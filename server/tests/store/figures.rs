@@ -2,8 +2,8 @@
 
 use super::support::{Data, commit_at_last, snapshot, transaction};
 use doyen::store::embedded::EmbeddedStore;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{CommitOutcome, Query};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{CommitOutcome, Query};
 use doyen_runtime::store::MetaDataDao;
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
 //! A data directory with its store, found and ended by its own pid.
 
 use doyen::store::embedded::EmbeddedStore;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
 };
 use doyen_runtime::store::MetaDataDao;

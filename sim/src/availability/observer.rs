@@ -10,7 +10,7 @@ use crate::trace::seen::{Ended, NodeId, Seen, Sink, Written};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::{Command, Input};
 use doyen_core::output::{ClusterEvent, Output, StopReason};
-use doyen_core::records::transaction::CommitOutcome;
+use doyen_core::store::transaction::CommitOutcome;
 use doyen_core::time::Time;
 use std::collections::BTreeSet;
 

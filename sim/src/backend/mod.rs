@@ -6,7 +6,7 @@ pub mod madsim;
 
 use crate::schedule::model::Schedule;
 use crate::trace::seen::Sink;
-use doyen_core::records::model::StoreModel;
+use doyen_core::store::model::StoreModel;
 use std::time::Duration;
 
 pub use crate::env::HarnessFault;

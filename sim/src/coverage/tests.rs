@@ -8,7 +8,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
 use doyen_core::input::{Command, Input};
 use doyen_core::records::job::JobState;
-use doyen_core::records::transaction::Change;
+use doyen_core::store::transaction::Change;
 use doyen_core::time::Time;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -6,19 +6,17 @@ use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen, Written};
-use doyen_core::identity::ContextId;
-use doyen_core::identity::{CallId, Identity, Incarnation, JobId, Role};
+use doyen_core::identity::{CallId, ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::jobs::catalog::ChangeError;
 use doyen_core::output::{Answer, ClusterEvent, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::cluster::{ClusterRecord, Roster};
-use doyen_core::records::content::Content;
-use doyen_core::records::context::ContextState;
-use doyen_core::records::context::IntentNumber;
+use doyen_core::records::context::{ContextState, IntentNumber};
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::singleton::SingletonRecord;
-use doyen_core::records::transaction::{CommitOutcome, Operation};
+use doyen_core::store::content::Content;
+use doyen_core::store::transaction::{CommitOutcome, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -77,7 +75,7 @@ impl Tracker {
             },
             Seen::Input {
                 node,
-                input: Input::StoreChanged(doyen_core::records::transaction::Change::Everything),
+                input: Input::StoreChanged(doyen_core::store::transaction::Change::Everything),
                 ..
             } => {
                 if let Some(life) = facts.at_node(*node)

@@ -15,9 +15,10 @@ use doyen_core::input::{Command, Input, Ticket};
 use doyen_core::jobs::callback::{Attempt, Delivery, RetryPolicy, Step, Subject, turn};
 use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackRecord;
-use doyen_core::records::encode;
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::{
+use doyen_core::records::layout::Layout;
+use doyen_core::store::encode;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
 };
 use std::collections::BTreeMap;

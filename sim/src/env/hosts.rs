@@ -4,10 +4,10 @@
 use super::events::Life;
 use crate::schedule::options::Container;
 use crate::trace::seen::NodeId;
-use doyen_core::driver::DriverLaunch;
 use doyen_core::identity::{ContextId, Incarnation, JobId};
 use doyen_core::input::Verdict;
 use doyen_core::jobs::application::Tag;
+use doyen_core::jobs::driver::DriverLaunch;
 use doyen_core::jobs::proof::{Evidence, Lock, Place};
 #[cfg(feature = "planted")]
 use doyen_core::planted::{Bug, is_planted};

@@ -51,7 +51,7 @@ use crate::trace::seen::{NodeId, Phase, Seen, Sink};
 use clients::Clients;
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{Address, ClusterId, Identity, Incarnation, JobId, Role};
-use doyen_core::records::key::Layout;
+use doyen_core::records::layout::Layout;
 use doyen_core::time::Time;
 use events::{Life, Queue};
 use executor::Executor;

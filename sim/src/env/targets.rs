@@ -10,11 +10,12 @@ use crate::schedule::model::{Target, Topology};
 use crate::trace::seen::{NodeId, Sink};
 use doyen_core::identity::{Identity, Role};
 use doyen_core::records::cluster::ClusterRecord;
-use doyen_core::records::content::Record;
 use doyen_core::records::context::{NameRecord, OwnerRecord};
-use doyen_core::records::decode;
-use doyen_core::records::key::{self, Key, Layout};
+use doyen_core::records::layout::{Layout, cluster_key};
 use doyen_core::records::singleton::SingletonRecord;
+use doyen_core::store::content::Record;
+use doyen_core::store::decode;
+use doyen_core::store::key::Key;
 use std::collections::BTreeSet;
 
 impl<X: Executor, S: Sink> Env<X, S> {
@@ -65,7 +66,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     pub(crate) fn cluster(&self) -> Option<ClusterRecord> {
-        self.record(&key::cluster())
+        self.record(&cluster_key())
     }
 
     fn roster(&self) -> Option<Vec<Identity>> {

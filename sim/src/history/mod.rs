@@ -11,7 +11,7 @@ use crate::oracle::support::kinds;
 use crate::oracle::{Oracles, Violation};
 use crate::schedule;
 use doyen_core::config::Config;
-use doyen_core::records::model::StoreModel;
+use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
 use format::{Entry, ReadOutcome, SubmitOutcome};
 use std::collections::BTreeSet;

@@ -234,15 +234,15 @@ impl Oracles {
     ) -> Result<(), Violation> {
         // For the frequent kinds, a constant lets the compiler skip the oracles that do not listen.
         match kind {
-            kinds::BEAT => self.show(kinds::BEAT, at, seen, facts),
-            kinds::MESSAGE => self.show(kinds::MESSAGE, at, seen, facts),
-            kinds::TIMEOUT => self.show(kinds::TIMEOUT, at, seen, facts),
-            kinds::SNAPSHOT => self.show(kinds::SNAPSHOT, at, seen, facts),
-            kinds::CHANGED => self.show(kinds::CHANGED, at, seen, facts),
-            kinds::SEND => self.show(kinds::SEND, at, seen, facts),
-            kinds::READ => self.show(kinds::READ, at, seen, facts),
-            kinds::PLAN => self.show(kinds::PLAN, at, seen, facts),
-            kinds::STORE => self.show(kinds::STORE, at, seen, facts),
+            support::kinds::BEAT => self.show(support::kinds::BEAT, at, seen, facts),
+            support::kinds::MESSAGE => self.show(support::kinds::MESSAGE, at, seen, facts),
+            support::kinds::TIMEOUT => self.show(support::kinds::TIMEOUT, at, seen, facts),
+            support::kinds::SNAPSHOT => self.show(support::kinds::SNAPSHOT, at, seen, facts),
+            support::kinds::CHANGED => self.show(support::kinds::CHANGED, at, seen, facts),
+            support::kinds::SEND => self.show(support::kinds::SEND, at, seen, facts),
+            support::kinds::READ => self.show(support::kinds::READ, at, seen, facts),
+            support::kinds::PLAN => self.show(support::kinds::PLAN, at, seen, facts),
+            support::kinds::STORE => self.show(support::kinds::STORE, at, seen, facts),
             _ => self.show(kind, at, seen, facts),
         }
     }

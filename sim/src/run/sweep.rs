@@ -232,7 +232,7 @@ mod tests {
     use doyen_core::identity::{Address, Identity, Incarnation, Role};
     use doyen_core::input::Ticket;
     use doyen_core::output::Output;
-    use doyen_core::records::transaction::{Query, Transaction, TransactionId};
+    use doyen_core::store::transaction::{Query, Transaction, TransactionId};
     use std::collections::BTreeSet;
 
     const BASE: &str = "format = 1\nrules = 1\nname = \"base\"\nseed = 3\nphases.heal = \"20s\"\n\

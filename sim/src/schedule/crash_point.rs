@@ -1,8 +1,8 @@
 //! Crash points: the operations of a process that a fault can count, and what happens at one.
 
 use doyen_core::output::Output;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Operation, Transaction};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Operation, Transaction};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -176,8 +176,8 @@ impl<'a> Doing<'a> {
 mod tests {
     use super::*;
     use doyen_core::identity::{ClusterId, ContextId, JobId};
-    use doyen_core::records::key::{self, Layout};
-    use doyen_core::records::transaction::{TransactionId, Version};
+    use doyen_core::records::layout::{Layout, cluster_key};
+    use doyen_core::store::transaction::{TransactionId, Version};
 
     #[test]
     fn only_what_is_written_counts() {
@@ -186,7 +186,7 @@ mod tests {
         let transaction = Transaction::new(TransactionId("t".to_owned()))
             .check(layout.singleton(), Version(1))
             .create(layout.job(&context, &job), String::new().into())
-            .put(key::cluster(), String::new().into(), Version(1));
+            .put(cluster_key(), String::new().into(), Version(1));
         let commit = Doing::Commit(&transaction);
         for (writes, counts) in [
             (None, true),

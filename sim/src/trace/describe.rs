@@ -8,7 +8,7 @@ use doyen_core::input::Verdict;
 use doyen_core::output::{Answer, ClusterEvent, Effect, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::job::JobRefusal;
-use doyen_core::records::transaction::{CommitOutcome, Operation};
+use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::wire::Message;
 use serde_json::Value;
 use std::fmt::{Debug, Write as _};

@@ -8,9 +8,9 @@ use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::context::{IntentNumber, Owner};
-use doyen_core::records::key::Key;
-use doyen_core::records::model::StoreModel;
-use doyen_core::records::transaction::{CommitOutcome, Stored, Transaction};
+use doyen_core::store::key::Key;
+use doyen_core::store::model::StoreModel;
+use doyen_core::store::transaction::{CommitOutcome, Stored, Transaction};
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeSet;
 

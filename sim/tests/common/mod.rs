@@ -8,12 +8,12 @@ use doyen_core::input::{Command, NewAdhoc, NewCall, NewJob, RequestId, RequestKe
 use doyen_core::output::{Answer, ClusterEvent, TakenBy};
 use doyen_core::records::call::{CallOperation, CallOutcome};
 use doyen_core::records::job::Payload;
-use doyen_sim::engine::direct::Direct;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::backend::direct::story::{Happened, Story as World};
 use doyen_sim::judge::Verdict;
-use doyen_sim::report::{Standing, standing};
+use doyen_sim::run::report::{Standing, standing};
+use doyen_sim::run::trial::trial;
 use doyen_sim::schedule::format;
-use doyen_sim::trial::trial;
-use doyen_sim::world::story::{Happened, Story as World};
 use std::time::Duration;
 
 pub(crate) fn addresses(count: u16) -> Vec<Address> {

@@ -2,12 +2,12 @@
 
 use super::trace::{calm, run, target, with_fault};
 use doyen_core::time::Time;
-use doyen_sim::engine::Engine;
-use doyen_sim::engine::direct::Direct;
+use doyen_sim::backend::Backend;
+use doyen_sim::backend::direct::Direct;
 use doyen_sim::judge::Judge;
 use doyen_sim::schedule::generate::generate;
+use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::{At, FaultKind, Setting};
-use doyen_sim::schedule::profile::Profile;
 use doyen_sim::schedule::settings::config_of;
 use doyen_sim::trace::seen::{Phase, Seen, Sink};
 use doyen_sim::trace::trail::Tracker;

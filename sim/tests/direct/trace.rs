@@ -3,10 +3,10 @@
 use doyen_core::input::{EffectReport, Input, LinkEvent, Verdict};
 use doyen_core::output::Output;
 use doyen_core::process::ClusterView;
-use doyen_core::records::transaction::{Change, CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
-use doyen_sim::engine::direct::Direct;
-use doyen_sim::engine::{Engine, Ran};
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::backend::{Backend, Ran};
 use doyen_sim::schedule::model::{
     Ask, At, Expect, FORMAT, Fault, FaultKind, Phases, RULES, Request, Rest, Schedule, Server,
     Setting, StoreProfile, Target,

@@ -1,7 +1,7 @@
 //! What an accident at an act, or a server's own setting, does to the real runtime.
 
 use crate::watcher::{Watcher, at, play, schedule, with};
-use doyen_sim::schedule::acts::{Accident, Act};
+use doyen_sim::schedule::crash_point::{Accident, Act};
 use doyen_sim::schedule::model::{Ask, Fault, FaultKind, Request, Schedule, Target};
 
 /// A context is created at second 5; this happens at the launch of its driver, until second 12.

@@ -1,20 +1,21 @@
 //! Without faults both backends reach the same final state.
 
 use doyen_core::records::cluster::ClusterRecord;
-use doyen_core::records::content::Record;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::decode;
 use doyen_core::records::job::JobRecord;
-use doyen_core::records::key::{self, Key};
-use doyen_core::records::model::StoreModel;
+use doyen_core::records::layout::cluster_key;
+use doyen_core::store::content::Record;
+use doyen_core::store::decode;
+use doyen_core::store::key::Key;
+use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
-use doyen_sim::engine::Engine;
-use doyen_sim::engine::direct::Direct;
-use doyen_sim::engine::madsim::Madsim;
+use doyen_sim::backend::Backend;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::backend::madsim::Madsim;
 use doyen_sim::judge::{Judge, Verdict};
 use doyen_sim::schedule::generate::generate;
+use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::Schedule;
-use doyen_sim::schedule::profile::Profile;
 use doyen_sim::schedule::settings::config_of;
 use doyen_sim::trace::seen::{Seen, Sink};
 
@@ -29,14 +30,14 @@ impl Sink for Patient {
     }
 }
 
-fn end_of(engine: impl Engine + Send + 'static, schedule: &Schedule) -> StoreModel {
+fn end_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
     let schedule = schedule.clone();
     let run = move || engine.run(&schedule, &mut Patient).unwrap().store;
     std::thread::spawn(run).join().unwrap()
 }
 
 /// The same as soon as everything is at rest.
-fn rest_of(engine: impl Engine + Send + 'static, schedule: &Schedule) -> StoreModel {
+fn rest_of(engine: impl Backend + Send + 'static, schedule: &Schedule) -> StoreModel {
     let schedule = schedule.clone();
     let run = move || {
         let config = config_of(&schedule, schedule.servers.first()).unwrap();
@@ -55,7 +56,7 @@ fn record<T: Record>(store: &StoreModel, key: &Key) -> T {
 
 /// The listed addresses. Who is older is a matter of who was quicker.
 fn members(store: &StoreModel) -> Vec<String> {
-    let cluster: ClusterRecord = record(store, &key::cluster());
+    let cluster: ClusterRecord = record(store, &cluster_key());
     let listed = cluster.roster.listed.iter();
     let mut members: Vec<_> = listed.map(|one| one.address.to_string()).collect();
     members.sort_unstable();

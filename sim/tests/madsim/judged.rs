@@ -1,11 +1,11 @@
 //! Generated schedules over the real runtime: every oracle, and conformance with a bare core.
 
-use doyen_sim::engine::Engine as _;
-use doyen_sim::engine::madsim::{Conformance, Madsim};
+use doyen_sim::backend::Backend as _;
+use doyen_sim::backend::madsim::{Conformance, Madsim};
 use doyen_sim::judge::{Judge, Judgement, Verdict};
 use doyen_sim::schedule::generate::generate;
+use doyen_sim::schedule::generate::profile::Profile;
 use doyen_sim::schedule::model::Schedule;
-use doyen_sim::schedule::profile::Profile;
 use doyen_sim::schedule::settings::config_of;
 
 /// What a schedule led to; why it was not carried out, otherwise.

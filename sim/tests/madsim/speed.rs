@@ -4,8 +4,8 @@
 use crate::watcher::{at, named, schedule, with};
 use doyen_core::identity::Role;
 use doyen_core::time::Time;
-use doyen_sim::engine::Engine as _;
-use doyen_sim::engine::madsim::Madsim;
+use doyen_sim::backend::Backend as _;
+use doyen_sim::backend::madsim::Madsim;
 use doyen_sim::schedule::model::{Ask, Fault, FaultKind, Request, Target};
 use doyen_sim::trace::seen::{Seen, Sink};
 use std::time::Instant;

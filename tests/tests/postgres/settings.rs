@@ -1,8 +1,8 @@
 //! Settings of PostgreSQL that differ from its defaults, and PgBouncer.
 
 use super::{commit, create, open, reports, server, store};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Change, CommitOutcome};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Change, CommitOutcome};
 use doyen_runtime::store::MetaDataDao;
 use doyen_tests::fixtures::SOON;
 use futures_util::StreamExt;

@@ -5,8 +5,8 @@ use super::support::{
     transaction,
 };
 use doyen::store::zookeeper::{ZooKeeperOptions, ZooKeeperStore};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{Change, CommitOutcome, Query, ReadOutcome};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome};
 use doyen_runtime::store::MetaDataDao;
 use doyen_tests::running::Fault;
 use doyen_tests::services::proxy::{Proxy, Way};

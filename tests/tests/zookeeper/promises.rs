@@ -5,8 +5,8 @@ use super::support::{
     transaction,
 };
 use doyen::store::zookeeper::{Login, Scheme, Watched, ZooKeeperOptions, ZooKeeperStore};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, TRANSACTION_BYTES_MAX, Version,
 };
 use doyen_runtime::store::MetaDataDao;

@@ -1,8 +1,8 @@
 //! Servers, stores and transactions of these tests.
 
 use doyen::store::zookeeper::{ZooKeeperOptions, ZooKeeperStore};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Stored, Transaction, TransactionId,
 };
 use doyen_runtime::store::{Changes, MetaDataDao};

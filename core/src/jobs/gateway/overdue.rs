@@ -7,8 +7,8 @@ use crate::jobs::purpose::NodeHandle;
 use crate::planted::planted;
 use crate::records::context::{ContextRecord, ContextState, LifeRecord, OwnerRecord};
 use crate::records::job::JobRecord;
-use crate::records::key::Key;
 use crate::records::layout::Layout;
+use crate::store::key::Key;
 use crate::store::transaction::{Snapshot, Transaction};
 use crate::store::{Versioned, encode};
 

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::Request;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_core::records::transaction::{Change, Transaction, TransactionId};
+use doyen_core::store::transaction::{Change, Transaction, TransactionId};
 use doyen_core::time::Stamp;
 use http_body_util::BodyExt;
 use std::time::Duration;

@@ -5,20 +5,21 @@ use crate::api::{Http, HttpSettings, Peer, router};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
+use doyen_core::gossip::Status;
 use doyen_core::identity::{Address, ClusterId, ContextId, Identity, Incarnation, JobId, Role};
-use doyen_core::membership::Status;
 use doyen_core::output::Answer;
 use doyen_core::process::{ClusterView, MemberView};
 use doyen_core::records::cluster::Generation;
-use doyen_core::records::content::Content;
 use doyen_core::records::context::{ContextRecord, ContextState, NameRecord};
-use doyen_core::records::encode;
 use doyen_core::records::job::{
     BinaryType, ClassPathEntry, JobContextRecord, JobRecord, JobState, Payload,
 };
-use doyen_core::records::key::{Key, Layout};
+use doyen_core::records::layout::Layout;
 use doyen_core::records::singleton::Epoch;
-use doyen_core::records::transaction::{CommitOutcome, Transaction, TransactionId};
+use doyen_core::store::content::Content;
+use doyen_core::store::encode;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{CommitOutcome, Transaction, TransactionId};
 use doyen_core::time::Stamp;
 use http_body_util::BodyExt;
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use crate::support::retry::RetryPolicy;
 use async_trait::async_trait;
 use bytes::Bytes;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
-use doyen_core::records::key::escape;
+use doyen_core::store::key::escape;
 use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use futures_util::StreamExt;
 use std::io;

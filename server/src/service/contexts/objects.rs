@@ -7,10 +7,10 @@ use crate::service::{Error, Service};
 use crate::storage::logs::SharedStores;
 use crate::storage::logs::status::{ObjectList, ObjectsRecord, objects_key};
 use crate::storage::records::record;
-use doyen_core::records::Versioned;
 use doyen_core::records::context::ContextState;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::Query;
+use doyen_core::store::Versioned;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Query;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

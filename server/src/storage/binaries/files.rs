@@ -5,7 +5,7 @@ use super::checked::hash_in;
 use super::temporary::{self, Temporary, at, blocking};
 use crate::support::hex::hex;
 use async_trait::async_trait;
-use doyen_core::records::key::{escape, unescape};
+use doyen_core::store::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage};
 use futures_util::StreamExt;
 use sha2::{Digest, Sha256};

@@ -18,12 +18,13 @@ pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 
-use doyen_core::records::content::Record;
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::{
+use doyen_core::records::layout::Layout;
+use doyen_core::store::content::Record;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId, Version,
 };
-use doyen_core::records::{Versioned, decode, encode};
+use doyen_core::store::{Versioned, decode, encode};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;
 

@@ -2,7 +2,8 @@
 
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::IntentNumber;
-use doyen_core::records::key::{Key, Layout};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::key::Key;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;

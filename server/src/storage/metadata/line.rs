@@ -4,8 +4,8 @@
 
 use super::refusal::Refusal;
 use async_trait::async_trait;
-use doyen_core::records::model::over_bounds;
-use doyen_core::records::transaction::{
+use doyen_core::store::model::over_bounds;
+use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Transaction,
 };
 use doyen_runtime::store::{Changes, MetaDataDao};

@@ -6,8 +6,8 @@ pub mod postgres;
 mod refusal;
 pub mod zookeeper;
 
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::Change;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Change;
 use doyen_runtime::store::Changes;
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::broadcast;

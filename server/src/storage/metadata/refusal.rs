@@ -1,6 +1,6 @@
 //! Why a store, though it is reached, takes no commits.
 
-use doyen_core::records::transaction::CommitOutcome;
+use doyen_core::store::transaction::CommitOutcome;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 

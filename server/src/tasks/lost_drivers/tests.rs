@@ -7,11 +7,12 @@ use crate::engine::lock::DriverLock;
 use crate::engine::paths::DriverFolder;
 use crate::engine::process_table::{process_id_of_self, start_time_of};
 use doyen_core::identity::{ClusterId, Incarnation};
+use doyen_core::records::Rest;
 use doyen_core::records::context::{
     ContextRecord, ContextState, IntentNumber, Owner, OwnerRecord, ProcessId,
 };
-use doyen_core::records::transaction::{CommitOutcome, Transaction, TransactionId};
-use doyen_core::records::{Rest, encode};
+use doyen_core::store::encode;
+use doyen_core::store::transaction::{CommitOutcome, Transaction, TransactionId};
 use doyen_core::time::Stamp;
 use doyen_runtime::store::memory::MemoryStore;
 use rustix::process::{Pid, Signal, kill_process};

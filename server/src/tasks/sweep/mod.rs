@@ -2,7 +2,7 @@
 
 use crate::support::task_runner::{request_of_storage, run_task};
 use doyen_core::jobs::retention::{Sweep, SweepPolicy};
-use doyen_core::records::key::Layout;
+use doyen_core::records::layout::Layout;
 use doyen_runtime::host::HostHandle;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;

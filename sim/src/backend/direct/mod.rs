@@ -15,7 +15,7 @@ use crate::env::phases::PHASES;
 use crate::schedule::model::Schedule;
 use crate::trace::seen::Sink;
 use doyen_core::identity::ClusterId;
-use doyen_core::records::model::StoreModel;
+use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
 use process::{EventLoop, Simulation};
 

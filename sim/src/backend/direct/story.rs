@@ -12,7 +12,7 @@ use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::{Answer, ClusterEvent, Effect, Output, StopReason};
 use doyen_core::process::ClusterView;
-use doyen_core::records::model::StoreModel;
+use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use doyen_core::input::{Command, EffectReport, Input, RequestId};
 use doyen_core::output::{Answer, Effect, Output, StopReason};
 use doyen_core::process::{ClusterView, Process};
-use doyen_core::records::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Time;
 use doyen_runtime::host::{Decider, HostHandle};
 use doyen_runtime::launcher::Launcher;

@@ -15,7 +15,7 @@ use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Command, EffectReport, Input, RequestId, Ticket};
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
-use doyen_core::records::transaction::{Change, CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
 use doyen_runtime::host::{HostHandle, HostParts, start};
 use doyen_runtime::simulated::{self, Passage};

@@ -9,8 +9,8 @@ use crate::schedule::format;
 use crate::trace::seen::{NodeId, Seen, Sink};
 use async_trait::async_trait;
 use doyen_core::identity::Identity;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId,
 };
 use doyen_core::time::Time;

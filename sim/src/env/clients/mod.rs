@@ -19,7 +19,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord};
 use doyen_core::records::context::NameRecord;
 use doyen_core::records::job::Payload;
-use doyen_core::records::transaction::Query;
+use doyen_core::store::transaction::Query;
 use doyen_core::time::Time;
 use known_jobs::KnownJobs;
 use std::collections::BTreeMap;

@@ -12,12 +12,13 @@ use crate::trace::seen::{NodeId, Seen, Sink};
 use doyen_core::identity::{ClusterId, ContextId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::Answer;
-use doyen_core::records::content::Record;
 use doyen_core::records::context::NameRecord;
-use doyen_core::records::decode;
 use doyen_core::records::job::{JobContextRecord, JobRecord, JobState};
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::{Query, ReadOutcome, Snapshot, Stored};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::content::Record;
+use doyen_core::store::decode;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot, Stored};
 use std::sync::Arc;
 
 /// The next step of a read.
@@ -237,7 +238,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .zip(layout)
             .map(|(reads, layout)| reads.query(&layout));
         let key = query.and_then(|query| query.keys.first().cloned());
-        let key = key.unwrap_or_else(doyen_core::records::key::cluster);
+        let key = key.unwrap_or_else(doyen_core::records::layout::cluster_key);
         self.end_read(life.node, request, &key, None);
     }
 

@@ -12,7 +12,7 @@ use crate::schedule::crash_point::LEAP;
 use crate::schedule::model::StoreProfile;
 use crate::trace::seen::{NodeId, Seen, Sink, TaskSeen, Written};
 use doyen_core::input::Input;
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ use doyen_core::jobs::application::{ManagerResponse, Tag};
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::records::context::IntentNumber;
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;

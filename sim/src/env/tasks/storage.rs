@@ -12,8 +12,8 @@ use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
 use doyen_core::jobs::retention::{
     ReportCleanup, StorageRequest, StorageResponse, Sweep, SweepPolicy,
 };
-use doyen_core::records::key::Layout;
-use doyen_core::records::transaction::{Transaction, TransactionId};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::transaction::{Transaction, TransactionId};
 use std::time::Duration;
 
 /// What an hour is to a simulated sweep: no request that uses an object is meant to last so long.

@@ -8,9 +8,9 @@ use crate::trace::seen::{NodeId, Seen, Sink, Written};
 use doyen_core::identity::Role;
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
-use doyen_core::records::key;
-use doyen_core::records::model::StoreModel;
-use doyen_core::records::transaction::{CommitOutcome, Operation, Transaction, TransactionId};
+use doyen_core::records::layout::cluster_key;
+use doyen_core::store::model::StoreModel;
+use doyen_core::store::transaction::{CommitOutcome, Operation, Transaction, TransactionId};
 use doyen_core::time::{Stamp, Time};
 use doyen_core::wire::Message;
 
@@ -132,7 +132,7 @@ fn a_write_that_the_store_carries_out_late_keeps_its_cause_and_when_it_was_sent(
     run.input(2, 1, &Input::Timeout);
     let mut transaction = Transaction::new(TransactionId("t1".to_owned()));
     transaction.operations.push(Operation::Create {
-        key: key::cluster(),
+        key: cluster_key(),
         value: "{}".into(),
     });
     let ticket = Ticket(1);

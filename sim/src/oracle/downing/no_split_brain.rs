@@ -254,7 +254,7 @@ mod tests {
         let listed = vec![two.clone(), three];
         let generation = Generation(4);
         let record = crate::oracle::support::history::cluster(Roster { generation, listed });
-        let key = doyen_core::records::key::cluster();
+        let key = doyen_core::records::layout::cluster_key();
         let change = history.transaction().put(key, record, version);
         history.writes(&two, &change);
         assert_eq!(history.fails(), "no_split_brain/holder left out");

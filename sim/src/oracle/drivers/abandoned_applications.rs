@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, layout, owner, server};
     use doyen_core::records::context::ContextState;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     /// The owner of a launched context changes to these intents and drivers in turn.
     fn history(owners: &[(u64, Option<u16>)]) -> History {

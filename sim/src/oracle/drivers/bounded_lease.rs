@@ -12,7 +12,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
 use doyen_core::identity::{Incarnation, Role};
 use doyen_core::output::{Effect, Output};
-use doyen_core::records::transaction::TransactionId;
+use doyen_core::store::transaction::TransactionId;
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
@@ -94,9 +94,9 @@ mod tests {
     use crate::oracle::support::history::{History, driver, layout};
     use doyen_core::identity::ContextId;
     use doyen_core::input::Input;
-    use doyen_core::records::content::Content;
     use doyen_core::records::context::{DriverPhase, LifeRecord};
-    use doyen_core::records::encode;
+    use doyen_core::store::content::Content;
+    use doyen_core::store::encode;
     use std::time::Duration;
 
     #[test]

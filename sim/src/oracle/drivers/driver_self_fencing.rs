@@ -19,7 +19,7 @@ use crate::trace::seen::{NodeId, Seen};
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Effect, Output};
-use doyen_core::records::transaction::TransactionId;
+use doyen_core::store::transaction::TransactionId;
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

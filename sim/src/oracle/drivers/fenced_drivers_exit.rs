@@ -5,10 +5,9 @@
 //! | a driver that lost its context, or started too late, exits within [`BOUND`] (W1, E2, E4) | it runs and reaches the store |
 //! | an engine ends within [`KEEPER`] of its driver (E4) | no launcher fault, no pause |
 
-use crate::oracle::support::envelope;
 use crate::oracle::support::facts::Facts;
-use crate::oracle::support::kinds;
 use crate::oracle::support::report::ensure;
+use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{Deed, Seen};
 use doyen_core::identity::{ContextId, Incarnation, Role};
@@ -131,7 +130,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, driver, layout, owner, server};
     use doyen_core::records::context::ContextState;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     fn owned() -> History {
         let mut history = History::cluster(FencedDriversExit::default(), vec![]);

@@ -17,7 +17,7 @@ use crate::trace::seen::{NodeId, Seen};
 use doyen_core::identity::ContextId;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::context::{ContextRecord, ContextState};
-use doyen_core::records::transaction::Operation;
+use doyen_core::store::transaction::Operation;
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -120,8 +120,8 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, layout, server};
     use doyen_core::input::Input;
-    use doyen_core::records::encode;
     use doyen_core::records::job::JobError;
+    use doyen_core::store::encode;
 
     /// The verdict on a start that is aborted so many milliseconds after the launch and after the
     /// store's return.

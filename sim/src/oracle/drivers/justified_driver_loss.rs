@@ -28,7 +28,7 @@ use doyen_core::records::context::{
     ContextState, DriverPhase, IntentKind, IntentNumber, OwnerRecord,
 };
 use doyen_core::records::restart::Lease;
-use doyen_core::records::transaction::{Operation, Transaction, TransactionId};
+use doyen_core::store::transaction::{Operation, Transaction, TransactionId};
 use doyen_core::time::Time;
 use doyen_core::wire::{Message, Placement};
 use std::collections::{BTreeMap, BTreeSet};
@@ -392,7 +392,7 @@ mod tests {
         History, context_record, driver, layout, life, owner, server,
     };
     use doyen_core::records::cluster::Generation;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     fn cluster() -> History {
         let mut history = History::cluster(JustifiedDriverLoss::default(), vec![]);

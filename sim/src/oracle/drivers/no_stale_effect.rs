@@ -306,8 +306,8 @@ mod tests {
         History, context_record, driver, job_record, launch, layout, owner_of, server,
     };
     use doyen_core::records::context::{ContextState, Intent};
-    use doyen_core::records::encode;
     use doyen_core::records::job::JobState;
+    use doyen_core::store::encode;
 
     fn cluster() -> History {
         let mut history = History::cluster(NoStaleEffect::default(), vec![]);

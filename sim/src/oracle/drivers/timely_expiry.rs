@@ -247,8 +247,8 @@ fn are_ages_true(at: Time, facts: &Facts) -> bool {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, job_record, layout, server};
-    use doyen_core::records::encode;
     use doyen_core::records::job::{JobError, JobState};
+    use doyen_core::store::encode;
     use doyen_core::time::Stamp;
 
     const IDLE: &str = r#"{"doyen.idle-timeout":"10s"}"#;

@@ -207,8 +207,8 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, context_record, job_record, layout, server};
     use doyen_core::identity::JobId;
-    use doyen_core::records::encode;
     use doyen_core::records::job::JobError;
+    use doyen_core::store::encode;
 
     fn owned_context() -> History {
         let mut history = History::cluster(TruthfulEndings::default(), vec![]);

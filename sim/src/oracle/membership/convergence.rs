@@ -5,14 +5,13 @@
 //! period of that length between faults. Rules F, R, S1, E9.
 
 use crate::oracle::support::facts::{Facts, Process};
-use crate::oracle::support::kinds;
-use crate::oracle::support::liveness;
 use crate::oracle::support::report::{ensure, list, or_none};
+use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
 use crate::trace::seen::{NodeId, Phase, Seen};
+use doyen_core::gossip::Status;
 use doyen_core::identity::{Identity, Incarnation, Role};
-use doyen_core::membership::Status;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::process::{ClusterView, MemberView};
 use doyen_core::records::context::ContextState;

@@ -15,7 +15,7 @@ use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::cluster::{ClusterRecord, Generation, Roster};
-use doyen_core::records::transaction::{Operation, Transaction, TransactionId};
+use doyen_core::store::transaction::{Operation, Transaction, TransactionId};
 use doyen_core::time::Time;
 use doyen_core::wire::{Beat, Message};
 use std::collections::{BTreeMap, BTreeSet};
@@ -240,7 +240,7 @@ fn apart(
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, cluster, server};
-    use doyen_core::records::key;
+    use doyen_core::records::layout::cluster_key;
     use doyen_core::records::singleton::Epoch;
 
     fn beats(history: &mut History, from: u16, hears: &[u16]) {
@@ -262,7 +262,7 @@ mod tests {
         let generation = Generation(4);
         let record = cluster(Roster { generation, listed });
         let version = history.version_of_cluster();
-        let transaction = history.transaction().put(key::cluster(), record, version);
+        let transaction = history.transaction().put(cluster_key(), record, version);
         let ticket = doyen_core::input::Ticket(1);
         let sent = transaction.clone();
         let commit = Output::Commit {

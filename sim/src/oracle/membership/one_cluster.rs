@@ -122,7 +122,8 @@ mod tests {
     use crate::oracle::support::history::{History, server};
     use doyen_core::identity::ClusterId;
     use doyen_core::records::cluster::{Roster, Secret};
-    use doyen_core::records::{encode, key};
+    use doyen_core::records::layout::cluster_key;
+    use doyen_core::store::encode;
 
     #[test]
     fn a_cluster_that_stays_itself_is_fine() {
@@ -138,11 +139,11 @@ mod tests {
             roster: Roster::default(),
             rest: Default::default(),
         });
-        let swap = history.transaction().put_any(key::cluster(), other);
+        let swap = history.transaction().put_any(cluster_key(), other);
         history.writes(&server(1, 1), &swap);
         assert_eq!(history.fails(), "one_cluster/changed");
         let mut history = History::cluster(OneCluster, vec![]);
-        let gone = history.transaction().delete_any(key::cluster());
+        let gone = history.transaction().delete_any(cluster_key());
         history.writes(&server(1, 1), &gone);
         assert_eq!(history.fails(), "one_cluster/deleted");
     }

@@ -21,7 +21,7 @@ use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Effect, Output, StopReason};
 use doyen_core::records::cluster::Generation;
 use doyen_core::records::context::DriverPhase;
-use doyen_core::records::transaction::CommitOutcome;
+use doyen_core::store::transaction::CommitOutcome;
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -325,7 +325,7 @@ mod tests {
     use crate::oracle::support::history::{History, layout, server};
     use doyen_core::identity::ContextId;
     use doyen_core::input::Command;
-    use doyen_core::records::transaction::{Transaction, TransactionId};
+    use doyen_core::store::transaction::{Transaction, TransactionId};
     use doyen_core::time::Stamp;
 
     fn cluster() -> History {

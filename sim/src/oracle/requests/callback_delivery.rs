@@ -21,7 +21,7 @@ use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::records::callback::CallbackStatus;
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_core::records::transaction::{CommitOutcome, Operation};
+use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -230,7 +230,7 @@ mod tests {
     use crate::trace::seen::NodeId;
     use doyen_core::identity::ContextId;
     use doyen_core::records::context::ContextState;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     fn asks(history: &mut History, request: u64, name: &str, context: &str) {
         let what = Request::CreateContext {

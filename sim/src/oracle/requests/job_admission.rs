@@ -19,7 +19,7 @@ use doyen_core::identity::{Incarnation, JobId, Role};
 use doyen_core::input::{EffectReport, Input, RequestId, Ticket};
 use doyen_core::output::{Answer, Effect, Output};
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_core::records::transaction::{CommitOutcome, Operation, Transaction};
+use doyen_core::store::transaction::{CommitOutcome, Operation, Transaction};
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, driver, job_record, layout, server};
     use doyen_core::identity::ContextId;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
     use doyen_core::time::Stamp;
 
     fn history() -> History {

@@ -23,7 +23,7 @@ use doyen_core::input::{Command, EffectReport, Input};
 use doyen_core::output::{Answer, Effect, Output};
 use doyen_core::records::context::{DriverPhase, LifeRecord};
 use doyen_core::records::job::{JobRecord, JobState, Payload};
-use doyen_core::records::transaction::Stored;
+use doyen_core::store::transaction::Stored;
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

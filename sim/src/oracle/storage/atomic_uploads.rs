@@ -18,7 +18,7 @@ use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion};
-use doyen_core::records::key::Key;
+use doyen_core::store::key::Key;
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Kind, kind};
 use crate::trace::seen::{TaskSeen, Written};
 use doyen_core::identity::{ContextId, JobId};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::Stored;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Stored;
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 

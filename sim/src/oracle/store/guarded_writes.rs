@@ -15,7 +15,7 @@ use crate::trace::seen::Seen;
 use doyen_core::identity::{ContextId, Role};
 use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
 use doyen_core::records::job::JobRecord;
-use doyen_core::records::transaction::{CommitOutcome, Operation};
+use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
 
 const NAME: &str = "guarded_writes";
@@ -282,10 +282,10 @@ mod tests {
         History, call_record, driver, job_record, layout, office, owner, pulse, server,
     };
     use doyen_core::identity::{CallId, JobId};
-    use doyen_core::records::encode;
     use doyen_core::records::job::JobState;
-    use doyen_core::records::key;
-    use doyen_core::records::transaction::{Transaction, Version};
+    use doyen_core::records::layout::cluster_key;
+    use doyen_core::store::encode;
+    use doyen_core::store::transaction::{Transaction, Version};
 
     #[test]
     fn what_carries_its_guards_is_fine() {
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_server_that_drops_one_guard_is_seen_even_when_it_is_refused() {
-        let none = || doyen_core::records::transaction::TransactionId("t".into());
+        let none = || doyen_core::store::transaction::TransactionId("t".into());
         let bare = || Transaction::new(none());
         let two = server(2, 1);
         let id = ContextId::new("a");
@@ -320,7 +320,7 @@ mod tests {
             (
                 bare()
                     .put(layout().singleton(), office(2, &two), Version(9))
-                    .check(key::cluster(), Version(3)),
+                    .check(cluster_key(), Version(3)),
                 "pulse",
             ),
             (bare().put_any(layout().pulse(), pulse(1, 1)), "pulse fence"),
@@ -360,7 +360,7 @@ mod tests {
         let id = ContextId::new("a");
         let job = encode(&job_record("a", "j", JobState::Running));
         let (one, other) = (layout().job(&id, &JobId::new("j")), ContextId::new("b"));
-        let none = || doyen_core::records::transaction::TransactionId("t".into());
+        let none = || doyen_core::store::transaction::TransactionId("t".into());
         for (transaction, rule) in [
             (
                 Transaction::new(none()).put(one.clone(), job.clone(), Version(0)),

@@ -11,8 +11,8 @@ use crate::oracle::{Oracle, Violation};
 use crate::trace::hash::Hash64;
 use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::input::RequestId;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{CommitOutcome, Operation};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
@@ -134,7 +134,7 @@ mod tests {
     use crate::schedule::model::Request;
     use crate::trace::seen::NodeId;
     use doyen_core::identity::ContextId;
-    use doyen_core::records::transaction::Stored;
+    use doyen_core::store::transaction::Stored;
     use doyen_core::time::Stamp;
 
     fn reads(history: &mut History, waited: u64, found: Option<Option<&Stored>>) {
@@ -164,7 +164,7 @@ mod tests {
             version: Default::default(),
             created: Stamp(1),
             modified: Stamp(1),
-            written_by: doyen_core::records::transaction::TransactionId("t".into()),
+            written_by: doyen_core::store::transaction::TransactionId("t".into()),
         };
         let mut history = History::cluster(ReadYourWrites::default(), vec![]);
         reads(&mut history, 1, Some(None));

@@ -16,7 +16,7 @@ use crate::trace::seen::{NodeId, Seen};
 use doyen_core::identity::Identity;
 use doyen_core::input::Input;
 use doyen_core::records::call::{CallOutcome, CallState};
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::{Stamp, Time};
 use std::time::Duration;
 
@@ -191,7 +191,7 @@ mod tests {
     use crate::oracle::support::history::{History, call_record, layout, server};
     use doyen_core::identity::CallId;
     use doyen_core::input::Ticket;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     /// A response stamped with the history's store clock plus so many milliseconds.
     fn answer(history: &mut History, ahead: u64) {

@@ -13,7 +13,7 @@ use doyen_core::output::{Output, StopReason};
 use doyen_core::records::cluster::Roster;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::restart::RestartPolicy;
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome, Transaction};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome, Transaction};
 use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -175,7 +175,7 @@ mod tests {
     use doyen_core::identity::ContextId;
     use doyen_core::input::RequestId;
     use doyen_core::records::context::IntentNumber;
-    use doyen_core::records::encode;
+    use doyen_core::store::encode;
 
     #[test]
     fn a_run_without_servers_or_time_need_not_converge() {

@@ -3,12 +3,13 @@
 use doyen_core::identity::{CallId, ContextId, Incarnation, JobId};
 use doyen_core::records::call::{CallRecord, KeyRecord};
 use doyen_core::records::cluster::ClusterRecord;
-use doyen_core::records::content::{Content, Record};
 use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord, OwnerRecord};
 use doyen_core::records::job::{JobContextRecord, JobRecord};
-use doyen_core::records::key::{self, Key, unescape};
+use doyen_core::records::layout::cluster_key;
 use doyen_core::records::singleton::{ChallengeRecord, PulseRecord, SingletonRecord, SplitRecord};
-use doyen_core::records::transaction::{Operation, Snapshot, Stored, Transaction, Version};
+use doyen_core::store::content::{Content, Record};
+use doyen_core::store::key::{Key, unescape};
+use doyen_core::store::transaction::{Operation, Snapshot, Stored, Transaction, Version};
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -108,7 +109,7 @@ pub enum Kind {
 #[must_use]
 pub fn kind(key: &Key) -> Kind {
     let Some(path) = key.as_str().as_bytes().strip_prefix(b"c/") else {
-        return if *key == key::cluster() {
+        return if *key == cluster_key() {
             Kind::Cluster
         } else {
             Kind::Other
@@ -363,17 +364,17 @@ fn one<T: Record + PartialEq>(
 mod tests {
     use super::*;
     use doyen_core::identity::ClusterId;
-    use doyen_core::records::encode;
-    use doyen_core::records::key::Layout;
+    use doyen_core::records::layout::Layout;
     use doyen_core::records::singleton::Epoch;
-    use doyen_core::records::transaction::TransactionId;
+    use doyen_core::store::encode;
+    use doyen_core::store::transaction::TransactionId;
 
     #[test]
     fn every_record_of_the_layout_has_its_kind() {
         let layout = Layout::new(&ClusterId::new("x"));
         let (call, context, job) = (CallId::new("a"), ContextId::new("b"), JobId::new("j"));
         for (key, expected) in [
-            (key::cluster(), Kind::Cluster),
+            (cluster_key(), Kind::Cluster),
             (layout.singleton(), Kind::Singleton),
             (layout.pulse(), Kind::Pulse),
             (layout.challenge(), Kind::Challenge),

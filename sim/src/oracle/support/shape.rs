@@ -2,8 +2,8 @@
 
 use super::facts::Facts;
 use super::records::{Kind, kind};
-use doyen_core::records::content::Record;
-use doyen_core::records::transaction::{Operation, Transaction};
+use doyen_core::store::content::Record;
+use doyen_core::store::transaction::{Operation, Transaction};
 
 /// The broken rule and its description, if any.
 pub(crate) type Broken = Option<(&'static str, &'static str)>;

@@ -5,7 +5,7 @@ use crate::trace::hash::Hash64;
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::output::{Answer, BeatPlan, ClusterEvent, Output};
 use doyen_core::records::job::JobRecord;
-use doyen_core::records::transaction::Change;
+use doyen_core::store::transaction::Change;
 
 impl Digest for Input {
     fn digest(&self, hash: &mut Hash64) {

@@ -2,7 +2,7 @@
 
 use super::Digest;
 use crate::trace::hash::Hash64;
-use doyen_core::records::transaction::{
+use doyen_core::store::transaction::{
     CommitOutcome, Operation, Query, ReadOutcome, Stored, Transaction,
 };
 

@@ -2,8 +2,7 @@
 
 use super::{Digest, many};
 use crate::trace::hash::Hash64;
-use doyen_core::gossip::Gossip;
-use doyen_core::reachability::table::ReachabilityTable;
+use doyen_core::gossip::{Gossip, ReachabilityTable};
 use doyen_core::wire::{Beat, Message};
 
 impl Digest for Beat {

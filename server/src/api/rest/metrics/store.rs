@@ -2,7 +2,7 @@
 
 use super::histogram::Histogram;
 use async_trait::async_trait;
-use doyen_core::records::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_runtime::store::{Changes, MetaDataDao};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;

@@ -10,8 +10,9 @@
 
 use super::filter::{JobClass, position_at};
 use crate::service::Service;
-use doyen_core::records::key::{Key, Layout};
-use doyen_core::records::transaction::Change;
+use doyen_core::records::layout::Layout;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Change;
 use doyen_runtime::store::MetaDataDao;
 use futures_util::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -5,7 +5,7 @@ use super::reach::Reached;
 use super::trouble::{Kind, Trouble};
 use super::{HdfsConfigError, HdfsOptions, upload};
 use async_trait::async_trait;
-use doyen_core::records::key::{escape, unescape};
+use doyen_core::store::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage, Reach};
 use futures_util::{StreamExt, stream};
 use hdfs_native::client::{FileStatus, ListStatusIterator};

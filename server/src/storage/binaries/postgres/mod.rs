@@ -11,7 +11,7 @@ use super::monitor::Monitor;
 use crate::storage::metadata::postgres::PostgresOptions;
 use async_trait::async_trait;
 use bytes::Bytes;
-use doyen_core::records::key::{escape, unescape};
+use doyen_core::store::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage, Reach};
 use futures_util::{StreamExt, stream};
 use session::{Parameter, Session};

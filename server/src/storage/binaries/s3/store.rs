@@ -6,7 +6,7 @@ use super::lock::with_lock;
 use crate::storage::binaries::chunks::{Chunks, Cleanup};
 use crate::storage::binaries::monitor::Monitor;
 use async_trait::async_trait;
-use doyen_core::records::key::{escape, unescape};
+use doyen_core::store::key::{escape, unescape};
 use doyen_runtime::store::{BinaryDao, BinaryError, Content, OBJECTS_PAGE_MAX, ObjectPage, Reach};
 use futures_util::TryStreamExt;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};

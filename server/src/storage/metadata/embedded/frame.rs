@@ -5,8 +5,8 @@
 
 use super::process::ProcessMark;
 use bytes::{Buf, BytesMut};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -147,7 +147,7 @@ pub(crate) fn take<T: DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_core::records::transaction::{
+    use doyen_core::store::transaction::{
         TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_MAX, TransactionId,
     };
 
@@ -181,7 +181,7 @@ mod tests {
         }
         let rest = TRANSACTION_BYTES_MAX - transaction.encoded_bytes() - 100;
         let transaction = transaction.create(Key::new("k"), "\u{1}".repeat(rest).into());
-        assert!(doyen_core::records::model::over_bounds(&transaction).is_none());
+        assert!(doyen_core::store::model::over_bounds(&transaction).is_none());
         let request = Request::Commit {
             id: u64::MAX,
             transaction,

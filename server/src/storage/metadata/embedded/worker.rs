@@ -3,8 +3,8 @@
 use super::StoreError;
 use super::database::Database;
 use super::frame::{ANSWER_BYTES_MAX, Answer, encode};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, TRANSACTION_BYTES_MAX, Transaction,
 };
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Finds the primary among the hosts of the URL, and sets up a connection to it.
 
 use super::tls::{Stream, Tls, own_options};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::Change;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Change;
 use futures_util::StreamExt;
 use futures_util::stream::{FuturesUnordered, poll_fn};
 use std::sync::Arc;

@@ -19,9 +19,9 @@ use super::line::{Dial, Line, Session};
 use crate::support::named_file;
 use async_trait::async_trait;
 use connect::{Connection, explain, text};
-use doyen_core::records::content::Content;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::content::Content;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     Change, CommitOutcome, Operation, PageRoom, Query, Snapshot, Stored, Transaction,
     TransactionId, Version,
 };

@@ -3,8 +3,8 @@
 use super::clock;
 use super::node::{CLOCK, encode};
 use super::session::{Link, OTHER_USER, QUOTA};
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{CommitOutcome, Operation, Transaction, Version};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{CommitOutcome, Operation, Transaction, Version};
 use doyen_core::time::Stamp;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Which node a record lies in, and what the node's data says.
 
 use super::ZooKeeperError;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::TransactionId;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::TransactionId;
 
 /// What the name of a record's node begins with: so records and folders of one name never meet,
 /// and a record never has children.

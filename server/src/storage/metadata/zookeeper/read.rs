@@ -3,13 +3,12 @@
 use super::clock;
 use super::node::{decode, record_name};
 use super::session::Link;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     FOLDER_RECORDS_MAX, Page, PageRoom, Query, Snapshot, Stored, Version,
 };
-use futures_util::StreamExt;
 use futures_util::future::join_all;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use zookeeper_client::{Error, MultiReadResult};

@@ -14,7 +14,7 @@ use super::watched::Watchers;
 use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
 use crate::storage::metadata::refusal::Refusal;
 use crate::support::retry::RetryPolicy;
-use doyen_core::records::transaction::Change;
+use doyen_core::store::transaction::Change;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -6,8 +6,8 @@
 
 use super::multi::{self, Sent};
 use super::session::Link;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::{
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{
     CommitOutcome, Operation, TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_MAX, Transaction,
 };
 use futures_util::future::join_all;
@@ -149,7 +149,7 @@ const fn is_guard(operation: &Operation) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_core::records::transaction::{TransactionId, Version};
+    use doyen_core::store::transaction::{TransactionId, Version};
 
     fn transaction() -> Transaction {
         Transaction::new(TransactionId("t".to_owned()))

@@ -6,8 +6,8 @@
 //! that answer, what is still known here is what the store held then, or later.
 
 use super::watched::Watched;
-use doyen_core::records::key::Key;
-use doyen_core::records::transaction::Stored;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Stored;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot};
@@ -172,7 +172,7 @@ impl Known {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use doyen_core::records::transaction::{TransactionId, Version};
+    use doyen_core::store::transaction::{TransactionId, Version};
     use doyen_core::time::Stamp;
 
     /// A view whose session has always taken note of everything.

@@ -2,7 +2,7 @@
 //! that is written is no affair of the drivers of other contexts.
 
 use super::node::Root;
-use doyen_core::records::key::Key;
+use doyen_core::store::key::Key;
 use futures_util::future::select_all;
 use zookeeper_client::{AddWatchMode, Client, Error, PersistentWatcher, WatchedEvent};
 

@@ -18,12 +18,11 @@ mod connectivity;
 mod deadlines;
 mod healthy_members;
 
-use crate::oracle::support::envelope;
 use crate::oracle::support::facts::{Facts, Process, percent};
-use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind};
 use crate::oracle::support::report::{ago, ensure, list, or_none};
 use crate::oracle::support::shape::Shape;
+use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen};
 use connectivity::{Connection, Connectivity, all_beat};
@@ -33,9 +32,7 @@ use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::cluster::{ClusterRecord, Generation, Roster};
 use doyen_core::records::singleton::SplitRecord;
-use doyen_core::records::transaction::{
-    Operation, ReadOutcome, Transaction, TransactionId, Version,
-};
+use doyen_core::store::transaction::{Operation, ReadOutcome, Transaction, TransactionId, Version};
 use doyen_core::time::Time;
 use healthy_members::MemberSince;
 use std::collections::{BTreeMap, BTreeSet};

@@ -289,12 +289,8 @@ fn a_side_that_is_preferred_announces_nothing() {
     let guard = history.version_of_cluster();
     let announce = history
         .transaction()
-        .check(doyen_core::records::key::cluster(), guard)
-        .put(
-            layout.split(),
-            doyen_core::records::encode(&record),
-            version,
-        );
+        .check(doyen_core::records::layout::cluster_key(), guard)
+        .put(layout.split(), doyen_core::store::encode(&record), version);
     history.writes(&server(2, 1), &announce);
     assert_eq!(history.fails(), "justified_downing/announced needlessly");
 }

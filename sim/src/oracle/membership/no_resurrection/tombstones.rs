@@ -65,7 +65,7 @@ mod tests {
     use super::super::NoResurrection;
     use super::*;
     use crate::oracle::support::history::{History, server};
-    use doyen_core::membership::{Member, Status};
+    use doyen_core::gossip::{Member, Status};
     use doyen_core::output::Output;
     use doyen_core::records::cluster::Generation;
     use doyen_core::wire::Message;

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, member, server, view};
     use crate::trace::seen::NodeId;
-    use doyen_core::membership::{Member, Status};
+    use doyen_core::gossip::{Member, Status};
     use doyen_core::process::MemberView;
     use doyen_core::records::cluster::Roster;
 

@@ -182,7 +182,7 @@ fn sized(at: Time, gossip: &Gossip) -> Result<(), Violation> {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{History, server};
-    use doyen_core::records::transaction::Query;
+    use doyen_core::store::transaction::Query;
 
     #[test]
     fn a_process_that_does_too_much_is_named() {

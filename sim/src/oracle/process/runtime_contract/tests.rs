@@ -6,7 +6,7 @@ use crate::schedule::model::{FaultKind, Topology};
 use doyen_core::input::LinkEvent;
 use doyen_core::records::cluster::Generation;
 use doyen_core::records::singleton::Epoch;
-use doyen_core::records::transaction::Query;
+use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_core::wire::Beat;
 

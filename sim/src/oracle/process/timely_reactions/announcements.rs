@@ -12,7 +12,7 @@ use doyen_core::input::Ticket;
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::cluster::Generation;
 use doyen_core::records::singleton::SplitRecord;
-use doyen_core::records::transaction::{Stored, Version};
+use doyen_core::store::transaction::{Stored, Version};
 use doyen_core::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;

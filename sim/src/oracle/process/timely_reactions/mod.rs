@@ -32,9 +32,10 @@ use doyen_core::identity::{Identity, Role};
 use doyen_core::input::{Command, Input, LinkEvent, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::cluster::Generation;
-use doyen_core::records::key::{Key, cluster};
+use doyen_core::records::layout::cluster_key;
 use doyen_core::records::singleton::{ChallengeRecord, Epoch};
-use doyen_core::records::transaction::{Change, CommitOutcome, ReadOutcome, Version};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome, Version};
 use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use drivers::Driver;
@@ -57,7 +58,7 @@ pub(crate) struct TimelyReactions {
 impl Default for TimelyReactions {
     fn default() -> Self {
         Self {
-            cluster: cluster(),
+            cluster: cluster_key(),
             nodes: Vec::new(),
             drivers: BTreeMap::new(),
         }

@@ -3,7 +3,7 @@
 
 use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome};
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
 
 /// The store operations of one server.

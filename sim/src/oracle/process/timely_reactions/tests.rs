@@ -4,9 +4,9 @@ use super::*;
 use crate::oracle::support::history::{History, layout, pulse, server};
 use doyen_core::gossip::Gossip;
 use doyen_core::output::TakenBy;
-use doyen_core::records::encode;
 use doyen_core::records::singleton::SplitRecord;
-use doyen_core::records::transaction::{Query, Transaction};
+use doyen_core::store::encode;
+use doyen_core::store::transaction::{Query, Transaction};
 use doyen_core::time::Stamp;
 use doyen_core::wire::{Message, NackReason};
 
@@ -42,7 +42,7 @@ fn sends(history: &mut History, to: Identity, message: Message) {
 }
 
 fn asks_to_read(history: &mut History) {
-    let query = Query::keys([cluster()]);
+    let query = Query::keys([cluster_key()]);
     let ticket = Ticket(1);
     history.output(1, &Output::Read { ticket, query });
 }
@@ -318,7 +318,7 @@ fn a_driver_that_got_no_answer_reads_again() {
         history.launches(1, "a", 1, 1);
         let read = |ticket| Output::Read {
             ticket: Ticket(ticket),
-            query: Query::keys([cluster()]),
+            query: Query::keys([cluster_key()]),
         };
         history.output(101, &read(1)).input(
             101,

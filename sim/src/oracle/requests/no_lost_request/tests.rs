@@ -6,8 +6,8 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::{NewAdhoc, NewJob};
 use doyen_core::output::StopReason;
 use doyen_core::records::call::CallOperation;
-use doyen_core::records::encode;
 use doyen_core::records::job::Payload;
+use doyen_core::store::encode;
 
 fn asks(history: &mut History) {
     let call = NewCall {

@@ -6,7 +6,7 @@ use crate::oracle::support::shape::Shape;
 use doyen_core::config::Times;
 use doyen_core::identity::Incarnation;
 use doyen_core::input::{Input, Ticket};
-use doyen_core::records::transaction::{Change, CommitOutcome, ReadOutcome, Stored, Version};
+use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome, Stored, Version};
 use doyen_core::time::Time;
 use doyen_core::wire::Beat;
 use std::collections::BTreeMap;

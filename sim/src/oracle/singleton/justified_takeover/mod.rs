@@ -16,12 +16,11 @@
 
 mod knowledge;
 
-use crate::oracle::support::envelope;
 use crate::oracle::support::facts::{Facts, Process, percent};
-use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, Transition};
 use crate::oracle::support::report::{ago, ensure, violation};
 use crate::oracle::support::shape::Shape;
+use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
 use crate::trace::seen::{NodeId, Seen, Written};
@@ -30,7 +29,7 @@ use doyen_core::input::{Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::cluster::Roster;
 use doyen_core::records::singleton::{ChallengeRecord, Epoch, SingletonRecord};
-use doyen_core::records::transaction::Transaction;
+use doyen_core::store::transaction::Transaction;
 use doyen_core::time::Time;
 use knowledge::Knowledge;
 use std::collections::{BTreeMap, BTreeSet};

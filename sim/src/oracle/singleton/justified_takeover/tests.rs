@@ -5,8 +5,8 @@ use crate::oracle::support::history::{History, cluster, layout, office, pulse, s
 use crate::schedule::model::Target;
 use doyen_core::input::Command;
 use doyen_core::records::cluster::Generation;
-use doyen_core::records::key;
-use doyen_core::records::transaction::{CommitOutcome, ReadOutcome, Version};
+use doyen_core::records::layout::cluster_key;
+use doyen_core::store::transaction::{CommitOutcome, ReadOutcome, Version};
 use doyen_core::time::Stamp;
 use doyen_core::wire::Beat;
 
@@ -56,7 +56,7 @@ fn claims_guarded(history: &mut History, by: &Identity) {
     let claim = history
         .transaction()
         .put(layout().singleton(), office(2, by), versions.0)
-        .check(key::cluster(), cluster)
+        .check(cluster_key(), cluster)
         .put(layout().pulse(), pulse(2, 0), versions.1);
     history.writes(by, &claim);
 }
@@ -229,7 +229,7 @@ fn a_cluster_is_bootstrapped_again_only_over_a_stalled_pulse() {
         let version = history.version_of_cluster();
         let refound = history
             .transaction()
-            .put(key::cluster(), cluster(roster), version)
+            .put(cluster_key(), cluster(roster), version)
             .put(layout().singleton(), office(2, &fresh), versions.0)
             .put(layout().pulse(), pulse(2, 0), versions.1);
         history.writes(&fresh, &refound);

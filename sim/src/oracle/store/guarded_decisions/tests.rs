@@ -6,11 +6,11 @@ use crate::oracle::support::history::{
 };
 use doyen_core::identity::{CallId, ContextId, Identity};
 use doyen_core::records::cluster::{Generation, Roster};
-use doyen_core::records::content::Content;
 use doyen_core::records::context::ContextState;
-use doyen_core::records::transaction::Transaction;
-use doyen_core::records::transaction::{TransactionId, Version};
-use doyen_core::records::{encode, key};
+use doyen_core::records::layout::cluster_key;
+use doyen_core::store::content::Content;
+use doyen_core::store::encode;
+use doyen_core::store::transaction::{Transaction, TransactionId, Version};
 
 fn bare() -> Transaction {
     Transaction::new(TransactionId("t".into()))
@@ -42,7 +42,7 @@ fn removing_a_member_guards_the_singleton() {
     let first = server(1, 1);
     let next = roster_of(vec![server(1, 1), server(2, 1)]);
     let version = |history: &History| history.version_of_cluster();
-    let without = |history: &History| bare().put(key::cluster(), next.clone(), version(history));
+    let without = |history: &History| bare().put(cluster_key(), next.clone(), version(history));
     let with = |history: &History| without(history).check(layout().singleton(), Version(0));
     assert_eq!(judged(&first, without), broken("leaves out"));
     assert_eq!(judged(&first, with), None);
@@ -55,7 +55,7 @@ fn a_new_bootstrap_guards_pulse() {
     let taken = |history: &History| {
         let epoch = office(2, &newcomer);
         bare()
-            .put(key::cluster(), next.clone(), history.version_of_cluster())
+            .put(cluster_key(), next.clone(), history.version_of_cluster())
             .put(layout().singleton(), epoch, Version(0))
     };
     let without = |history: &History| taken(history).put_any(layout().pulse(), pulse(2, 0));

@@ -6,7 +6,7 @@ use crate::oracle::support::history::{
     owner, server,
 };
 use doyen_core::identity::CallId;
-use doyen_core::records::encode;
+use doyen_core::store::encode;
 use doyen_core::time::Stamp;
 
 fn cluster() -> History {

@@ -1,22 +1,22 @@
 //! Values for scripted histories.
 
 use crate::schedule::model::{At, Fault, FaultKind, Phases, Rest, Schedule, Server};
+use doyen_core::gossip::Status;
 use doyen_core::identity::{
     Address, CallId, ClusterId, ContextId, Identity, Incarnation, JobId, Role,
 };
-use doyen_core::membership::Status;
 use doyen_core::process::{ClusterView, MemberView};
 use doyen_core::records::call::{CallOperation, CallRecord, CallState};
 use doyen_core::records::cluster::{ClusterRecord, Generation, Roster, Secret};
-use doyen_core::records::content::Content;
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, Intent, IntentKind, IntentNumber, LifeRecord, Owner,
     OwnerRecord, ProcessId,
 };
-use doyen_core::records::encode;
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_core::records::key::Layout;
+use doyen_core::records::layout::Layout;
 use doyen_core::records::singleton::{Epoch, PulseRecord, SingletonRecord};
+use doyen_core::store::content::Content;
+use doyen_core::store::encode;
 use doyen_core::time::Stamp;
 use std::collections::BTreeMap;
 

@@ -16,10 +16,10 @@ use doyen_core::identity::{ContextId, Identity, Role};
 use doyen_core::input::{EffectReport, Input, Ticket};
 use doyen_core::output::{ClusterEvent, Output};
 use doyen_core::records::context::IntentNumber;
-use doyen_core::records::key;
-use doyen_core::records::model::StoreModel;
+use doyen_core::records::layout::cluster_key;
 use doyen_core::records::singleton::Epoch;
-use doyen_core::records::transaction::{
+use doyen_core::store::model::StoreModel;
+use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId, Version,
 };
 use doyen_core::time::{Stamp, Time};
@@ -234,7 +234,7 @@ impl History {
             layout().challenge(),
             layout().split(),
         ];
-        let query = Query::keys(own.into_iter().chain([key::cluster()]));
+        let query = Query::keys(own.into_iter().chain([cluster_key()]));
         let outcome = ReadOutcome::Snapshot(self.store.read(&query, Stamp(1)));
         let ticket = Ticket(1);
         self.input(node, &Input::Read { ticket, outcome })

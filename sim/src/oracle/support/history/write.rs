@@ -10,9 +10,10 @@ use doyen_core::records::call::CallState;
 use doyen_core::records::cluster::{Generation, Roster};
 use doyen_core::records::context::{ContextState, DriverPhase};
 use doyen_core::records::job::JobState;
+use doyen_core::records::layout::cluster_key;
 use doyen_core::records::singleton::{ChallengeRecord, SplitRecord};
-use doyen_core::records::transaction::Transaction;
-use doyen_core::records::{encode, key};
+use doyen_core::store::encode;
+use doyen_core::store::transaction::Transaction;
 
 impl History {
     pub(crate) fn founds(&mut self, by: &Identity) -> &mut Self {
@@ -22,7 +23,7 @@ impl History {
         };
         let transaction = self
             .transaction()
-            .create(key::cluster(), cluster(roster))
+            .create(cluster_key(), cluster(roster))
             .create(layout().singleton(), office(1, by))
             .create(layout().pulse(), pulse(1, 0))
             .create(layout().challenge(), encode(&ChallengeRecord::default()))
@@ -53,7 +54,7 @@ impl History {
         let cluster_version = self.version_of_cluster();
         let transaction = self
             .transaction()
-            .put(key::cluster(), cluster(roster), cluster_version);
+            .put(cluster_key(), cluster(roster), cluster_version);
         if takes {
             transaction
                 .put(layout().singleton(), office(epoch + 1, by), version)
@@ -71,7 +72,7 @@ impl History {
         let transaction = self
             .transaction()
             .put(layout().singleton(), office(epoch, holder), version)
-            .check(key::cluster(), cluster_version)
+            .check(cluster_key(), cluster_version)
             .put_any(layout().pulse(), pulse(epoch, 0));
         self.writes(by, &transaction)
     }
@@ -111,7 +112,7 @@ impl History {
         let cluster_version = self.version_of_cluster();
         let transaction = self
             .transaction()
-            .check(key::cluster(), cluster_version)
+            .check(cluster_key(), cluster_version)
             .put(layout().split(), encode(&record), version);
         self.writes(by, &transaction)
     }

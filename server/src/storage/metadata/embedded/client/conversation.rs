@@ -7,7 +7,7 @@ use super::super::frame::{
 use super::super::link::{HUNG_AFTER, Link};
 use super::Ask;
 use bytes::BytesMut;
-use doyen_core::records::transaction::{Change, CommitOutcome};
+use doyen_core::store::transaction::{Change, CommitOutcome};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;

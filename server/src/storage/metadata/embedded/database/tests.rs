@@ -1,7 +1,7 @@
 //! What SQLite itself must not get wrong; the promises of a store are in the conformance suite.
 
 use super::*;
-use doyen_core::records::model::StoreModel;
+use doyen_core::store::model::StoreModel;
 
 fn open(folder: &Path) -> Database {
     Database::open(&folder.join("meta.sqlite")).unwrap()
