@@ -6,7 +6,7 @@ pub(super) mod guard;
 pub(super) mod large_texts;
 pub(super) mod operation;
 pub(super) mod reply;
-pub(super) mod request;
+pub(crate) mod request;
 pub(super) mod server;
 pub(super) mod settings;
 pub(super) mod stale;
