@@ -1,6 +1,6 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
-use super::{Rest, call, callback, imported, placement, restart};
+use super::{Rest, call, callback, expired, imported, placement, restart};
 use serde::{Deserialize, Deserializer};
 
 pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
@@ -23,6 +23,7 @@ pub(super) fn job<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error
     let rest = Rest::deserialize(fields)?;
     restart::ATTEMPT.check::<D::Error>(&rest)?;
     callback::REPORT.check::<D::Error>(&rest)?;
+    expired::FIELD.check::<D::Error>(&rest)?;
     imported::FIELD.check(&rest).map(|()| rest)
 }
 

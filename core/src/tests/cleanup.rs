@@ -260,6 +260,42 @@ fn c5_a_key_is_kept_for_a_day_though_records_are_kept_for_an_hour() {
     assert!(!is_there(&world, &keyed) && !is_there(&world, &key));
 }
 
+/// C5: only the key outlasts the retention, unless a callback still needs the result.
+#[test]
+fn c5_a_job_with_a_key_loses_its_content_on_time() {
+    let mut config = calm();
+    config.times.cleanup_after = HOUR;
+    let mut world = World::member_with(1, &[1], 1, config);
+    let [keyed, awaited] = [1, 2].map(|n| {
+        final_job(&mut world, n, |job| {
+            job.key = Some(format!("k{n}"));
+            job.config = Payload::Inline(r#"{"password":"secret"}"#.into());
+            job.result = Some(Payload::Object(format!("result-{n}")));
+        })
+    });
+    let callback = layout().callback(&JobId::new(awaited.name()));
+    world.other(|one| one.create(callback.clone(), "{}".into()));
+    later(&mut world, 3);
+    let read = |key: &Key| {
+        world
+            .store
+            .get(key)
+            .unwrap()
+            .value
+            .read::<JobRecord>()
+            .unwrap()
+    };
+    let (expired, kept) = (read(&keyed), read(&awaited));
+    assert!(expired.is_expired() && !kept.is_expired());
+    assert_eq!(expired.state, JobState::Finished);
+    assert_eq!(
+        (expired.config, expired.result),
+        (Payload::Inline("{}".into()), None)
+    );
+    assert_eq!(objects(&world), ["result-1"]);
+    assert!(is_there(&world, &layout().idempotency("k1")));
+}
+
 /// C5: a refusal frees the key, and the next request of that key has it.
 #[test]
 fn c5_a_key_that_belongs_to_a_later_call_by_now_stays() {

@@ -46,6 +46,7 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
         metadata,
         binaries,
         mut rolled_back,
+        ..
     } = Stores::open_for(heeded, settings.clone(), &args.data_dir)?;
     let publication = Publication {
         stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),

@@ -13,6 +13,7 @@ use crate::engine::shutdown::stop_drivers;
 use crate::net::tls::cluster::ClusterTlsSettings;
 use crate::net::tls::https::Https;
 use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
+use crate::storage::metadata::folders::FolderList;
 use crate::support::exit;
 use crate::support::exit::Failure;
 use crate::tasks::Supervisor;
@@ -51,6 +52,7 @@ pub(super) struct Site<'a> {
     pub(super) features: &'a Features,
     pub(super) metadata: &'a Arc<dyn MetaDataDao>,
     pub(super) binaries: &'a Arc<dyn BinaryDao>,
+    folders: Arc<dyn FolderList>,
     pub(super) handle: &'a HostHandle,
     pub(super) tasks: Supervisor,
 }
@@ -78,6 +80,7 @@ impl Site<'_> {
             has_engine_user: features.access.engine_user.is_some(),
             followers: super::tasks::followers(self),
             tasks: self.tasks.clone(),
+            folders: Some(Arc::clone(&self.folders)),
         };
         Ok(api::router_with(http, of_api, of_service))
     }
@@ -96,6 +99,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     let access = super::access::start(&settings, &features.access, &data_dir)?;
     let Stores {
         metadata,
+        folders,
         binaries,
         rolled_back,
     } = Stores::open(&settings, &data_dir)?;
@@ -119,6 +123,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         settings: &settings,
         features: &features,
         metadata: &metadata,
+        folders,
         binaries: &binaries,
         handle: &handle,
         tasks: Supervisor::default(),

@@ -9,6 +9,7 @@ use crate::storage::binaries::hdfs::HdfsBinaries;
 use crate::storage::binaries::postgres::PostgresBinaries;
 use crate::storage::binaries::s3::S3Binaries;
 use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
+use crate::storage::metadata::folders::{EmbeddedFolders, FolderList};
 use crate::storage::metadata::postgres::PostgresStore;
 use crate::storage::metadata::zookeeper::{Watched, ZooKeeperStore};
 use crate::support::exit::Failure;
@@ -22,11 +23,14 @@ use std::sync::Arc;
 pub(super) struct Stores {
     /// Records.
     pub(super) metadata: Arc<dyn MetaDataDao>,
+    pub(super) folders: Arc<dyn FolderList>,
     /// Binaries and large payloads.
     pub(super) binaries: Arc<dyn BinaryDao>,
     /// Resolves if the store of records loses commits. The process must exit then.
     pub(super) rolled_back: Rollback,
 }
+
+type MetadataStore = (Arc<dyn MetaDataDao>, Arc<dyn FolderList>, Rollback);
 
 /// The reason of a rollback, should one happen.
 type Rollback = BoxFuture<'static, String>;
@@ -50,9 +54,10 @@ impl Stores {
     }
 
     fn open_with(settings: &Settings, data_dir: &Path, probing: Probing) -> Result<Self, Failure> {
-        let (metadata, rolled_back) = metadata(settings, data_dir)?;
+        let (metadata, folders, rolled_back) = metadata(settings, data_dir)?;
         Ok(Self {
             metadata,
+            folders,
             binaries: binaries(settings, probing)?,
             rolled_back,
         })
@@ -78,10 +83,7 @@ impl Stores {
     }
 }
 
-fn metadata(
-    settings: &Settings,
-    data_dir: &Path,
-) -> Result<(Arc<dyn MetaDataDao>, Rollback), Failure> {
+fn metadata(settings: &Settings, data_dir: &Path) -> Result<MetadataStore, Failure> {
     match &settings.store {
         StoreKind::Embedded => {
             let program = std::env::current_exe().map_err(Failure::failed)?;
@@ -90,16 +92,21 @@ fn metadata(
                 _ => Failure::failed(error),
             })?;
             let bound = settings.core.times().store_call;
-            Ok((Arc::new(store.with_store_call(bound)), pending().boxed()))
+            let folders = Arc::new(EmbeddedFolders(data_dir.to_owned()));
+            Ok((
+                Arc::new(store.with_store_call(bound)),
+                folders,
+                pending().boxed(),
+            ))
         }
         StoreKind::ZooKeeper(options) => {
             let store = ZooKeeperStore::open(options.clone()).map_err(Failure::usage)?;
-            Ok((Arc::new(store), pending().boxed()))
+            Ok((Arc::new(store.clone()), Arc::new(store), pending().boxed()))
         }
         StoreKind::Postgres(options) => {
             let store = PostgresStore::open(options.clone());
             let rolled_back = store.rolled_back().boxed();
-            Ok((Arc::new(store), rolled_back))
+            Ok((Arc::new(store), Arc::new(options.clone()), rolled_back))
         }
     }
 }

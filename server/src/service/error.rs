@@ -22,6 +22,9 @@ pub(crate) enum Error {
     Invalid(String),
     #[error("this Idempotency-Key was used with another request")]
     KeyMismatch,
+    /// The job of this idempotency key has run, and is no longer kept.
+    #[error("{0}")]
+    Expired(String),
     /// A job that has not ended uses the binary.
     #[error("{0}")]
     InUse(String),

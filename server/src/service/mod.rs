@@ -31,6 +31,7 @@ pub use gateway::Gateway;
 pub(crate) use settings::Settings;
 
 use crate::config::features::callbacks::AllowedHosts;
+use crate::storage::metadata::folders::FolderList;
 use crate::tasks::Supervisor;
 use crate::tasks::callbacks::Counts;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -55,6 +56,8 @@ pub(crate) struct Extras {
     pub(crate) has_engine_user: bool,
     pub(crate) followers: Followers,
     pub(crate) tasks: Supervisor,
+    /// Without it, a list reads every hour of the retention.
+    pub(crate) folders: Option<Arc<dyn FolderList>>,
 }
 
 /// The state that all requests to one server share, through whichever door they come.

@@ -4,11 +4,12 @@ use super::{StorageRequest, StorageResponse};
 use crate::identity::{ContextId, JobId, hour_of};
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
+use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
 use crate::records::reports::{LogSegments, owner_of_report};
 use crate::store::key::Key;
 use crate::store::transaction::{
-    CommitOutcome, Query, Snapshot, Transaction, TransactionId, Version,
+    CommitOutcome, Query, Snapshot, Stored, Transaction, TransactionId, Version,
 };
 use crate::time::{Stamp, Time};
 use std::time::Duration;
@@ -84,7 +85,14 @@ impl ReportCleanup {
         let has_owner = |report: &Report| {
             let places = owner_keys(&self.layout, report);
             planted!(DeletesKeptLog => return found.records.contains_key(&places[0]));
-            places.iter().any(|key| found.records.contains_key(key))
+            let is_expired = |stored: &Stored| {
+                stored
+                    .value
+                    .read()
+                    .is_ok_and(|job: JobRecord| job.is_expired())
+            };
+            let mut owners = places.iter().filter_map(|key| found.records.get(key));
+            owners.any(|stored| !is_expired(stored))
         };
         self.orphans.retain(|report| !has_owner(report));
         self.owner_reads_left = self.owner_reads_left.saturating_sub(1);

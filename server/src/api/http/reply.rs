@@ -60,6 +60,7 @@ pub(crate) fn of_error(failure: Error) -> Response {
         Error::NotTheOwner(_) => Refusal::of_other_user(error(StatusCode::NOT_FOUND, &text)),
         Error::Invalid(_) => error(bad, &text),
         Error::KeyMismatch => error(StatusCode::UNPROCESSABLE_ENTITY, &text),
+        Error::Expired(_) => error(StatusCode::GONE, &text),
         Error::InUse(_) => error(StatusCode::FORBIDDEN, &text),
         Error::Full(_) => error(StatusCode::INSUFFICIENT_STORAGE, &text),
         Error::CallbackScheme => thrown("ERROR", "java.lang.IllegalArgumentException"),

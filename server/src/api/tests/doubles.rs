@@ -2,12 +2,14 @@
 
 use super::support::THEN;
 use crate::api::Gateway;
+use crate::storage::metadata::folders::FolderList;
 use async_trait::async_trait;
 use axum::body::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
 use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
+use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Stamp;
@@ -37,6 +39,15 @@ fn take_one(count: &AtomicU32) -> bool {
     count
         .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
         .is_ok()
+}
+
+#[async_trait]
+impl FolderList for TestStore {
+    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+        let model = self.model.lock().unwrap();
+        let folders = model.records().filter_map(|(key, _)| key.folder());
+        Ok(folders.filter(|found| found.is_in(folder)).collect())
+    }
 }
 
 #[async_trait]

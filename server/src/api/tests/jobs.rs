@@ -295,6 +295,56 @@ async fn lists_filter_then_limit_newest_first_over_live_jobs_and_history() {
     }
 }
 
+#[tokio::test]
+async fn the_reads_of_a_list_follow_its_jobs_and_not_the_retention() {
+    let two_years = std::time::Duration::from_secs(730 * 24 * 3_600);
+    let world = World::with(|settings| settings.retention = two_years);
+    let etl = context("etl", ContextState::Running);
+    let mut ids = Vec::new();
+    for hours in [None, Some(0), Some(3), Some(200), Some(201), Some(17_000)] {
+        if let Some(hours) = hours {
+            let mut ended = job(&etl, JobState::Finished);
+            (ended.id, ended.started) = (id_hours_ago(hours), Stamp(THEN - 3_600_000 * hours));
+            world.put_job(&ended);
+            ids.push(ended.id.to_string());
+        }
+        for query in ["", "?status=FINISHED"] {
+            // The index learns of a record in an old hour by a notification.
+            for watcher in &*world.store.watchers.lock().unwrap() {
+                watcher.send(Change::Everything).unwrap();
+            }
+            tokio::task::yield_now().await;
+            world.store.reads.store(0, Ordering::SeqCst);
+            let seen = world.get(&format!("/jobs{query}")).await.json();
+            let found = seen.as_array().unwrap().iter().map(|job| &job["jobId"]);
+            assert!(found.eq(&ids), "{hours:?} {query}: {seen}");
+            let reads = world.store.reads.load(Ordering::SeqCst) as usize;
+            assert!(reads <= 3 + ids.len(), "{hours:?} {query}: {reads} reads");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
+    let world = World::new();
+    let mut expired = job(&context("etl", ContextState::Running), JobState::Finished);
+    expired.rest.insert("expired".to_owned(), json!(true));
+    world.put_job(&expired);
+    assert_eq!(world.get("/jobs").await.body, "[]");
+    for path in ["", "/config", "/log"] {
+        let seen = world.get(&format!("/jobs/{}{path}", expired.id)).await;
+        assert_eq!(seen.status, 404, "{path}");
+    }
+    let answer = Answer::JobDone(Box::new(expired));
+    world.gateway.answers.lock().unwrap().push_back(answer);
+    let repeat = "POST /jobs?context=etl&cp=file:///a.jar&mainClass=M";
+    let seen = world
+        .send(repeat, &["Idempotency-Key: k"], Body::empty())
+        .await;
+    assert_eq!(seen.status, 410);
+    assert!(seen.body.contains("ended as FINISHED"), "{}", seen.body);
+}
+
 /// Their records lie by the hour in which they began.
 #[tokio::test]
 async fn jobs_that_ran_for_months_are_listed_once_they_have_ended() {

@@ -1,7 +1,7 @@
 //! A world without a cluster, and what its clients see.
 
 use super::doubles::{FakeGateway, TestObjects, TestStore};
-use crate::api::{Http, HttpSettings, Peer, router};
+use crate::api::{Extras, Http, HttpSettings, Peer, router_with};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
@@ -125,12 +125,17 @@ impl World {
             wake: tokio::sync::Notify::new(),
             view: Mutex::new(Arc::new(view())),
         });
-        let router = router(Http {
+        let http = Http {
             gateway: gateway.clone(),
             metadata: store.clone(),
             binaries: objects.clone(),
             settings,
-        });
+        };
+        let of_service = crate::service::Extras {
+            folders: Some(store.clone()),
+            ..Default::default()
+        };
+        let router = router_with(http, Extras::default(), of_service);
         Self {
             store,
             objects,

@@ -91,11 +91,13 @@ impl Found {
         }
     }
 
-    /// `None` if the record is damaged.
+    /// `None` if the job has expired, or its record is damaged.
     pub(super) fn decode(&self) -> Option<JobRecord> {
         let job = decode::<JobRecord>(&self.key, "a job", &self.stored);
         let job = job.inspect_err(|error| tracing::error!(%error, "skipping a record"));
-        job.ok().map(|job| job.value)
+        job.ok()
+            .map(|job| job.value)
+            .filter(|job| !job.is_expired())
     }
 }
 

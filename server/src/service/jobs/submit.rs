@@ -193,6 +193,14 @@ impl Request<'_> {
     fn outcome(&self, service: &Service, answer: Answer) -> Result<Taken, Error> {
         let name = self.context_name;
         Err(match (answer, &self.adhoc) {
+            (Answer::JobAccepted(job) | Answer::JobDone(job), _) if job.is_expired() => {
+                Error::Expired(format!(
+                    "job {} of this Idempotency-Key ended as {}, and was deleted after \
+                 spark.jobserver.dao-cleanup-after; a new key runs it again",
+                    job.id,
+                    job.status()
+                ))
+            }
             (Answer::JobAccepted(job), _) => return Ok(Taken::Accepted(job)),
             (Answer::JobDone(job), _) => return Ok(Taken::Ended(job)),
             (Answer::JobRefused(refusal), _) => self.refused(refusal),

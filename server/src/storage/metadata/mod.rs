@@ -1,6 +1,8 @@
 //! The real stores of metadata.
 
 pub mod embedded;
+#[cfg(feature = "server")]
+pub(crate) mod folders;
 pub mod line;
 pub mod postgres;
 mod refusal;

@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | an object that no record needs is deleted | the faults end |
-//! | jobs, contexts and context operations leave the history after `cleanup-after`, or after a day if they have an idempotency key | accurate clocks; the faults end before the first clean-up of the history; the next one is an hour later |
+//! | jobs, contexts and context operations leave the history after `cleanup-after`; operations, and jobs with a pending callback, within a day | accurate clocks; the faults end before the first clean-up of the history; the next one is an hour later |
 //! | the log of a job goes after the job | the faults end |
 //!
 //! It checks only runs that use the binary store.
@@ -91,7 +91,10 @@ impl EventualDeletion {
         if !facts.true_times() || self.healed?.since(Time::ZERO) >= FIRST_CLEANUP {
             return None;
         }
-        let kept = facts.times.cleanup_after.max(DAY).saturating_add(HOUR);
+        let has_callback = |job: &str| {
+            let mut keys = self.inventory.records.keys();
+            keys.any(|key| key.name() == job && key.as_str().contains("/callback/"))
+        };
         let records = &facts.records;
         let jobs = (records.done.iter()).map(|(id, one)| ("job", id.as_str(), one.created));
         let contexts =
@@ -99,8 +102,11 @@ impl EventualDeletion {
         let calls =
             (records.settled.iter()).map(|(id, one)| ("operation", id.as_str(), one.created));
         let mut all = jobs.chain(contexts).chain(calls);
-        let (what, id, _) = all.find(|(_, id, created)| {
-            self.amended.get(*id).unwrap_or(created).after(kept) < self.stamp
+        let (what, id, _) = all.find(|(what, id, created)| {
+            let since = self.amended.get(*id).unwrap_or(created).after(HOUR);
+            let may_stay = *what == "operation" || has_callback(id);
+            since.after(facts.times.cleanup_after) < self.stamp
+                && (!may_stay || since.after(DAY) < self.stamp)
         })?;
         Some(format!("the expired {what} {id}"))
     }

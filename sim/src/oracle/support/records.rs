@@ -297,7 +297,12 @@ impl Records {
                 named(&mut self.lives, id, value, mark, Change::Life)?
             }
             Kind::Job => named(&mut self.jobs, JobId::new(id), value, mark, Change::Job)?,
-            Kind::Done => named(&mut self.done, JobId::new(id), value, mark, Change::Done)?,
+            Kind::Done => {
+                // For users, a job that has expired is gone.
+                let is_expired = |value: &&Content| value.contains("\"expired\":true");
+                let (id, value) = (JobId::new(id), value.filter(|value| !is_expired(value)));
+                named(&mut self.done, id, value, mark, Change::Done)?
+            }
             Kind::Place => named(&mut self.places, JobId::new(id), value, mark, Change::Place)?,
             Kind::LongLived | Kind::Other => Change::Other(key.clone()),
         })

@@ -266,10 +266,14 @@ fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
     }
 }
 
-/// The store's clock jumps beyond the day for which idempotency keys are kept.
+/// The store's clock jumps beyond the retention, and mostly beyond the day for which idempotency
+/// keys are kept.
 fn add_days(schedule: &mut Schedule, stream: &mut Stream) {
     let heal = schedule.phases.heal;
-    let millis = i64::from(stream.between_u32(26, 32)) * 3_600_000;
+    let millis = match stream.between_u32(26, 34) {
+        hours @ ..=32 => i64::from(hours) * 3_600_000,
+        _ => 4 * 3_600_000,
+    };
     let at = stream.time(At(heal.0 / 2), At(heal.0 - 1_000));
     schedule
         .faults

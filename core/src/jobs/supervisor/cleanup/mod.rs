@@ -27,9 +27,9 @@ use crate::planted::planted;
 use crate::records::call::KeyRecord;
 use crate::records::context::NameRecord;
 use crate::records::layout::Layout;
-use crate::store::decode;
 use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
+use crate::store::{decode, encode};
 use crate::time::Time;
 use past::{Item, Rules};
 use std::collections::VecDeque;
@@ -140,7 +140,9 @@ impl Supervisor {
                 }
             }
             Stage::Linking(items) => self.delete(node, &layout, items, found),
-            Stage::Doubting(items) => {
+            Stage::Doubting(mut items) => {
+                // The read says nothing about these. Their objects are left to the sweep.
+                items.retain(|item| item.expiry.is_none());
                 let left = |item: &Item| removed(item).any(|key| found.records.contains_key(key));
                 if !items.iter().any(left) {
                     delete_objects(node, items);
@@ -210,6 +212,10 @@ impl Supervisor {
         let rules = rules(node);
         let mut deleted = Vec::new();
         for item in items {
+            let callback = item.expiry.as_ref().map(|expiry| &expiry.callback);
+            if callback.is_some_and(|callback| found.records.contains_key(callback)) {
+                continue;
+            }
             let item = if item.place.is_some() {
                 match rules.placed(layout, &item, found) {
                     None => {
@@ -299,6 +305,10 @@ fn removed(item: &Item) -> impl Iterator<Item = &Key> {
 fn remove(mut transaction: Transaction, item: &Item, found: &Snapshot) -> Transaction {
     if let Some(place) = &item.place {
         transaction = transaction.check_absent(place.clone());
+    }
+    if let Some(expiry) = &item.expiry {
+        let (key, version) = expiry.record.clone();
+        transaction = transaction.put(key, encode(&*expiry.rest), version);
     }
     for (key, version) in item.record.iter().chain(item.job.iter()) {
         transaction = transaction.delete(key.clone(), *version);

@@ -58,6 +58,17 @@ pub(super) struct Item {
     pub(super) hour: Option<u64>,
     /// A refused job in its place.
     pub(super) job: Option<(Key, Version)>,
+    /// A job that has expired before its key.
+    pub(super) expiry: Option<Expiry>,
+}
+
+/// Replaces the record of a job with what its idempotency key needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Expiry {
+    pub(super) record: (Key, Version),
+    pub(super) rest: Box<JobRecord>,
+    /// A callback that is pending needs the job's result.
+    pub(super) callback: Key,
 }
 
 impl Item {
@@ -66,7 +77,8 @@ impl Item {
         let key = self.key.as_ref().map(|(key, _)| key);
         let last = self.last.as_ref().map(|(key, _)| key);
         let others = self.pointer.iter().chain(&self.place);
-        key.into_iter().chain(last).chain(others)
+        let callback = self.expiry.as_ref().map(|expiry| &expiry.callback);
+        key.into_iter().chain(last).chain(others).chain(callback)
     }
 }
 
@@ -186,7 +198,17 @@ impl Rules {
                 ..Item::default()
             });
         }
-        let mut item = self.item(key, stored, job_key(layout, &job))?;
+        let Some(mut item) = self.item(key, stored, job_key(layout, &job)) else {
+            return (self.is_past(stored, self.keep) && !job.is_expired()).then(|| Item {
+                objects: objects(&job),
+                expiry: Some(Expiry {
+                    record: (key.clone(), stored.version),
+                    callback: layout.callback(&job.id),
+                    rest: Box::new(job.into_expired()),
+                }),
+                ..Item::default()
+            });
+        };
         if item.record.is_some() {
             item.objects = objects(&job);
         }

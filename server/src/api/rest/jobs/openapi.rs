@@ -73,6 +73,7 @@ pub(crate) fn submit() -> Description {
         .links(202, &["getJobConfig"], "id", "$response.body#/jobId")
         .error(400, "The configuration is invalid, or the job cannot be loaded or rejects it.")
         .error(404, "The binary, class or context does not exist.")
+        .error(410, "The job of this `Idempotency-Key` has run, and is no longer kept.")
         .error(409, "The context is stopping.")
         .error(500, "`timeout` has expired and the job continues, or its context did not start.")
         .error(503, "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.")

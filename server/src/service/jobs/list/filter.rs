@@ -58,6 +58,7 @@ impl JobFilter {
 
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
         job.is_listed()
+            && !job.is_expired()
             && self.started.contains(&job.started)
             && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)
     }

@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
-use tokio::time::Instant;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 /// How many jobs are read by their keys at once: a record may have 256 KiB.
@@ -24,6 +25,8 @@ const LONG_LIVED_PER_READ: usize = 100;
 const FINAL_PER_READ: usize = 2_000;
 /// How many hours of history one read asks for at most; a list that is filled early reads less.
 const HOURS_PER_READ_MAX: u64 = 24;
+/// Up to so many hours are read one by one. With more, a list first asks which of them exist.
+const HOURS_UNLISTED_MAX: u64 = 100;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Adds final jobs until the page is full or the retention is over. `live` was read just before.
@@ -51,6 +54,7 @@ pub(super) async fn add_final(
         recent,
         is_from_top: position >= recent,
         scanned: None,
+        used_hours: OnceCell::new(),
         hours_per_read: 2,
         records_per_read: page.limit,
         page,
@@ -85,6 +89,8 @@ struct Walk<'a> {
     is_from_top: bool,
     /// What has been scanned, and is not in the index yet.
     scanned: Option<Scanned>,
+    /// The hours that have ended jobs, if the store can tell.
+    used_hours: OnceCell<Option<BTreeSet<u64>>>,
     /// Each read of a scan asks for twice as much as the one before.
     hours_per_read: u64,
     records_per_read: usize,
@@ -116,6 +122,22 @@ impl Walk<'_> {
     async fn scan(&mut self, range: Range<Uuid>) -> Result<Uuid, Error> {
         let hour = |position: Uuid| hour_of(&position.to_string()).unwrap_or(0);
         let end = hour(range.end) + u64::from(start_of(hour(range.end)) < range.end);
+        // Most lists are full after their first read.
+        if self.hours_per_read > 2 && end.saturating_sub(hour(range.start)) > HOURS_UNLISTED_MAX {
+            let folder = self.layout.hour("done", 0);
+            let used = self
+                .used_hours
+                .get_or_init(|| used_hours(self.service, &folder));
+            let next = used
+                .await
+                .as_ref()
+                .map(|used| used.range(..end).next_back());
+            let empty_from = next.map_or(end, |next| next.map_or(0, |hour| hour + 1));
+            if empty_from < end {
+                let empty = start_of(empty_from).max(range.start)..range.end;
+                return Ok(self.see_page(&Snapshot::default(), &folder, empty));
+            }
+        }
         let hours = hour(range.start).max(end.saturating_sub(self.hours_per_read))..end;
         self.hours_per_read = (self.hours_per_read * 2).min(HOURS_PER_READ_MAX);
         let folders: Vec<Key> =
@@ -181,6 +203,11 @@ impl Walk<'_> {
     /// Adds final jobs that began before these hours and ended within them.
     async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Error> {
         let earlier = self.layout.hour("done", 0)..self.layout.hour("done", hours.start);
+        let used = match hours.end - hours.start > HOURS_UNLISTED_MAX {
+            true => used_hours(self.service, &self.layout.long_lived(0)).await,
+            false => None,
+        };
+        let hours = hours.filter(|hour| used.as_ref().is_none_or(|used| used.contains(hour)));
         let folders: Vec<Key> = hours.map(|hour| self.layout.long_lived(hour)).collect();
         let mut keys = BTreeSet::new();
         for some in folders.chunks(LONG_LIVED_PER_READ) {
@@ -204,6 +231,21 @@ impl Walk<'_> {
         }
         Ok(())
     }
+}
+
+/// The hours that have a folder beside this one; `None` if the store cannot tell now.
+async fn used_hours(service: &Service, any_hour: &Key) -> Option<BTreeSet<u64>> {
+    let (list, parent) = (service.extras.folders.as_ref()?, any_hour.folder()?);
+    let listed = timeout(service.settings.read_deadline, list.subfolders(&parent));
+    let listed = listed.await.ok()?;
+    let folders = listed.inspect_err(|error| tracing::debug!(error, "cannot list the hours"));
+    Some(
+        folders
+            .ok()?
+            .iter()
+            .filter_map(|folder| folder.name().parse().ok())
+            .collect(),
+    )
 }
 
 fn start_of(hour: u64) -> Uuid {

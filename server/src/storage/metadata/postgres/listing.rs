@@ -1,4 +1,4 @@
-//! Lists the folders of the store in PostgreSQL, for a backup.
+//! Lists the folders of the store in PostgreSQL.
 
 use super::{PlainConnection, PostgresOptions};
 use doyen_core::store::key::Key;
@@ -8,8 +8,13 @@ use std::io;
 /// than a store operation.
 pub(crate) async fn folders(options: &PostgresOptions, top: &Key) -> io::Result<Vec<Key>> {
     let connection = PlainConnection::open(options).await?;
-    // `0` is the character after `/`.
-    let sql = "SELECT DISTINCT folder FROM doyen_records WHERE folder >= $1 AND folder < $2";
+    // One step in the index for each folder. `0` is the character after `/`.
+    let sql = "WITH RECURSIVE found(folder) AS ( \
+                 SELECT min(folder) FROM doyen_records WHERE folder >= $1 \
+                 UNION ALL \
+                 SELECT (SELECT min(folder) FROM doyen_records WHERE folder > found.folder) \
+                 FROM found WHERE found.folder < $2) \
+               SELECT folder FROM found WHERE folder < $2";
     let (from, to) = (format!("{top}/"), format!("{top}0"));
     let rows = connection.client().query(sql, &[&from, &to]).await;
     let folder = |row: &tokio_postgres::Row| {
