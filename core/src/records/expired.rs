@@ -5,18 +5,24 @@
 
 use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
+use crate::time::Stamp;
 
-pub(super) const FIELD: Extension<bool> = Extension::new("expired");
+/// The last write of the whole record, from which the key's day counts.
+pub(super) const FIELD: Extension<Stamp> = Extension::new("expired");
 
 impl JobRecord {
     /// Whether only the idempotency key of this job is still kept.
     #[must_use]
     pub fn is_expired(&self) -> bool {
-        FIELD.get(&self.rest) == Some(true)
+        self.written_before_expiry().is_some()
+    }
+
+    pub(crate) fn written_before_expiry(&self) -> Option<Stamp> {
+        FIELD.get(&self.rest)
     }
 
     /// This job without its class, class path, configuration, result, error and callback.
-    pub(crate) fn into_expired(self) -> Self {
+    pub(crate) fn into_expired(self, last_written: Stamp) -> Self {
         let mut expired = Self {
             user: self.user,
             state: self.state,
@@ -25,7 +31,7 @@ impl JobRecord {
             key: self.key,
             ..Self::new(self.id, self.context, self.context_name, "", self.started)
         };
-        FIELD.set(&mut expired.rest, &true);
+        FIELD.set(&mut expired.rest, &last_written);
         expired
     }
 }

@@ -34,8 +34,8 @@ const SERVER_LAYERS: [&[&str]; 14] = [
     &["client"],
     &["admin"],
     &["app"],
-    &["cli", "compat"],
-    &["fuzzing", "main"],
+    &["cli"],
+    &["compat", "fuzzing", "main"],
 ];
 
 /// The crates of HTTP servers, which the service must not name.
@@ -171,7 +171,11 @@ fn core_rule(own: &str, import: &[String]) -> Option<&'static str> {
 }
 
 fn server_rule(own: &str, import: &[String]) -> Option<&'static str> {
-    layer_rule(&SERVER_LAYERS, own, &import[0])
+    match (own, import[0].as_str()) {
+        // Released paths are re-exported below these two.
+        ("compat", _) | ("config" | "cli", "compat") => None,
+        (_, imported) => layer_rule(&SERVER_LAYERS, own, imported),
+    }
 }
 
 fn layer_rule(layers: &[&[&str]], own: &str, imported: &str) -> Option<&'static str> {

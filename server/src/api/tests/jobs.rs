@@ -328,7 +328,7 @@ async fn the_reads_of_a_list_follow_its_jobs_and_not_the_retention() {
 async fn a_job_of_which_only_the_key_is_left_is_gone_and_is_not_run_again() {
     let world = World::new();
     let mut expired = job(&context("etl", ContextState::Running), JobState::Finished);
-    expired.rest.insert("expired".to_owned(), json!(true));
+    expired.rest.insert("expired".to_owned(), json!(THEN));
     world.put_job(&expired);
     assert_eq!(world.get("/jobs").await.body, "[]");
     for path in ["", "/config", "/log"] {

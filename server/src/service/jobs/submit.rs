@@ -30,7 +30,16 @@ pub(crate) struct Submission<'a> {
     pub(crate) sync: bool,
     pub(crate) timeout: Option<Duration>,
     pub(crate) key: Option<RequestKey>,
-    pub(crate) callback_url: Option<&'a str>,
+    pub(crate) callback: Option<Callback>,
+}
+
+/// A URL that this server may call when a job has ended.
+pub(crate) struct Callback(CallbackRecord);
+
+impl Callback {
+    pub(crate) fn check(service: &Service, url: &str) -> Result<Self, Error> {
+        callback::check(service, url).map(Self)
+    }
 }
 
 /// Where a job runs.
@@ -62,9 +71,8 @@ pub(crate) async fn submit(
 ) -> Result<Submitted, Error> {
     caller.require(Permission::JobsStart)?;
     class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
-    let callback = job.callback_url.map(|url| callback::check(service, url));
-    let callback = callback.transpose()?;
     let wait = timeout(service, &job);
+    let callback = job.callback.map(|callback| callback.0);
     service.check_ready()?;
     let key = job.key.as_ref();
     // Both read the store, and so they share one read.

@@ -299,7 +299,7 @@ impl Records {
             Kind::Job => named(&mut self.jobs, JobId::new(id), value, mark, Change::Job)?,
             Kind::Done => {
                 // For users, a job that has expired is gone.
-                let is_expired = |value: &&Content| value.contains("\"expired\":true");
+                let is_expired = |value: &&Content| value.contains("\"expired\":");
                 let (id, value) = (JobId::new(id), value.filter(|value| !is_expired(value)));
                 named(&mut self.done, id, value, mark, Change::Done)?
             }

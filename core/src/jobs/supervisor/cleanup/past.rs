@@ -198,13 +198,20 @@ impl Rules {
                 ..Item::default()
             });
         }
+        if let Some(written) = job.written_before_expiry() {
+            return (written <= self.ago(KEYS_AFTER)).then(|| Item {
+                record: Some((key.clone(), stored.version)),
+                key: job_key(layout, &job),
+                ..Item::default()
+            });
+        }
         let Some(mut item) = self.item(key, stored, job_key(layout, &job)) else {
-            return (self.is_past(stored, self.keep) && !job.is_expired()).then(|| Item {
+            return self.is_past(stored, self.keep).then(|| Item {
                 objects: objects(&job),
                 expiry: Some(Expiry {
                     record: (key.clone(), stored.version),
                     callback: layout.callback(&job.id),
-                    rest: Box::new(job.into_expired()),
+                    rest: Box::new(job.into_expired(last_written(stored))),
                 }),
                 ..Item::default()
             });

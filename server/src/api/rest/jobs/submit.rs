@@ -9,7 +9,7 @@ use crate::api::http::request::ApiRequest;
 use crate::api::http::request::Params;
 use crate::service::class_path;
 use crate::service::contexts::settings::{Layer, has_block, is_context_setting};
-use crate::service::jobs::submit::{self, Submission, Taken, Target};
+use crate::service::jobs::submit::{self, Callback, Submission, Taken, Target};
 use crate::service::jobs::{self, JobResult};
 use crate::storage::records::error_of;
 use axum::body::Body;
@@ -45,6 +45,10 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     let posted = body::text(app, &request.headers, body).await?;
     let key = request.key("POST /jobs", &posted.bytes)?;
     let (parsed, config) = body::job_configuration(app, &posted).await?;
+    let callback = query.get("callbackUrl");
+    let callback = callback
+        .map(|url| Callback::check(&app.service, url))
+        .transpose()?;
     let wanted = wanted(query, &parsed.settings)?;
     let settings = || query.iter().filter(|(name, _)| is_context_setting(name));
     let named = query.get("context").filter(|name| !name.is_empty());
@@ -64,7 +68,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
             }
         },
         key,
-        callback_url: query.get("callbackUrl"),
+        callback,
     };
     drop(parsed);
     let submitted = submit::submit(&app.service, &request.caller, submission).await?;
