@@ -9,7 +9,7 @@ use crate::storage::binaries::hdfs::HdfsBinaries;
 use crate::storage::binaries::postgres::PostgresBinaries;
 use crate::storage::binaries::s3::S3Binaries;
 use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
-use crate::storage::metadata::folders::{EmbeddedFolders, FolderList};
+use crate::storage::metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
 use crate::storage::metadata::postgres::PostgresStore;
 use crate::storage::metadata::zookeeper::{Watched, ZooKeeperStore};
 use crate::support::exit::Failure;
@@ -106,7 +106,8 @@ fn metadata(settings: &Settings, data_dir: &Path) -> Result<MetadataStore, Failu
         StoreKind::Postgres(options) => {
             let store = PostgresStore::open(options.clone());
             let rolled_back = store.rolled_back().boxed();
-            Ok((Arc::new(store), Arc::new(options.clone()), rolled_back))
+            let folders = Arc::new(PostgresFolders::new(options.clone()));
+            Ok((Arc::new(store), folders, rolled_back))
         }
     }
 }

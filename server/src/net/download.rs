@@ -1,8 +1,11 @@
 //! Downloads a small public file for a command of an operator, with the network settings of the shell.
 
-use super::client::{self, BodyError, Proxy};
-use super::tls::pem::authorities;
+use super::client::{self, BodyError, Proxy, Trust};
+use super::tls::verifier::Verifier;
+use super::tls::{pem, provider};
 use reqwest::{StatusCode, redirect};
+use rustls::{ClientConfig, RootCertStore};
+use std::sync::Arc;
 use std::time::Duration;
 use url::Url;
 
@@ -15,7 +18,7 @@ const CA_BUNDLE: &str = "CURL_CA_BUNDLE";
 /// The content of an `http:`, `https:` or `file:` URL. The caller verifies its checksum.
 pub(crate) async fn download(url: &Url) -> Result<Vec<u8>, String> {
     match url.scheme() {
-        "http" | "https" => get(url, Proxy::FromEnvironment).await,
+        "http" | "https" => get(url, proxy()).await,
         "file" => {
             let path = url.to_file_path().map_err(|()| "expected file:///PATH")?;
             tokio::fs::read(path)
@@ -34,17 +37,44 @@ pub(crate) fn without_login(url: &Url) -> Url {
     shown
 }
 
+/// reqwest applies `*` to names only, and not to addresses.
+fn proxy() -> Proxy {
+    let excepts_all = |name| std::env::var(name).is_ok_and(|hosts| hosts.trim() == "*");
+    match ["no_proxy", "NO_PROXY"].into_iter().any(excepts_all) {
+        true => Proxy::Never,
+        false => Proxy::FromEnvironment,
+    }
+}
+
+/// The system's authorities, and the bundle if it is needed.
+fn trust(reads_bundle: bool) -> Result<Trust, String> {
+    let mut trusted = rustls_native_certs::load_native_certs().certs;
+    if let Some(file) = std::env::var_os(CA_BUNDLE).filter(|file| reads_bundle && !file.is_empty())
+    {
+        trusted
+            .extend(pem::certificates(file.as_ref()).map_err(|why| format!("{CA_BUNDLE}: {why}"))?);
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let verifier = Verifier {
+        roots: Some(roots),
+        checks_name: true,
+        self_signed: trusted,
+    };
+    let config =
+        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = config.map_err(|error| error.to_string())?.dangerous();
+    let config = config.with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(Trust::Custom(Box::new(config.with_no_client_auth())))
+}
+
 async fn get(url: &Url, proxy: Proxy) -> Result<Vec<u8>, String> {
     let failed = |error| client::describe_with(error, "the file that SSL_CERT_FILE names");
-    let bundle =
-        std::env::var_os(CA_BUNDLE).filter(|file| !file.is_empty() && url.scheme() == "https");
-    let more = bundle.map(|file| authorities(file.as_ref())).transpose();
-    let more = more.map_err(|why| format!("{CA_BUNDLE}: {why}"))?;
-    let client = client::for_web(more.unwrap_or_default(), proxy, |client| {
-        let client = client.redirect(redirect::Policy::default()).referer(false);
-        client.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT)
-    });
-    let request = client.map_err(failed)?.get(url.clone());
+    let trust = trust(url.scheme() == "https")?;
+    let client = client::builder(trust, proxy).user_agent(client::USER_AGENT);
+    let client = client.redirect(redirect::Policy::default()).referer(false);
+    let client = client.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT);
+    let request = client.build().map_err(failed)?.get(url.clone());
     let mut response = request.send().await.map_err(failed)?;
     if response.status() != StatusCode::OK {
         return Err(format!("the server answers {}", response.status()));

@@ -169,7 +169,9 @@ impl<W: Write> Backup<'_, W> {
             layout.context(&context),
             layout.ended(&context),
         ];
-        Ok(self.site.read(places)?.records.is_empty())
+        let owners = self.site.read(places)?.records;
+        let mut owners = owners.values().map(|owner| owner.value.read::<JobRecord>());
+        Ok(owners.all(|owner| owner.is_ok_and(|job| job.is_expired())))
     }
 
     /// Returns whether the store has the object.

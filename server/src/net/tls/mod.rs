@@ -13,6 +13,7 @@ pub(crate) mod pem;
 mod reload;
 #[cfg(feature = "server")]
 pub(crate) mod source;
+pub(crate) mod verifier;
 
 use rustls::crypto::CryptoProvider;
 use std::sync::Arc;

@@ -1,11 +1,12 @@
 //! Lists which folders exist. A query can only read folders whose names it knows.
 
-use super::postgres::PostgresOptions;
+use super::postgres::{PlainConnection, PostgresOptions};
 use super::zookeeper::ZooKeeperStore;
 use super::{embedded, postgres};
 use async_trait::async_trait;
 use doyen_core::store::key::Key;
 use std::path::PathBuf;
+use tokio::sync::Mutex;
 
 #[async_trait]
 pub(crate) trait FolderList: Send + Sync {
@@ -26,10 +27,28 @@ impl FolderList for EmbeddedFolders {
     }
 }
 
+/// One more connection, which is opened at the first use.
+pub(crate) struct PostgresFolders(PostgresOptions, Mutex<Option<PlainConnection>>);
+
+impl PostgresFolders {
+    pub(crate) fn new(options: PostgresOptions) -> Self {
+        Self(options, Mutex::default())
+    }
+}
+
 #[async_trait]
-impl FolderList for PostgresOptions {
+impl FolderList for PostgresFolders {
     async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
-        let listed = postgres::listing::folders(self, folder).await;
+        let mut kept = self.1.lock().await;
+        // After an error or a timeout it is closed, since the primary may have changed.
+        let connection = match kept.take() {
+            Some(connection) => connection,
+            None => PlainConnection::open(&self.0)
+                .await
+                .map_err(|error| error.to_string())?,
+        };
+        let listed = postgres::listing::folders_through(&connection, folder).await;
+        *kept = listed.is_ok().then_some(connection);
         listed.map_err(|error| error.to_string())
     }
 }

@@ -7,7 +7,13 @@ use std::io;
 /// The folders with records, from `top` down. This has a connection of its own: it may take longer
 /// than a store operation.
 pub(crate) async fn folders(options: &PostgresOptions, top: &Key) -> io::Result<Vec<Key>> {
-    let connection = PlainConnection::open(options).await?;
+    folders_through(&PlainConnection::open(options).await?, top).await
+}
+
+pub(crate) async fn folders_through(
+    connection: &PlainConnection,
+    top: &Key,
+) -> io::Result<Vec<Key>> {
     // One step in the index for each folder. `0` is the character after `/`.
     let sql = "WITH RECURSIVE found(folder) AS ( \
                  SELECT min(folder) FROM doyen_records WHERE folder >= $1 \
