@@ -8,12 +8,15 @@ use crate::config::predecessor::{MetadataSource, Predecessor};
 use crate::support::exit;
 use crate::support::text::{fail, line, rendered, table, width};
 use clap::{ArgGroup, Args};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use url::Url;
 
 /// The import ran to its end, and lists something that it could not bring.
 const INCOMPLETE: u8 = 3;
+/// Of more jobs with the same problem, only the first is named.
+const JOBS_NAMED_MAX: usize = 5;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -24,8 +27,9 @@ Examples:
 --config is Doyen's configuration; a server must have been started with it.
 --from reads ZooKeeper or PostgreSQL, and binaries in HDFS, S3, files or
 PostgreSQL. For any other database, run this on the host of the running
-spark-jobserver, with --from-url. The old site is only read. The import can be
-repeated, and then adds what is new.
+spark-jobserver, with --from-url. Releases up to 0.11.1 keep results only in
+memory: add --from-url before such a site is stopped. The old site is only read.
+The import can be repeated, and then adds what is new or was missing.
 
 Exit codes: 0 done, 1 stopped by a failure, 2 invalid usage or configuration,
 3 done, but something could not be imported (it is listed).";
@@ -162,8 +166,7 @@ fn for_people(report: &Report) -> String {
         counts.add_row(std::iter::once(kind.to_owned()).chain(numbers));
     }
     let mut parts = vec![format!("Read {}.", report.source), rendered(&counts)];
-    let problems = report.problems.iter();
-    let problems = problems.map(|one| format!("{} {}: {}", one.kind, one.name, one.reason));
+    let problems = problem_lines(report).into_iter();
     parts.extend(section("Not imported, or only in part:", problems));
     parts.extend(section(
         "These jobs have not ended. Import again when they have, or use --include-unfinished:",
@@ -173,6 +176,7 @@ fn for_people(report: &Report) -> String {
         "These contexts run in spark-jobserver. Create them in Doyen; see --save-contexts:",
         report.running_contexts.iter().cloned(),
     ));
+    parts.extend(section("Warnings:", report.warnings.iter().cloned()));
     if report.jobs.expired > 0 {
         parts.push(
             "Expired jobs ended too long ago for Doyen to keep them. To import them, raise\n\
@@ -184,6 +188,29 @@ fn for_people(report: &Report) -> String {
         parts.push("This was a dry run: nothing was imported.".to_owned());
     }
     parts.join("\n\n")
+}
+
+/// A line for each problem, but one line for a reason that many share.
+fn problem_lines(report: &Report) -> Vec<String> {
+    let mut groups: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for problem in &report.problems {
+        let names = groups.entry((problem.kind, &problem.reason)).or_default();
+        names.push(&problem.name);
+    }
+    let mut lines = Vec::new();
+    for ((kind, reason), names) in groups {
+        match names.split_first() {
+            Some((first, others)) if kind == "job" && others.len() >= JOBS_NAMED_MAX => {
+                let count = others.len();
+                lines.push(format!(
+                    "job {first} and {count} more (--json lists them): {reason}"
+                ));
+            }
+            _ => lines.extend(names.iter().map(|name| format!("{kind} {name}: {reason}"))),
+        }
+    }
+    lines.sort();
+    lines
 }
 
 fn section(title: &str, lines: impl Iterator<Item = String>) -> Option<String> {

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 const LOGIN: &str = "dXNlcjpwYXNz";
 
 /// Answers `GET` of these paths, and 405 to any other method. Returns its URL.
-async fn serve(responses: BTreeMap<String, (u16, String)>) -> String {
+pub(super) async fn serve(responses: BTreeMap<String, (u16, String)>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/sjs/", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -41,7 +41,7 @@ async fn serve(responses: BTreeMap<String, (u16, String)>) -> String {
     url
 }
 
-fn report(number: u8, status: &str, duration: &str) -> Value {
+pub(super) fn report(number: u8, status: &str, duration: &str) -> Value {
     json!({
         "jobId": id(number), "startTime": iso(ago(number.into())), "classPath": "com.acme.Count",
         "context": "etl", "contextId": id(99), "duration": duration, "status": status,

@@ -1,5 +1,6 @@
 //! A site with its metadata in ZooKeeper, and its binaries in files, HDFS or S3.
 
+use super::rest;
 use super::{
     DONE, ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, listed,
     old_config, shown, storage_id,
@@ -13,6 +14,7 @@ use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use object_store::ObjectStoreExt;
 use object_store::aws::AmazonS3Builder;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -215,6 +217,7 @@ async fn check_later_runs_catch_up(cluster: &Cluster, site: &OldSite, old: &str)
     );
 
     site.set_job(3, &site.job(3, "FINISHED", 3)).await;
+    site.store(&format!("job_results/{}", id(3)), DONE);
     let text = import(cluster, &["--from", old]).await.stdout;
     assert!(
         text.contains("binary torn: its 3 bytes") && text.contains("dao-cleanup-after"),
@@ -285,6 +288,89 @@ async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
     ];
     let ended = import(&cluster, &wrong).await;
     ended.assert_failed(1, "no data of spark-jobserver");
+    stop_clean(cluster, &[]).await;
+}
+
+/// The interface of a server that still has the results of jobs 2 to 6, but not that of job 7.
+async fn serve_results_from_memory() -> String {
+    let jobs: Vec<_> = (2..=7)
+        .map(|number| rest::report(number, "FINISHED", "3600.0 secs"))
+        .collect();
+    let contexts = json!(["etl", "0a1b2c3d-com.acme.Count", "20261226-v1.2"]);
+    let mut responses = BTreeMap::from([
+        ("/binaries".to_owned(), json!({})),
+        ("/contexts".to_owned(), contexts),
+        ("/jobs".to_owned(), json!(jobs)),
+    ]);
+    for (number, mut job) in (2..).zip(jobs) {
+        if number < 7 {
+            job["result"] = json!({"n": number});
+        }
+        responses.insert(format!("/jobs/{}", id(number)), job);
+    }
+    let ok = |(path, body): (String, Value)| (path, (200, body.to_string()));
+    rest::serve(responses.into_iter().map(ok).collect()).await
+}
+
+/// Release 0.11.1 stores no results, and with `context-per-jvm = false` no contexts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_release_keeps_in_memory_is_reported_and_then_taken_from_its_server() {
+    needs!(Java);
+    let (site, cluster) = (OldSite::start().await, cluster(1).await);
+    for number in 2..=7 {
+        let job = site.job(number, "FINISHED", number.into());
+        site.set_job(number, &job).await;
+    }
+    site.set_config(2, r#"{"n":1}"#).await;
+    let mut killed = site.job(8, "KILLED", 9);
+    let local = iso(ago(9))[..19].replace('T', " ").replace(':', "-");
+    killed["startTime"] = json!(format!("{local} 42 +0200"));
+    killed["endTime"] = json!(format!("{local} 420 +0200"));
+    site.set_job(8, &killed).await;
+    let old = old_config(&cluster, &site.config(site.folder.path().to_str().unwrap()));
+    let job = async |number| get(&cluster, &format!("/jobs/{}", id(number))).await;
+
+    let report = import(&cluster, &["--from", &old, "--json"]).await;
+    let report = report.report(3);
+    assert_eq!(counts(&report, "jobs"), "imported=2 partial=6");
+    assert_eq!(report["problems"].as_array().unwrap().len(), 6);
+    assert_eq!(job(8).await["duration"], "0.378 secs");
+    let text = import(&cluster, &["--from", &old]).await.stdout;
+    for words in [
+        "and 5 more (--json lists them): imported without its result",
+        "import again with --from-url",
+        "context-per-jvm = false",
+    ] {
+        assert!(text.contains(words), "no `{words}` in {text}");
+    }
+
+    let url = serve_results_from_memory().await;
+    let [login, saved] = ["login", "saved.conf"].map(|name| cluster.path().join(name));
+    fs::write(&login, "user:pass").unwrap();
+    let [login, saved] = [&login, &saved].map(|file| file.to_str().unwrap());
+    let server = ["--json", "--from-url", &url, "--from-login-file", login];
+    let report = import(&cluster, &server).await.report(3);
+    assert_eq!(counts(&report, "jobs"), "imported=5 partial=1");
+    assert_problems(&report, &[(&id(7), "no longer has it")]);
+    assert_eq!(job(2).await["result"], json!({"n": 2}));
+    // The interface shows neither.
+    let config = get(&cluster, &format!("/jobs/{}/config", id(2))).await;
+    assert_eq!(config, json!({"n": 1}));
+    let page = cluster.api(0).get(format!("/console/jobs/{}", id(2))).await;
+    let page = page.unwrap().expect(&[200]).unwrap().text();
+    assert!(page.contains(">count<"), "its binary is gone: {page}");
+
+    let both = [&server[..], &["--from", &old, "--save-contexts", saved]].concat();
+    let report = import(&cluster, &both).await.report(3);
+    assert_eq!(counts(&report, "jobs"), "partial=1 present=7");
+    let warnings = report["warnings"].to_string();
+    assert!(
+        warnings.contains("empty: 20261226-v1.2, etl;"),
+        "{warnings}"
+    );
+    let (settings, _) = doyen::config::Settings::load(Some(Path::new(saved))).unwrap();
+    let names = json!({"20261226-v1.2": {}, "etl": {}});
+    assert_eq!(json!(settings.contexts), names);
     stop_clean(cluster, &[]).await;
 }
 

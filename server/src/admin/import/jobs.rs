@@ -78,7 +78,10 @@ pub(super) async fn import(
         return Ok(Outcome::Expired);
     }
     let key = match &existing {
-        Existing::Partial(key, _) => key.clone(),
+        Existing::Partial(key, earlier) => {
+            keep_earlier(&mut job, &earlier.value);
+            key.clone()
+        }
         _ => target.layout.done(&history_name(&id, job.started)),
     };
     let is_whole = add_payloads(site, target, &key, &mut job, &mut losses).await?;
@@ -108,12 +111,35 @@ async fn find(target: &Target, id: &JobId) -> Result<Existing> {
     Ok(
         match record::<JobRecord>(&target.read([key.clone()]).await?, &key)? {
             None => Existing::Nothing(Some(pointer.version)),
-            Some(job) if job.value.imported() == Some(Completeness::Partial) => {
-                Existing::Partial(key, Box::new(job))
-            }
+            Some(job) if is_partial(&job.value) => Existing::Partial(key, Box::new(job)),
             Some(_) => Existing::Whole,
         },
     )
+}
+
+/// Earlier releases marked a job as whole although they had found no result.
+fn is_partial(job: &JobRecord) -> bool {
+    job.imported() == Some(Completeness::Partial) || lacks_result(job)
+}
+
+fn lacks_result(job: &JobRecord) -> bool {
+    job.state == JobState::Finished && job.result.is_none()
+}
+
+/// What an earlier run could read stays, also if this one cannot or has a poorer source.
+fn keep_earlier(job: &mut JobRecord, earlier: &JobRecord) {
+    job.result.clone_from(&earlier.result);
+    (job.config, job.sync) = (earlier.config.clone(), earlier.sync);
+    // The REST interface shows no class path, and in older releases no id of the context.
+    if job.class_path.is_empty() {
+        job.class_path.clone_from(&earlier.class_path);
+    }
+    if job.context.as_str().is_empty() {
+        job.context = earlier.context.clone();
+    }
+    if job.error == earlier.error && job.state == earlier.state {
+        job.ended = earlier.ended;
+    }
 }
 
 fn convert(id: &JobId, old: OldJob, now: Stamp, losses: &mut Vec<String>) -> Result<JobRecord> {
@@ -126,6 +152,8 @@ fn convert(id: &JobId, old: OldJob, now: Stamp, losses: &mut Vec<String>) -> Res
         old.started,
     );
     job.class_path = old.class_path;
+    // A synchronous job is one without a stored configuration, and none has been read yet.
+    job.sync = true;
     // spark-jobserver records no owner, so the job is visible to all.
     ANONYMOUS.clone_into(&mut job.user);
     // Its own cleanup completes a missing end in the same way.
@@ -161,7 +189,7 @@ fn convert(id: &JobId, old: OldJob, now: Stamp, losses: &mut Vec<String>) -> Res
     Ok(job)
 }
 
-/// Adds the configuration and the result. Returns whether both could be read.
+/// Adds the configuration and the result, unless the job has them. Returns whether none is lost.
 async fn add_payloads(
     site: &Site,
     target: &Target,
@@ -177,46 +205,35 @@ async fn add_payloads(
         }
         outcome => outcome,
     };
-    let config = site.metadata.job_config(id).await.and_then(|config| {
-        let parsed = config.as_deref().map(serde_json::from_str::<IgnoredAny>);
-        let invalid = |error| Error::Record(format!("it is not JSON: {error}"));
-        parsed.transpose().map(|_| config).map_err(invalid)
-    });
     // The sweep of the binary store finds an object's job by the end of the object's name.
-    match or_lost("configuration", config)? {
-        Some(text) => {
-            job.config = target
-                .payload(&format!("config-{}", key.name()), text)
-                .await?;
-        }
-        None => job.sync = true,
-    }
-    if job.state == JobState::Finished
-        && let Some(text) = or_lost("result", site.result(id).await)?
+    if job.sync
+        && let Some(text) = or_lost("configuration", config(site, id).await)?
     {
-        job.result = Some(
-            target
-                .payload(&format!("result-{}", key.name()), text)
-                .await?,
-        );
+        let name = format!("config-{}", key.name());
+        (job.config, job.sync) = (target.payload(&name, text).await?, false);
+    }
+    if lacks_result(job)
+        && let Some(text) = or_lost("result", site.result(id).await.map(Some))?
+    {
+        let name = format!("result-{}", key.name());
+        job.result = Some(target.payload(&name, text).await?);
     }
     Ok(losses.len() == before)
 }
 
+async fn config(site: &Site, id: &str) -> Result<Option<String>> {
+    let config = site.metadata.job_config(id).await?;
+    let parsed = config.as_deref().map(serde_json::from_str::<IgnoredAny>);
+    let invalid = |error| Error::Record(format!("it is not JSON: {error}"));
+    parsed.transpose().map(|_| config).map_err(invalid)
+}
+
 /// Returns whether anything changed.
-async fn write(target: &Target, existing: Existing, key: Key, mut job: JobRecord) -> Result<bool> {
+async fn write(target: &Target, existing: Existing, key: Key, job: JobRecord) -> Result<bool> {
     let layout = &target.layout;
     let is_committed = match existing {
         Existing::Whole => return Ok(false),
         Existing::Partial(_, old) => {
-            // What an earlier run could read stays, also if this one cannot.
-            job.result = job.result.or_else(|| old.value.result.clone());
-            if job.sync {
-                (job.config, job.sync) = (old.value.config.clone(), old.value.sync);
-            }
-            if job.error == old.value.error && job.state == old.value.state {
-                job.ended = old.value.ended;
-            }
             if job == old.value {
                 return Ok(false);
             }
@@ -256,4 +273,23 @@ fn history_name(id: &JobId, started: Stamp) -> JobId {
     let random = std::array::from_fn(|index| digest[index]);
     let uuid = uuid::Builder::from_unix_timestamp_millis(started.0, &random).into_uuid();
     JobId::new(uuid.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::records::job::Payload;
+
+    #[test]
+    fn a_finished_job_that_an_earlier_release_imported_without_its_result_is_tried_again() {
+        let (id, context) = (JobId::new("j"), ContextId::new("c"));
+        let mut job = JobRecord::new(id, context, "etl".to_owned(), "Main".to_owned(), Stamp(1));
+        job.set_imported(Completeness::Whole);
+        job.state = JobState::Killed;
+        assert!(!is_partial(&job));
+        job.state = JobState::Finished;
+        assert!(is_partial(&job));
+        job.result = Some(Payload::Inline("null".to_owned()));
+        assert!(!is_partial(&job));
+    }
 }

@@ -87,9 +87,7 @@ async fn import(
     let (jobs, unfinished_jobs) =
         for_each("job", ids, RECORDS_AT_ONCE, &mut problems, import).await?;
 
-    let (ids, contexts) = (site.metadata.context_ids().await?, Contexts::default());
-    let collect = async |id: &str| contexts.collect(&site, id).await;
-    for_each("context", ids, RECORDS_AT_ONCE, &mut problems, collect).await?;
+    let (contexts, warnings) = read_contexts(&site, &mut problems).await?;
     let running_contexts = contexts.names();
     if let Some(file) = &request.contexts_file {
         contexts.save(file)?;
@@ -104,7 +102,37 @@ async fn import(
         problems,
         unfinished_jobs,
         running_contexts,
+        warnings,
     })
+}
+
+/// Also returns warnings about what the site does not show.
+async fn read_contexts(
+    site: &Site,
+    problems: &mut Vec<Problem>,
+) -> Result<(Contexts, Vec<String>), Error> {
+    let (ids, mut contexts) = (site.metadata.context_ids().await?, Contexts::default());
+    let collect = async |id: &str| contexts.collect(site, id).await;
+    for_each("context", ids, RECORDS_AT_ONCE, problems, collect).await?;
+    let mut warnings = Vec::new();
+    match site.listed_contexts().await? {
+        Some(names) => contexts.add_listed(names),
+        None if contexts.names().is_empty() => warnings.push(
+            "no running context is stored; with context-per-jvm = false spark-jobserver stores \
+             none, and only --from-url finds their names"
+                .to_owned(),
+        ),
+        None => {}
+    }
+    let unknown = contexts.names_without_settings();
+    if !unknown.is_empty() {
+        warnings.push(format!(
+            "the settings of these contexts cannot be read, and --save-contexts leaves them empty: \
+             {}; take them from spark.contexts or from the clients that create them",
+            unknown.join(", ")
+        ));
+    }
+    Ok((contexts, warnings))
 }
 
 /// Handles the records of one kind and shows the progress. Also returns those that are unfinished.

@@ -45,4 +45,6 @@ pub(crate) struct Report {
     pub(crate) problems: Vec<Problem>,
     pub(crate) unfinished_jobs: Vec<String>,
     pub(crate) running_contexts: Vec<String>,
+    /// What the source cannot show. These do not change the exit code.
+    pub(crate) warnings: Vec<String>,
 }

@@ -16,6 +16,10 @@ use std::rc::Rc;
 
 /// A stored result is converted in memory.
 const RESULT_BYTES_MAX: usize = 16 * 1024 * 1024;
+const RESULT_NOT_STORED: &str = "none is stored, and spark-jobserver 0.11.1 and older keep results \
+    only in memory; import again with --from-url before it is stopped";
+const RESULT_FORGOTTEN: &str = "spark-jobserver no longer has it; 0.11.1 and older keep results \
+    only in the memory of the server or context that ran the job";
 
 pub(super) struct Site {
     pub(super) metadata: Rc<dyn Metadata>,
@@ -89,24 +93,35 @@ impl Site {
     }
 
     /// The result of a finished job as JSON text: converted here if possible, else by the server.
-    pub(super) async fn result(&self, id: &str) -> Result<Option<String>> {
+    /// Every finished job had one, so its absence is an error.
+    pub(super) async fn result(&self, id: &str) -> Result<String> {
         let stored = match &self.objects {
             Some(objects) => converted_result(&**objects, id).await,
             None => Ok(None),
         };
-        match (stored, &self.rest) {
-            (Ok(None), Some(rest)) => rest.result(id).await,
-            (Err(error @ Error::Record(_)), Some(rest)) => {
-                rest.result(id).await?.ok_or(error).map(Some)
-            }
-            (Err(Error::Record(reason)), None) => {
-                Err(Error::Record(format!("{reason}; try --from-url")))
-            }
-            (Ok(None), None) if self.objects.is_none() => {
-                let reason = "its database cannot be read directly; try --from-url";
-                Err(Error::Record(reason.to_owned()))
-            }
-            (outcome, _) => outcome,
+        let reason = match stored {
+            Ok(Some(result)) => return Ok(result),
+            Ok(None) => None,
+            Err(Error::Record(reason)) => Some(reason),
+            Err(fatal) => return Err(fatal),
+        };
+        let reason = match (&self.rest, reason) {
+            (Some(rest), reason) => match rest.result(id).await? {
+                Some(result) => return Ok(result),
+                None => reason.unwrap_or_else(|| RESULT_FORGOTTEN.to_owned()),
+            },
+            (None, Some(reason)) => format!("{reason}; try --from-url"),
+            (None, None) if self.objects.is_some() => RESULT_NOT_STORED.to_owned(),
+            (None, None) => "its database cannot be read directly; try --from-url".to_owned(),
+        };
+        Err(Error::Record(reason))
+    }
+
+    /// The contexts that the running server lists; `None` without `--from-url`.
+    pub(super) async fn listed_contexts(&self) -> Result<Option<Vec<String>>> {
+        match &self.rest {
+            Some(rest) => rest.context_ids().await.map(Some),
+            None => Ok(None),
         }
     }
 }

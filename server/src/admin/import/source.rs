@@ -123,20 +123,28 @@ pub(super) fn binary_type(name: &str) -> Result<BinaryType> {
     }
 }
 
-/// A time in ISO 8601, or in the form that spark-jobserver once wrote to ZooKeeper.
+/// A time in ISO 8601, or in the form that spark-jobserver's releases write to ZooKeeper.
 pub(super) fn stamp(text: &str) -> Result<Stamp> {
-    let legacy = format_description!(
-        "[year]-[month]-[day] [hour]-[minute]-[second] [subsecond] [offset_hour][offset_minute]"
-    );
-    let time =
-        OffsetDateTime::parse(text, &Rfc3339).or_else(|_| OffsetDateTime::parse(text, legacy));
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok();
     let millis = time
-        .ok()
+        .or_else(|| zookeeper_time(text))
         .map(|time| time.unix_timestamp_nanos() / 1_000_000);
     let millis = millis.and_then(|millis| u64::try_from(millis).ok());
     millis
         .map(Stamp)
         .ok_or_else(|| Error::Record(format!("`{text}` is not a time")))
+}
+
+/// `yyyy-MM-dd HH-mm-ss SS Z` of Java's `SimpleDateFormat`, where `SS` is no fraction: it counts
+/// milliseconds, in at least two digits.
+fn zookeeper_time(text: &str) -> Option<OffsetDateTime> {
+    let format = format_description!(
+        "[year]-[month]-[day] [hour]-[minute]-[second] [offset_hour][offset_minute]"
+    );
+    let (rest, offset) = text.rsplit_once(' ')?;
+    let (seconds, millis) = rest.rsplit_once(' ')?;
+    let time = OffsetDateTime::parse(&format!("{seconds} {offset}"), format).ok()?;
+    time.replace_millisecond(millis.parse().ok()?).ok()
 }
 
 pub(super) fn damaged(error: impl std::fmt::Display) -> Error {
