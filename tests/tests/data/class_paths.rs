@@ -59,6 +59,21 @@ async fn a_binary_comes_over_https_from_a_trusted_server_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_uri_that_names_no_server_is_malformed() {
+    let (mut options, empty) = (Options::new(find_doyen(), 1), tempfile::tempdir().unwrap());
+    let folder = empty.path().display().to_string();
+    options.environment.push(("HADOOP_CONF_DIR".into(), folder));
+    let cluster = Cluster::start(options).await.unwrap();
+    let api = cluster.api(0);
+    api.create_process_context(CONTEXT).await.unwrap();
+    for uri in ["hdfs:///no/such", "http://", "https://127.0.0.1:port/job"] {
+        is_refused(&api, uri, "JOB LOADING FAILED: Malformed URL").await;
+    }
+    is_refused(&api, "hdfs:/no/such", "fs.defaultFS").await;
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_binary_comes_from_hdfs() {
     needs!(Heavy, Java);
     let hdfs = Hdfs::start(hdfs::Options::default(), &mut |_| ()).await;

@@ -54,6 +54,10 @@ impl Fetcher {
         if !Downloader::takes(&entry.name) {
             return self.as_engine_user(local_file(entry)?).await;
         }
+        if let Some(reason) = self.downloader.why_malformed(&entry.name) {
+            let message = format!("{} cannot be fetched: {reason}", entry.name);
+            return Err(JobError::new("java.net.MalformedURLException", message));
+        }
         let fetched = self.downloader.download(&entry.name, &self.temporary).await;
         fetched.map_err(|error| {
             let message = format!("{} cannot be fetched: {error}", entry.name);

@@ -2,7 +2,7 @@
 //! each job, since what lies there may change.
 
 use crate::net::client::{LazyClient, describe};
-use crate::storage::binaries::hdfs::{HdfsOptions, read_file};
+use crate::storage::binaries::hdfs::{HdfsConfigError, HdfsOptions, read_file};
 use crate::support::hex::hex;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -50,13 +50,7 @@ impl Downloader {
     /// # Errors
     /// No server answers, or not with the binary, or it is too large; the folder cannot be written into.
     pub(crate) async fn download(&self, uri: &str, folder: &Path) -> io::Result<PathBuf> {
-        if let Some((scheme, place)) = uri.split_once(':')
-            && scheme.eq_ignore_ascii_case("hdfs")
-        {
-            // `hdfs:/path` is short for `hdfs:///path`.
-            let place = place.strip_prefix("//").unwrap_or(place);
-            let mut options = self.hdfs.clone();
-            options.dir = format!("hdfs://{place}");
+        if let Some(options) = self.in_hdfs(uri) {
             return save(read_file(options), folder).await;
         }
         let failed = |error| io::Error::other(describe(error));
@@ -68,6 +62,24 @@ impl Downloader {
         }
         let content = response.bytes_stream().map(|piece| piece.map_err(failed));
         save(content, folder).await
+    }
+
+    /// Why this URI names no file on any server, if that is so.
+    pub(crate) fn why_malformed(&self, uri: &str) -> Option<String> {
+        match self.in_hdfs(uri).map(|options| options.check()) {
+            Some(Err(HdfsConfigError::Dir { reason, .. })) => Some(reason),
+            Some(_) => None,
+            None => url::Url::parse(uri).err().map(|error| error.to_string()),
+        }
+    }
+
+    fn in_hdfs(&self, uri: &str) -> Option<HdfsOptions> {
+        let (scheme, place) = uri.split_once(':')?;
+        // `hdfs:/path` is short for `hdfs:///path`.
+        let place = place.strip_prefix("//").unwrap_or(place);
+        let mut options = self.hdfs.clone();
+        options.dir = format!("hdfs://{place}");
+        scheme.eq_ignore_ascii_case("hdfs").then_some(options)
     }
 }
 
