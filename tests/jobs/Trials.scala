@@ -181,8 +181,11 @@ class TaggedFactory extends ScalaContextFactory {
 
   def isValidJob(job: api.SparkJobBase): Boolean = job eq TaggedJob
 
-  def makeContext(conf: SparkConf, config: Config, name: String): Tagged =
-    new Tagged(conf, s"$name:${config.getString("tag")}")
+  def makeContext(conf: SparkConf, config: Config, name: String): Tagged = {
+    logger.info(s"making $name")
+    val keys = Seq("tag", "context.name", "is-adhoc", "streaming.batch_interval")
+    new Tagged(conf, (name +: keys.map(config.getString)).mkString(":"))
+  }
 }
 
 object TaggedJob extends SparkJobBase {

@@ -1,8 +1,10 @@
 //! A named factory admits the jobs that it admits in spark-jobserver.
 
 use super::support::{Context, Spark, has, text};
+use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::stop_clean;
-use serde_json::json;
+use doyen_tests::wheel;
+use serde_json::{Value, json};
 
 const WRONG: &str = "Invalid job type for this context";
 const PYTHON: (&str, &str) = ("wheel", "example_jobs.trials.NoOpJob");
@@ -29,7 +31,7 @@ async fn a_factory_of_the_site_makes_its_own_context() {
         .await;
     assert_eq!(
         (&result[0], result[1].as_f64()),
-        (&json!("own:t"), Some(12.0))
+        (&json!("own:t:own:false:1000"), Some(12.0))
     );
     for (cp, class) in [("examples", "examples.NoOpJob"), PYTHON] {
         context.refuses(cp, class, 400, WRONG).await;
@@ -44,6 +46,119 @@ async fn a_factory_of_the_site_makes_its_own_context() {
         "trials.TaggedFactory is not on the context's class path",
     );
     context.stop(cluster).await;
+}
+
+/// A server with the jar `site`, whose factories were compiled against spark-jobserver's declarations.
+async fn server_with_factories(spark: &Spark) -> Cluster {
+    let mut classes = spark.job_api.compile("tests/jobs/factories").unwrap();
+    classes.retain(|(path, _)| path.starts_with("site/"));
+    let cluster = Cluster::start(spark.options(1)).await.unwrap();
+    let jar = wheel::zip(&classes).unwrap();
+    cluster.api(0).upload_jar("site", jar).await.unwrap();
+    cluster
+}
+
+async fn create_with(cluster: &Cluster, factory: &str) -> Context {
+    let session = ("type", "org.apache.spark.sql.SparkSession");
+    let settings = [("context-factory", factory), ("cp", "site"), session];
+    Context::create(cluster, "own", &settings).await
+}
+
+async fn warnings(context: &Context) -> Vec<String> {
+    let all = context.config().await["warnings"].take();
+    let all: Vec<String> = serde_json::from_value(all).unwrap();
+    let of_factory = |warning: &String| warning.starts_with("context-factory");
+    all.into_iter().filter(of_factory).collect()
+}
+
+async fn check_session_factory(spark: &Spark) -> Cluster {
+    let cluster = server_with_factories(spark).await;
+    let context = create_with(&cluster, "site.Session").await;
+    let expected = json!({
+        "loggers": ["site.OwnScala", "site.OwnJava", "site.JavaSession"],
+        "hook": ["true", "yes"], "catalog": "in-memory", "context": "SharedSparkContext",
+        "cores": "3", "hadoop": "updated", "listeners": "doyen.host.StreamOwners,site.Listener",
+        "defaults in Spark": false, "streams stop": true, "own names": ["x"],
+    });
+    let report = context.result("site", "site.Report", json!({})).await;
+    assert_eq!(report, expected);
+    let warning = "context-factory site.Session sets stop-context-on-job-error, which has no \
+                   effect there: make it a setting of the context";
+    assert_eq!(warnings(&context).await, [warning]);
+    context.delete().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn factories_that_were_compiled_for_spark_jobserver_keep_their_members() {
+    needs!(Heavy, Spark);
+    let cluster = check_session_factory(&Spark::three()).await;
+    let context = create_with(&cluster, "site.JavaSession").await;
+    let conf = context.config().await["sparkConf"].take();
+    assert_eq!(conf["spark.site.hook"], "java");
+    let outdated = [("context-factory", "site.Outdated"), ("cp", "site")];
+    let refused = context.api.create_context("old", &outdated).await.unwrap();
+    has(
+        &refused.json(),
+        "site.Outdated needs spark.jobserver.context.SQLContextFactory, which Doyen's job API",
+    );
+    context.stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_factory_has_the_same_members_on_spark_4() {
+    needs!(Heavy, Spark4);
+    stop_clean(check_session_factory(&Spark::four()).await, &[]).await;
+}
+
+const PYTHON_REPORT: &str = r#"
+class Job:
+    def validate(self, context, runtime, config):
+        return config
+
+    def run_job(self, context, runtime, data):
+        keys = ["context.name", "is-adhoc", "streaming.batch_interval"]
+        settings = [runtime.contextConfig.get(key) for key in keys]
+        return [context.conf.get("spark.site.hook"), context._jvm.Greeter.greet(), settings]
+"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_python_factory_of_the_site_works_or_is_told_what_does_not() {
+    needs!(Heavy, Spark);
+    let cluster = server_with_factories(&Spark::three()).await;
+    let api = cluster.api(0);
+    let uploaded = api.upload("job", "text/x-python", PYTHON_REPORT).await;
+    uploaded.unwrap().expect(&[201]).unwrap();
+    for (factory, hook, warned) in [
+        ("site.PythonSession", "python", &[][..]),
+        (
+            "site.OwnPython",
+            "tasks",
+            &["python.executable", "buildJob"],
+        ),
+    ] {
+        let context = create_with(&cluster, factory).await;
+        let report = context.result("job", "job.Job", json!({})).await;
+        assert_eq!(report, json!([hook, "hello", ["own", false, 1000]]));
+        context.refuses("site", "site.Report", 400, WRONG).await;
+        let found = warnings(&context).await;
+        assert_eq!(found.len(), warned.len(), "{found:?}");
+        for words in warned {
+            has(&Value::from(found.clone()), words);
+        }
+        context.delete().await;
+    }
+    let custom = [
+        ("context-factory", "site.OwnPython"),
+        ("cp", "site"),
+        ("type", "site.Custom"),
+    ];
+    let refused = api.create_context("custom", &custom).await.unwrap();
+    has(
+        &refused.json(),
+        "contextType site.Custom, which is not supported",
+    );
+    stop_clean(cluster, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

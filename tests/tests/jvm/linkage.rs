@@ -82,6 +82,8 @@ fn types(mut descriptor: &str) -> Vec<&str> {
         let (name, rest) = match first {
             'L' => descriptor.split_once(';').unwrap(),
             'Z' => ("boolean", &descriptor[1..]),
+            'I' => ("int", &descriptor[1..]),
+            'J' => ("long", &descriptor[1..]),
             'V' => ("void", &descriptor[1..]),
             _ => descriptor.split_at(1),
         };

@@ -1,9 +1,13 @@
+// In spark-jobserver `logger` is a `val` of two traits. A factory compiled against it has a field,
+// and waits for the trait's initialiser to call its setter. A factory compiled against Doyen 0.3
+// has neither. So getter and setter are written out here, each with a default.
 package spark.jobserver.context
 
 import com.typesafe.config.Config
 import doyen.api.Loading
 import org.apache.spark.SparkConf
 import org.scalactic.Or
+import org.slf4j.{Logger, LoggerFactory}
 import spark.jobserver.{ContextLike, JobCache, api}
 import spark.jobserver.japi.{BaseJavaJob, JavaJob}
 import spark.jobserver.util.SparkJobUtils
@@ -52,6 +56,12 @@ trait SparkContextFactory {
 trait ScalaContextFactory extends SparkContextFactory {
   type J = ScalaJobContainer
 
+  spark$jobserver$context$ScalaContextFactory$_setter_$logger_$eq(LoggerFactory.getLogger(getClass))
+
+  def spark$jobserver$context$ScalaContextFactory$_setter_$logger_$eq(logger: Logger): Unit = ()
+
+  def logger: Logger = LoggerFactory.getLogger(getClass)
+
   def isValidJob(job: api.SparkJobBase): Boolean
 
   def loadAndValidateJob(
@@ -66,6 +76,12 @@ trait ScalaContextFactory extends SparkContextFactory {
 /** A factory for jobs of the Java API. */
 trait JavaContextFactory extends SparkContextFactory {
   type J = ScalaJobContainer
+
+  spark$jobserver$context$JavaContextFactory$_setter_$logger_$eq(LoggerFactory.getLogger(getClass))
+
+  def spark$jobserver$context$JavaContextFactory$_setter_$logger_$eq(logger: Logger): Unit = ()
+
+  def logger: Logger = LoggerFactory.getLogger(getClass)
 
   def isValidJob(job: BaseJavaJob[_, _]): Boolean
 

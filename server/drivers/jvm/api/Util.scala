@@ -3,10 +3,11 @@ package spark.jobserver.util
 import java.security.SecureRandom
 import java.util.concurrent.TimeUnit
 
-import scala.collection.JavaConverters._
 import scala.util.Random
 
-import com.typesafe.config.{Config, ConfigList, ConfigUtil}
+import com.typesafe.config.Config
+import doyen.api.LaunchSettings
+import doyen.api.LaunchSettings.below
 import org.apache.spark.SparkConf
 import py4j.GatewayServer
 
@@ -34,9 +35,8 @@ object SparkJobUtils {
   val SPARK_PROXY_USER_PARAM = "spark.proxy.user"
   val NameContextDelimiter = "~"
 
-  /** Settings that the driver has already resolved or extended. */
-  private val Resolved = Set(
-    "spark.master",
+  /** Lists that the driver has already resolved or extended. A factory can only add to them. */
+  private val Lists = Set(
     "spark.jars",
     "spark.files",
     "spark.archives",
@@ -45,20 +45,53 @@ object SparkJobUtils {
     "spark.yarn.tags",
     "spark.sql.streaming.streamingQueryListeners")
 
-  /** The driver's Spark configuration, with `spark.*` and `passthrough.*` of `contextConfig`. */
+  private val ShortNames =
+    Map("num-cpu-cores" -> "spark.cores.max", "memory-per-node" -> "spark.executor.memory")
+
+  /** The driver's Spark configuration, with the settings of Spark in `contextConfig`. */
   def configToSparkConf(config: Config, contextConfig: Config, contextName: String): SparkConf = {
     val conf = new SparkConf().setIfMissing("spark.app.name", contextName)
-    val spark = below(contextConfig, "spark.").map { case (key, value) => s"spark.$key" -> value }
-    val settings = spark ++ below(contextConfig, "passthrough.")
+    if (config.hasPath("spark.master") || config.hasPath(SparkMasterProvider.SparkMasterProperty)) {
+      conf.setMaster(SparkMasterProvider.fromConfig(config).getSparkMaster(config))
+    }
+    def forSpark(all: Map[String, String]) =
+      below(all, "spark.", "spark.") ++ below(all, "passthrough.", "")
     // The setting would put the value into the specification of each executor's pod.
     def comesFromSecret(key: String) = key.startsWith("spark.executorEnv.") &&
       conf.contains(key.replace("executorEnv", "kubernetes.executor.secretKeyRef"))
-    conf.setAll(settings.filter { case (key, _) => !Resolved(key) && !comesFromSecret(key) })
-    conf.setMaster(SparkMasterProvider.fromConfig(config).getSparkMaster(config))
+    def items(list: Option[String]) =
+      list.toSeq.flatMap(_.split(',')).map(_.trim).filter(_.nonEmpty)
+    val changed = LaunchSettings.changed(contextConfig)
+    val isChanged = forSpark(changed).keySet
+    for ((name, key) <- ShortNames; value <- changed.get(name)) conf.set(key, value)
+    forSpark(LaunchSettings.chosenOrChanged(contextConfig)).foreach {
+      case (key, _) if (Lists(key) || key == "spark.master") && !isChanged(key) =>
+      case (key, value) if Lists(key) =>
+        val added = items(Some(value)).diff(items(LaunchSettings.get(key)))
+        conf.set(key, (items(conf.getOption(key)) ++ added).distinct.mkString(","))
+      case (key, value) => if (!comesFromSecret(key)) conf.set(key, value)
+    }
+    conf
   }
 
   /** The settings below `hadoop`, without that prefix. */
-  def getHadoopConfig(config: Config): Map[String, String] = below(config, "hadoop.")
+  def getHadoopConfig(config: Config): Map[String, String] =
+    below(LaunchSettings.flatten(config), "hadoop.", "")
+
+  /** How the names of a proxy user's contexts begin. */
+  def userNamePrefix(userName: String): String =
+    userName.replace(NameContextDelimiter, NameContextDelimiter * 2) + NameContextDelimiter
+
+  /** With `filter`, the names that have the user's prefix, without it. */
+  def removeProxyUserPrefix(
+      userName: => String,
+      contextNames: Seq[String],
+      filter: Boolean): Seq[String] =
+    if (filter) {
+      val prefix = userNamePrefix(userName)
+      val rests = contextNames.filter(_.startsWith(prefix)).map(_.stripPrefix(prefix))
+      rests.filter(rest => rest.nonEmpty && !rest.startsWith(NameContextDelimiter))
+    } else contextNames
 
   def getMaxRunningJobs(config: Config): Int = {
     val key = "spark.jobserver.max-jobs-per-context"
@@ -71,23 +104,24 @@ object SparkJobUtils {
   /** In seconds. */
   def getContextDeletionTimeout(config: Config): Int = timeout(config, "context-deletion-timeout")
 
+  /** In seconds. */
+  def getForkedJVMInitTimeout(config: Config): Long =
+    Seq("spark.context-settings.forked-jvm-init-timeout", "forked-jvm-init-timeout")
+      .find(config.hasPath)
+      .fold(30L)(config.getDuration(_, TimeUnit.SECONDS))
+
   private def timeout(config: Config, name: String): Int = {
     val isYarn = config.hasPath("spark.master") && config.getString("spark.master") == "yarn"
     val (key, default) =
       if (isYarn) (s"spark.jobserver.yarn-$name", 40) else (s"spark.jobserver.$name", 15)
     if (config.hasPath(key)) config.getDuration(key, TimeUnit.SECONDS).toInt else default
   }
+}
 
-  /** Matches by the dotted path, since a key may be quoted in whole or in part. */
-  private def below(config: Config, prefix: String): Map[String, String] =
-    config.entrySet.asScala.toSeq.flatMap { entry =>
-      val path = ConfigUtil.splitPath(entry.getKey).asScala.mkString(".")
-      val text = entry.getValue match {
-        case list: ConfigList => list.unwrapped.asScala.mkString(",")
-        case value => value.unwrapped.toString
-      }
-      if (path.startsWith(prefix)) Some(path.stripPrefix(prefix) -> text) else None
-    }.toMap
+/** The names of the settings that spark-jobserver's factories read. */
+object JobserverConfig {
+  val STOP_CONTEXT_ON_JOB_ERROR = "stop-context-on-job-error"
+  val IS_SPARK_SESSION_HIVE_ENABLED = "spark.session.hive.enabled"
 }
 
 /** A Py4J gateway on loopback, for jobs that start Python themselves. */

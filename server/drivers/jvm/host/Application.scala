@@ -9,6 +9,9 @@ private[doyen] trait Application {
 
   def admitsPython: Boolean
 
+  /** What Py4J imports for Python jobs, beyond PySpark's own list. */
+  def pythonImports: Seq[String] = Nil
+
   /**
    * Loads and validates a JVM job; the function runs it. Throws `Refusal`.
    *

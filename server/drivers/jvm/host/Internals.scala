@@ -38,6 +38,17 @@ object Internals {
     Option(ConfigEntry.findEntry(key)).foreach(conf.get(_))
   }
 
+  /** The settings that a builder was given. In Spark 4 its superclass holds them. */
+  def options(builder: SparkSession.Builder): Map[String, String] = {
+    val classes = Seq[Class[_]](builder.getClass, builder.getClass.getSuperclass)
+    val options = classes.flatMap(_.getDeclaredFields).filter(_.getName == "options").head
+    options.setAccessible(true)
+    options.get(builder).asInstanceOf[collection.Map[String, String]].toMap
+  }
+
+  def session(builder: SparkSession.Builder, context: SparkContext): SparkSession =
+    builder.sparkContext(context).getOrCreate()
+
   /** All settings, masked by `spark.redaction.regex`. */
   def redacted(conf: SparkConf): Map[String, String] = Utils.redact(conf, conf.getAll.toSeq).toMap
 

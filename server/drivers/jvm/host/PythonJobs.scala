@@ -40,6 +40,10 @@ private[doyen] final class PythonJobs(shared: Shared) {
     val builder = new ClientServer.ClientServerBuilder(entry)
     val server =
       builder.authToken(secret).javaPort(0).javaAddress(InetAddress.getLoopbackAddress).build()
+    val view = server.getJavaServer.getGateway.getDefaultJVMView
+    for (name <- shared.application.pythonImports) {
+      if (name.endsWith("*")) view.addStarImport(name) else view.addSingleImport(name)
+    }
     server.startServer()
     gateways.put(process, server -> entry)
     val port = server.getJavaServer.getListeningPort

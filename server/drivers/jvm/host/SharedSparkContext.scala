@@ -79,9 +79,11 @@ object SharedSparkContext {
   /** The system property with the folder for Hive's tables and embedded metastore. */
   val WarehouseProperty = "doyen.warehouse"
 
+  def hasHive: Boolean =
+    Try(Utils.classForName("org.apache.hadoop.hive.conf.HiveConf", false)).isSuccess
+
   /** A new context with its session; with Hive if that is wanted and on the class path. */
   def session(conf: SparkConf, hive: Boolean): SparkSession = {
-    def hasHive = Try(Utils.classForName("org.apache.hadoop.hive.conf.HiveConf", false)).isSuccess
     if (hive && hasHive) conf.setIfMissing("spark.sql.catalogImplementation", "hive")
     SparkSession.builder().sparkContext(new SharedSparkContext(conf)).getOrCreate()
   }

@@ -9,7 +9,7 @@ import scala.io.{Codec, Source}
 
 import com.typesafe.config.{Config, ConfigFactory, ConfigParseOptions, ConfigSyntax}
 import com.typesafe.config.ConfigValueFactory
-import doyen.api.Contexts
+import doyen.api.{Contexts, LaunchSettings}
 import doyen.host.{Application, Job, Refusal, Setup}
 import org.apache.spark.SparkContext
 import org.apache.spark.streaming.{StreamingContext, StreamingContextState}
@@ -32,12 +32,18 @@ final class JobApplication(setup: Setup) extends Application {
     case Some(name) => load(name)
   }
 
-  private val settings = factory.updateConfig(parse(start.text("settings")))
+  private val settings = {
+    val withDefaults = parse(start.text("context_config"))
+    LaunchSettings.remember(parse(start.text("settings")), withDefaults)
+    factory.updateConfig(withDefaults)
+  }
 
   private var context: ContextLike = {
     val master = ConfigValueFactory.fromAnyRef(setup.conf.get("spark.master"))
     factory.makeContext(settings.withValue("spark.master", master), settings, start.text("name"))
   }
+
+  FactoryCheck(factory, settings, context).foreach(setup.warn)
 
   val sparkContext: SparkContext = context.sparkContext
 
@@ -46,6 +52,8 @@ final class JobApplication(setup: Setup) extends Application {
   private val dataFiles = start.optional("program").zip(start.optional("data_files")).headOption
 
   def admitsPython: Boolean = factory.runsPython || isDefault
+
+  override val pythonImports: Seq[String] = FactoryCheck.pythonImports(factory)
 
   def prepare(
       job: Job,
@@ -120,6 +128,12 @@ final class JobApplication(setup: Setup) extends Application {
         if (!isDefault) throw new ClassNotFoundException(message)
         setup.warn(message)
         new UniversalFactory
+      case error: NoClassDefFoundError =>
+        val missing = String.valueOf(error.getMessage).replace('/', '.')
+        val remedy =
+          if (missing.startsWith("spark.jobserver.")) "which Doyen's job API does not have"
+          else "which is not on the context's class path: add its jar with the setting cp"
+        throw new ClassNotFoundException(s"context-factory $name needs $missing, $remedy", error)
     }
 
   private def parse(json: String): Config =

@@ -61,6 +61,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "host/Results.scala",
     "host/SharedSparkContext.scala",
     "host/SparkSettings.scala",
+    "jobs/FactoryCheck.scala",
     "jobs/JobApplication.scala",
     "jobs/JobClasses.scala",
     "jobs/SharedObjects.scala",

@@ -8,6 +8,7 @@
 //! ```
 
 mod conf;
+mod context_config;
 mod host;
 mod installation;
 mod jvm_job;

@@ -6,7 +6,7 @@ use super::jvm_part::JvmPart;
 use super::placed::site_defaults;
 use super::python::Python;
 use super::secrets::{REDACTION, check_in_client_mode, is_late};
-use super::{JAR, failed};
+use super::{JAR, context_config, failed};
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
@@ -104,6 +104,7 @@ impl Submission<'_> {
             "name": base.context.name,
             "tag": base.succession.map(|succession| succession.tag.to_string()),
             "settings": base.context.settings,
+            "context_config": context_config::of(&base.context, settings),
             "explicit": conf.explicit.keys().collect::<Vec<_>>(),
             "late_conf": late,
             "defaults": self.defaults(),

@@ -7,8 +7,8 @@ use crate::engine::keeper::protocol::{
 };
 use crate::engine::keeper_client::{ChildEvent, ChildHandle, Keeper};
 use crate::engine::paths::DriverFolder;
-use crate::engine::spark::failed;
 use crate::engine::spark::installation::Installation;
+use crate::engine::spark::{context_config, failed};
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -77,7 +77,7 @@ impl Launch {
         Self {
             keeper: Arc::clone(&base.keeper),
             folder: base.folder.clone(),
-            settings: base.context.settings.clone(),
+            settings: context_config::of(&base.context, &base.settings),
             python: python.driver,
             environment,
             spark: spark.clone(),

@@ -1,0 +1,54 @@
+//! What factories and jobs get as `contextConfig`: the context's settings, over the defaults of
+//! spark-jobserver and the values that its server adds.
+//!
+//! These are there to be read. They are not stored, and Spark does not get them.
+
+use crate::engine::settings::Settings;
+use doyen_core::records::context::ContextRecord;
+use serde_json::{Map, Value, json};
+
+/// As JSON text.
+pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
+    let mut config: Map<_, _> = serde_json::from_str(&context.settings).unwrap_or_default();
+    let factory = "spark.jobserver.context.DefaultSparkContextFactory";
+    for (path, default) in [
+        ("context.name", json!(context.name)),
+        ("context.id", json!(context.id.as_str())),
+        ("is-adhoc", json!(context.adhoc)),
+        ("context-factory", json!(factory)),
+        ("context-init-timeout", json!("60s")),
+        ("forked-jvm-init-timeout", json!("30s")),
+        ("launcher.spark.driver.memory", json!("1g")),
+        ("memory-per-node", json!("512m")),
+        ("num-cpu-cores", json!(4)),
+        (
+            "passthrough.spark.driver.allowMultipleContexts",
+            json!(true),
+        ),
+        ("python.executable", json!("python3")),
+        ("python.paths", json!([])),
+        ("spark.session.hive.enabled", json!(true)),
+        ("streaming.batch_interval", json!(1000)),
+        ("streaming.stopGracefully", json!(true)),
+        ("streaming.stopSparkContext", json!(true)),
+    ] {
+        // Typesafe Config does not find a path that was written as one key with dots.
+        let value = settings.get(path).cloned().unwrap_or(default);
+        add(&mut config, path, value);
+    }
+    Value::Object(config).to_string()
+}
+
+/// Sets a dotted path, unless it or a part of it has a value.
+fn add(map: &mut Map<String, Value>, path: &str, value: Value) {
+    match path.split_once('.') {
+        None => {
+            map.entry(path).or_insert(value);
+        }
+        Some((first, rest)) => {
+            if let Value::Object(inner) = map.entry(first).or_insert_with(|| json!({})) {
+                add(inner, rest, value);
+            }
+        }
+    }
+}
