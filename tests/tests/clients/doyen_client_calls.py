@@ -47,6 +47,30 @@ class Calls(unittest.TestCase):
             client.upload("large.jar")
         self.assertEqual(refused.exception.status, 413)
 
+    def test_nested_settings(self) -> None:
+        settings = {"doyen": {"engine": "process", "validate": False}, "own": {"list": ["a", 1]}}
+        client.create_context("nested", settings)
+        self.addCleanup(client.delete_context, "nested")
+        stored = client._get("contexts", "nested", "config")["settings"]
+        self.assertEqual(stored["doyen"]["engine"], "process")
+        self.assertEqual(stored["own"], {"list": "a,1"})
+        with self.assertRaisesRegex(ValueError, "own.list: .* config="):
+            client.create_context("never", {"own": {"list": [{"a": 1}]}})
+
+    def test_a_script_that_cannot_run_is_refused(self) -> None:
+        Path("marked.sh").write_text("#!/bin/sh\n", encoding="utf-8-sig")
+        with self.assertRaisesRegex(RequestError, "byte order mark"):
+            client.upload("marked.sh")
+
+    def test_files_in_other_encodings(self) -> None:
+        Path("latin-1").write_text("Büro", encoding="latin-1")
+        Path("ca.pem").write_text("-----BEGIN CERTIFICATE-----", encoding="utf-16")
+        variables = mock.patch.dict("os.environ", DOYEN_PASSWORD_FILE="latin-1")
+        with variables, self.assertRaisesRegex(ValueError, "latin-1 is not valid UTF-8"):
+            Client(user="anna")
+        with self.assertRaisesRegex(ValueError, "ca.pem is in UTF-16"):
+            Client("https://127.0.0.1", ca_file="ca.pem")
+
     def test_contexts(self) -> None:
         config = {"spark": {"context-settings": {"doyen": {"engine": "process"}}}}
         for _ in range(2):

@@ -80,7 +80,9 @@ class Client:
         content_type = _CONTENT_TYPES.get(kind or _kind_of(path))
         if content_type is None:
             raise ValueError(f"{path}: pass kind=, one of {', '.join(_CONTENT_TYPES)}")
-        self._transport.call(Request("POST", ["binaries", name], {}, path, content_type))
+        response = self._transport.call(Request("POST", ["binaries", name], {}, path, content_type))
+        for warning in response.json().get("warnings", []):
+            log.warning("%s: %s", path, warning)
         return name
 
     def binaries(self) -> list[Binary]:
@@ -102,20 +104,19 @@ class Client:
     def create_context(
         self,
         name: str,
-        settings: Mapping[str, str | float | bool] | None = None,
+        settings: Mapping[str, Any] | None = None,
         *,
         config: Mapping[str, Any] | str | None = None,
         idempotency_key: str | None = None,
     ) -> None:
         """Creates a context and waits until it runs.
 
-        `settings` have flat keys such as `spark.executor.memory`, and are sent in the URL. Put
-        secrets into the block `spark.context-settings` of `config`, which wins over them.
+        `settings` are nested, or have keys such as `spark.executor.memory`. They are sent in the
+        URL, so put secrets into the block `spark.context-settings` of `config`, which wins.
         """
         key = _key(idempotency_key)
-        request = Request(
-            "POST", ["contexts", name], settings or {}, _body(config), idempotency_key=key
-        )
+        query = dict(_flattened(settings or {}))
+        request = Request("POST", ["contexts", name], query, _body(config), idempotency_key=key)
         for warning in self._transport.call(request).json().get("warnings", []):
             log.warning("context %s: %s", name, warning)
 
@@ -259,12 +260,31 @@ class Client:
 
 def _kind_of(path: Path) -> str:
     with path.open("rb") as file:
-        head = file.read(4)
+        head = file.read(256)
     is_program = head.startswith((b"#!", b"\x7fELF"))
     kind = _KINDS.get(path.suffix.lower(), "")
     if is_program and (not kind or (kind == "python" and os.access(path, os.X_OK))):
         return "executable"
-    return kind
+    # The server says what is wrong with a script that has something before its `#!`.
+    is_script = head.translate(None, b"\0\xef\xbb\xbf\xfe\xff").lstrip().startswith(b"#!")
+    return kind or ("executable" if is_script else "")
+
+
+def _flattened(settings: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
+    """Each value with its dotted name. A list is joined with commas."""
+    for key, value in settings.items():
+        name = f"{prefix}{key}"
+        if isinstance(value, Mapping):
+            yield from _flattened(value, f"{name}.")
+        elif not isinstance(value, (list, tuple)):
+            yield name, value
+        else:
+            is_plain = all(isinstance(item, (str, int, float, os.PathLike)) for item in value)
+            # The server does not split `python.paths` at commas.
+            if not is_plain or (name == "python.paths" and len(value) > 1):
+                raise ValueError(f"{name}: a URL cannot carry this list; pass it in config=")
+            items = (str(item).lower() if isinstance(item, bool) else str(item) for item in value)
+            yield name, ",".join(items)
 
 
 def _key(given: str | None) -> str:

@@ -73,8 +73,17 @@ def _secret(name: str) -> str | None:
     if value or not path:
         return value or None
     data = Path(path).read_bytes()
-    is_utf_16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
-    return data.decode("utf-16" if is_utf_16 else "utf-8-sig").rstrip("\r\n")
+    try:
+        return data.decode(_encoding(data)).rstrip("\r\n")
+    except UnicodeDecodeError:
+        # The exception would show the secret.
+        raise ValueError(f"{path} is not valid UTF-8 (is it Latin-1?): save it as UTF-8") from None
+
+
+def _encoding(data: bytes) -> str:
+    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
+        return "utf-16"
+    return {0: "utf-16-be", 1: "utf-16-le"}.get(data.find(0), "utf-8-sig")
 
 
 def tls(
@@ -91,6 +100,10 @@ def tls(
             context.load_cert_chain(cert_file, key_file or None)
     except OSError as error:
         # The message of `ssl` names no file.
-        files = ", ".join(os.fspath(file) for file in (ca_file, cert_file, key_file) if file)
-        raise ValueError(f"cannot load the PEM files {files}: {error}") from error
+        files = [Path(file) for file in (ca_file, cert_file, key_file) if file]
+        for file in files:
+            if os.access(file, os.R_OK) and file.is_file() and b"-\0-\0-" in file.read_bytes():
+                raise ValueError(f"{file} is in UTF-16: save it as UTF-8") from error
+        names = ", ".join(map(str, files))
+        raise ValueError(f"cannot load the PEM files {names}: {error}") from error
     return context
