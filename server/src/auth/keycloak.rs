@@ -3,8 +3,8 @@
 use super::oidc::{Accepted, Claims, texts};
 use super::settings::{Grants, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
-use super::{Rejection, outbound, watched};
-use crate::support::encoding;
+use super::{Rejection, outbound};
+use crate::support::named_file;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, StatusCode};
 use url::form_urlencoded::Serializer;
@@ -21,8 +21,9 @@ impl Keycloak {
     pub(super) fn open(settings: &KeycloakSettings, http: Client) -> Result<Self, String> {
         let secret = match &settings.secret_file {
             Some(file) => {
-                let text = watched::read(file)?;
-                encoding::check(&text).map_err(|error| format!("{}: {error}", file.display()))?;
+                let text = named_file::read_text(file);
+                let text =
+                    text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
                 Some(Secret(text.trim().to_owned()))
             }
             None => settings.secret.clone(),

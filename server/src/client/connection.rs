@@ -210,7 +210,7 @@ fn variable(name: &str) -> Result<Option<String>, Error> {
         .map_err(|_| Error::Usage(format!("{name} is not valid UTF-8")))
 }
 
-/// Reads text of at most `limit` bytes, in UTF-8 or as its byte order mark says.
+/// Reads text of at most `limit` bytes, in UTF-8 or UTF-16.
 pub(crate) fn read_bounded(
     source: std::io::Result<impl Read>,
     name: &Path,
@@ -224,5 +224,5 @@ pub(crate) fn read_bounded(
     if bytes.len() as u64 > limit {
         return Err(Error::Usage(format!("{name} has more than {limit} bytes")));
     }
-    Ok(Encoding::Utf8.decode(&bytes))
+    Ok(Encoding::of_file(&bytes).decode(&bytes))
 }

@@ -5,6 +5,7 @@ use super::{Error, NAME_BYTES_MAX, Service, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
+use crate::support::script;
 use bytes::Bytes;
 use doyen_core::jobs::catalog::{ChangeError, Edit};
 use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion};
@@ -60,14 +61,15 @@ async fn find(service: &Service, name: &str) -> Result<Option<BinaryVersion>, Er
     Ok(found.and_then(|found| found.value.versions.into_iter().next()))
 }
 
-/// Stores a new version of a binary. `E` is the door's error, for content that does not arrive.
+/// Stores a new version of a binary, and returns a warning if it may not run. `E` is the caller's
+/// error, for content that does not arrive.
 pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
     name: &str,
     format: Format,
     content: impl Stream<Item = Result<Bytes, E>>,
-) -> Result<(), E> {
+) -> Result<Option<String>, E> {
     caller
         .require(Permission::BinariesUpload)
         .map_err(Error::from)?;
@@ -82,6 +84,12 @@ pub(crate) async fn upload<E: From<Error>>(
     if spooled.bytes < shortest {
         return Err(upload::wrong_format().into());
     }
+    let checked = match format.binary_type {
+        _ if format.is_archive => Ok(None),
+        BinaryType::Executable => script::check_executable(&spooled.head),
+        _ => script::check_python(&spooled.head),
+    };
+    let warning = checked.map_err(Error::Invalid)?;
     let version = BinaryVersion {
         hash: spooled.hash.clone(),
         binary_type: format.binary_type,
@@ -95,7 +103,7 @@ pub(crate) async fn upload<E: From<Error>>(
     let left = left.max(service.settings.short_timeout);
     let changed = change(service, Edit::upload_binary(name.to_owned(), version), left).await?;
     changed.map_err(|failed| upload::storage_failure(failed.reason()))?;
-    Ok(())
+    Ok(warning)
 }
 
 /// Deletes all versions of a binary, unless a job that has not ended uses it.

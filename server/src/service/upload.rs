@@ -2,6 +2,7 @@
 
 use super::{Error, Service};
 use crate::support::hex::hex;
+use crate::support::script::HEAD_BYTES;
 use bytes::Bytes;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{Stream, StreamExt};
@@ -20,6 +21,8 @@ pub(super) struct Spooled {
     file: File,
     pub(super) hash: String,
     pub(super) bytes: u64,
+    /// Its first [`HEAD_BYTES`].
+    pub(super) head: Vec<u8>,
 }
 
 /// Writes the body to a file while hashing it; a body that is no archive is refused at its first
@@ -37,12 +40,12 @@ pub(super) async fn spool<E: From<Error>>(
         .map_err(|error| spool_failure(service, &error))?;
     let mut file = File::from_std(file);
     let mut hasher = Sha256::new();
-    let mut head: Vec<u8> = Vec::with_capacity(ZIP_SIGNATURE.len());
+    let mut head: Vec<u8> = Vec::new();
     let mut bytes = 0_u64;
     while let Some(piece) = body.next().await.transpose()? {
-        let missing = ZIP_SIGNATURE.len() - head.len();
+        let missing = HEAD_BYTES - head.len();
         head.extend(piece.iter().take(missing));
-        if is_archive && !ZIP_SIGNATURE.starts_with(&head) {
+        if is_archive && head.iter().zip(ZIP_SIGNATURE).any(|(a, b)| *a != b) {
             return Err(wrong_format().into());
         }
         bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
@@ -59,7 +62,12 @@ pub(super) async fn spool<E: From<Error>>(
         .await
         .map_err(|error| spool_failure(service, &error))?;
     let hash = hex(&hasher.finalize());
-    Ok(Spooled { file, hash, bytes })
+    Ok(Spooled {
+        file,
+        hash,
+        bytes,
+        head,
+    })
 }
 
 /// Puts the object into the binary store, and retries while that is unavailable.

@@ -29,6 +29,16 @@ impl Encoding {
         }
     }
 
+    /// The encoding of a text file: UTF-8, unless it begins with the byte order mark of UTF-16 or
+    /// with two characters that have a zero byte each, which no text in UTF-8 does.
+    pub(crate) const fn of_file(bytes: &[u8]) -> Self {
+        match bytes {
+            [0xFE, 0xFF, ..] | [0, 1..=0xFF, 0, 1..=0xFF, ..] => Self::Utf16Be,
+            [0xFF, 0xFE, ..] | [1..=0xFF, 0, 1..=0xFF, 0, ..] => Self::Utf16Le,
+            _ => Self::Utf8,
+        }
+    }
+
     /// Decodes `bytes`. A byte order mark overrides this encoding.
     pub(crate) fn decode(self, bytes: &[u8]) -> String {
         let (encoding, bytes) = match bytes {
@@ -46,10 +56,10 @@ impl Encoding {
     }
 }
 
-/// Decodes a text file: UTF-8 or what its byte order mark says, with `\n` for every line ending.
+/// Decodes a text file: UTF-8 or UTF-16, with `\n` for every line ending.
 /// Invalid bytes are harmless in a comment; [`check`] finds them elsewhere.
 pub(crate) fn text(bytes: &[u8]) -> String {
-    let text = Encoding::Utf8.decode(bytes);
+    let text = Encoding::of_file(bytes).decode(bytes);
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
@@ -59,6 +69,12 @@ pub(crate) fn check(text: &str) -> Result<(), &'static str> {
         true => Err(NOT_UTF_8),
         false => Ok(()),
     }
+}
+
+/// The number of the first line of a decoded text that had invalid bytes, from 1.
+pub(crate) fn undecodable_line(text: &str) -> Option<usize> {
+    let index = text.lines().position(|line| line.contains(UNDECODABLE))?;
+    Some(index + 1)
 }
 
 /// A line without surrounding white space. Concatenated files have byte order marks at the start

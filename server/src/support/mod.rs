@@ -15,6 +15,8 @@ pub(crate) mod named_file;
 pub(crate) mod retry;
 pub mod rotated;
 #[cfg(feature = "server")]
+pub(crate) mod script;
+#[cfg(feature = "server")]
 pub(crate) mod task_runner;
 #[cfg(feature = "server")]
 pub mod text;

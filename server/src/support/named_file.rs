@@ -12,7 +12,6 @@ use std::sync::{Mutex, PoisonError};
 
 pub(crate) const EMPTY_PIPE: &str =
     "it is a pipe or a device, and gave nothing; check the command that writes it";
-const NOT_TEXT: &str = "it is not valid UTF-8; convert it to UTF-8";
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -46,7 +45,11 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
 /// The same as text, decoded by [`encoding::text`]. Invalid bytes are an error.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     let text = encoding::text(&read(path)?);
-    encoding::check(&text).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, NOT_TEXT))?;
+    if let Some(line) = encoding::undecodable_line(&text) {
+        let message =
+            format!("line {line} is not valid UTF-8 (is it Latin-1?): save the file as UTF-8");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
     Ok(text)
 }
 
@@ -75,6 +78,8 @@ mod tests {
         let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(saved.as_bytes()).unwrap(), "für\n");
         assert_eq!(read(&utf16).unwrap(), "für\n");
-        assert_eq!(read(b"f\xfcr").unwrap_err().to_string(), NOT_TEXT);
+        assert_eq!(read(&utf16[2..]).unwrap(), "für\n");
+        let error = read(b"a\r\nf\xfcr").unwrap_err().to_string();
+        assert!(error.starts_with("line 2 is not valid UTF-8"), "{error}");
     }
 }

@@ -100,8 +100,12 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
             is_archive,
         },
     );
-    binaries::upload(&app.service, &request.caller, name, format, content).await?;
-    Ok(reply::success(StatusCode::CREATED, None))
+    let warning = binaries::upload(&app.service, &request.caller, name, format, content).await?;
+    Ok(reply::success_with(
+        StatusCode::CREATED,
+        None,
+        Vec::from_iter(warning),
+    ))
 }
 
 /// The type that the content type names, and whether it is a ZIP archive; else the content type as

@@ -5,7 +5,7 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
-use crate::support::text;
+use crate::support::{script, text};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -34,8 +34,13 @@ pub(super) async fn upload(client: &Client, args: &UploadArgs, json: bool) -> Re
         path: path.clone(),
         content_type: content_type(kind),
     });
-    client.call(&request).await?;
+    let stored: Value = client.call(&request).await?.json()?;
     client.progress.clear();
+    for warning in stored["warnings"].as_array().into_iter().flatten() {
+        client
+            .progress
+            .note(&format!("warning: {}", output::cell(warning)));
+    }
     if json {
         let uploaded = json!({"status": "SUCCESS", "name": name, "bytes": file.len()});
         return output::json(uploaded.to_string().as_bytes());
@@ -96,14 +101,16 @@ fn kind_of(path: &Path, is_executable: bool) -> Option<BinaryKind> {
     let mut head = Vec::new();
     let file = std::fs::File::open(path);
     // An unreadable file is reported by the upload.
-    let is_unreadable = file.and_then(|f| f.take(4).read_to_end(&mut head)).is_err();
+    let is_unreadable = file
+        .and_then(|f| f.take(256).read_to_end(&mut head))
+        .is_err();
     let is_script = head.starts_with(b"#!");
     match extension(path).as_str() {
         "jar" => Some(BinaryKind::Jar),
         "whl" => Some(BinaryKind::Wheel),
         "egg" | "zip" => Some(BinaryKind::Egg),
         "py" if !(is_script && is_executable) => Some(BinaryKind::Python),
-        _ if is_script || head == b"\x7fELF" || is_unreadable => Some(BinaryKind::Executable),
+        _ if script::is_meant_as_program(&head) || is_unreadable => Some(BinaryKind::Executable),
         _ => None,
     }
 }

@@ -253,10 +253,10 @@ fn locate(reference: &str, folder: &Path, from: &Path) -> Result<PathBuf, String
     Ok(in_folder.unwrap_or_else(|| from.parent().unwrap_or(folder).join(reference)))
 }
 
-/// The text of a file in UTF-8, in UTF-16 with a byte order mark, or else in Latin-1.
+/// The text of a file in UTF-8, in UTF-16, or else in Latin-1.
 fn decode(path: &Path) -> Result<String, String> {
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    let mut text = Encoding::Utf8.decode(&bytes);
+    let mut text = Encoding::of_file(&bytes).decode(&bytes);
     if encoding::check(&text).is_err() {
         text = Encoding::Latin1.decode(&bytes);
     }
