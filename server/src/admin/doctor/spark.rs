@@ -2,7 +2,7 @@
 
 use super::finding::{Finding, Verdict};
 use crate::config::Settings;
-use crate::engine::spark::{Installation, JvmFolders};
+use crate::engine::spark::{Installation, JvmFolders, site_files};
 use crate::engine::{environment, settings};
 use crate::support::text::cut;
 use std::path::Path;
@@ -45,6 +45,10 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
     let mut findings = vec![Finding::ok("spark", evidence)];
     for warning in spark.warnings() {
         let remedy = "use Spark 3.5 or 4.1 with Java 17";
+        findings.push(Finding::warning("spark", warning, remedy));
+    }
+    for warning in site_files::warnings(&spark.home, &environment) {
+        let remedy = "save it as UTF-8 without a byte order mark, with LF line ends";
         findings.push(Finding::warning("spark", warning, remedy));
     }
     findings.push(match first_line(&spark.java, &["-version"]).await {

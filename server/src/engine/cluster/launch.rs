@@ -17,6 +17,7 @@ use crate::engine::managers::manager::{
 };
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;
+use crate::engine::spark::site_files;
 use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};
 use crate::support::task_runner::run_task;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
@@ -228,6 +229,8 @@ impl Launch {
     /// Spark's settings with Doyen's additions. Waits for the end of earlier attempts' executors.
     async fn split(&self, id: &ClusterId, target: &Target) -> Split {
         let mut split = Split::of(&target.properties, &target.master);
+        let of_files = site_files::warnings(&target.spark_home, &target.environment);
+        split.warnings.extend(of_files);
         for warning in &split.warnings {
             tracing::warn!(context = self.name, "{warning}");
         }

@@ -1,9 +1,11 @@
 //! The Spark configuration of a context: what its settings say, and Doyen's defaults below that.
 
-use super::secrets::{exposure, variable_exposure};
+use super::secrets::{check_in_client_mode, exposure, variable_exposure};
+use super::site_files::{self, SiteDefaults};
 use crate::config::spark_settings::{DEFAULTED, SparkKey, spark_key};
 use crate::engine::settings::Settings;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// A value that somebody set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +66,38 @@ impl SparkConf {
             conf.warnings.extend(exposed);
         }
         conf
+    }
+
+    /// In client mode: passes on what Spark would miss of `spark-defaults.conf`.
+    pub(super) fn add_site_files(
+        &mut self,
+        spark_home: &Path,
+        environment: &BTreeMap<String, String>,
+    ) {
+        self.warnings
+            .extend(site_files::warnings(spark_home, environment));
+        let site = SiteDefaults::read(spark_home, environment).unwrap_or_default();
+        let site_master = site.properties.get("spark.master").map(String::as_str);
+        let master = self
+            .get("spark.master")
+            .or(site_master)
+            .unwrap_or_default()
+            .to_owned();
+        for (key, value) in &site.missed_by_spark {
+            // Doyen overrides these two in any file.
+            if matches!(
+                key.as_str(),
+                "spark.submit.deployMode" | "spark.driver.supervise"
+            ) {
+                continue;
+            }
+            match check_in_client_mode(key, value, &master) {
+                Ok(()) => self.set_if_missing(key, value),
+                Err(_) => self.warnings.push(format!(
+                    "{key} of spark-defaults.conf is left out: save that file as plain UTF-8"
+                )),
+            }
+        }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {

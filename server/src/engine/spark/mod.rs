@@ -15,6 +15,7 @@ mod jvm_part;
 pub(crate) mod placed;
 mod python;
 pub(crate) mod secrets;
+pub(crate) mod site_files;
 mod submit;
 mod succession;
 
@@ -97,6 +98,7 @@ impl SparkEngine {
             conf.warnings.extend(placed.warnings.iter().cloned());
             python.variables.clone_from(&placed.variables);
         } else {
+            conf.add_site_files(&spark.home, &base.environment);
             conf.warnings.extend(succession::clear(base, &spark).await);
         }
         let submission = Submission {

@@ -5,11 +5,11 @@ use super::conf::SparkConf;
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::secrets::EXECUTOR_VARIABLE;
+use super::site_files::SiteDefaults;
 use super::submit::{JAVA_OPTIONS, engine_child};
 use crate::engine::base::EngineBase;
 use crate::engine::keeper::protocol::ChildSpec;
 use crate::engine::settings::Settings;
-use crate::support::encoding::trimmed_lines;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -113,7 +113,7 @@ pub(crate) fn properties(
     spark: &Installation,
     environment: &BTreeMap<String, String>,
 ) -> Result<Properties, String> {
-    let mut properties = site_defaults(spark, environment)?;
+    let mut properties = SiteDefaults::read(&spark.home, environment)?.properties;
     let explicit = SparkConf::of(settings, master).explicit.into_iter();
     properties.extend(explicit.map(|(key, explicit)| (key, explicit.value)));
     // Doyen restarts drivers itself.
@@ -129,85 +129,9 @@ pub(crate) fn properties(
     Ok(properties)
 }
 
-/// The settings of `spark-defaults.conf`.
-pub(super) fn site_defaults(
-    spark: &Installation,
-    environment: &BTreeMap<String, String>,
-) -> Result<Properties, String> {
-    let folder = environment.get("SPARK_CONF_DIR").map(PathBuf::from);
-    let file = folder.unwrap_or_else(|| spark.home.join("conf"));
-    let file = file.join("spark-defaults.conf");
-    match std::fs::read(&file) {
-        Ok(bytes) => Ok(parse_defaults(&String::from_utf8_lossy(&bytes))),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Properties::new()),
-        Err(error) => Err(format!("cannot read {}: {error}", file.display())),
-    }
-}
-
-/// Java's properties format, as far as Spark's settings use it.
-fn parse_defaults(text: &str) -> Properties {
-    let mut properties = Properties::new();
-    let mut lines = trimmed_lines(text);
-    while let Some(first) = lines.next() {
-        if first.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut line = first.to_owned();
-        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
-            line.pop();
-            line.push_str(lines.next().unwrap_or_default());
-        }
-        let end = line.find(['=', ':', ' ', '\t']).unwrap_or(line.len());
-        let (key, rest) = line.split_at(end);
-        let rest = rest.trim_start();
-        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
-        if key.starts_with("spark.") {
-            properties.insert(key.to_owned(), unescape(value));
-        }
-    }
-    properties
-}
-
-fn unescape(text: &str) -> String {
-    let mut plain = String::new();
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        if character != '\\' {
-            plain.push(character);
-            continue;
-        }
-        plain.extend(match characters.next() {
-            Some('n') => Some('\n'),
-            Some('r') => Some('\r'),
-            Some('t') => Some('\t'),
-            Some('u') => {
-                let digits: String = characters.by_ref().take(4).collect();
-                u32::from_str_radix(&digits, 16)
-                    .ok()
-                    .and_then(char::from_u32)
-            }
-            other => other,
-        });
-    }
-    plain
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sparks_defaults_are_read_as_people_save_them() {
-        let text = "\u{feff}spark.a 1\r\n# spark.b 2\r\nspark.c = x \\\r\n  y\r\nother=3\r\n\
-                    spark.d:spark\\://h:1\r\n";
-        let found: Vec<_> = parse_defaults(text).into_iter().collect();
-        let expected = [
-            ("spark.a", "1"),
-            ("spark.c", "x y"),
-            ("spark.d", "spark://h:1"),
-        ];
-        assert_eq!(found, expected.map(|(k, v)| (k.to_owned(), v.to_owned())));
-    }
 
     #[test]
     fn a_variable_of_the_launchs_secret_does_not_reach_the_jvm_as_a_setting() {

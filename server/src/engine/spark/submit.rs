@@ -3,9 +3,9 @@
 use super::conf::SparkConf;
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
-use super::placed::site_defaults;
 use super::python::Python;
 use super::secrets::{REDACTION, check_in_client_mode, is_late};
+use super::site_files::SiteDefaults;
 use super::{JAR, failed};
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
@@ -57,8 +57,11 @@ impl Submission<'_> {
             .map(str::to_owned)
             .to_vec();
         // Spark reports a file that cannot be read.
-        let site = site_defaults(self.spark, &base.environment).unwrap_or_default();
-        let site_master = site.get("spark.master").map_or("", String::as_str);
+        let site = SiteDefaults::read(&self.spark.home, &base.environment).unwrap_or_default();
+        let site_master = site
+            .properties
+            .get("spark.master")
+            .map_or("", String::as_str);
         let master = conf.get("spark.master").unwrap_or(site_master);
         for (key, explicit) in &conf.explicit {
             // A context that an older release started must still restart.
