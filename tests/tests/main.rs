@@ -45,6 +45,7 @@ mod site;
 mod spark;
 mod store;
 mod strategies;
+mod texts;
 mod tls;
 mod upgrade;
 mod verbs;

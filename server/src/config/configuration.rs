@@ -9,7 +9,7 @@ use super::report::{Report, Source, problem};
 use super::stores::{self, hdfs};
 use super::types::{BinaryKind, Http, Jobs, Settings};
 use super::values::Values;
-use super::{defaults, keys, protection, spray, times};
+use super::{context_settings, defaults, keys, protection, spray, times};
 use crate::support::named_file;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -60,6 +60,7 @@ impl Configuration {
             mut document,
             snapshot,
             assignments,
+            hidden,
         } = match parse(
             input,
             overrides,
@@ -82,6 +83,8 @@ impl Configuration {
         protection::check(&document, &assignments, &mut report);
         spray::rename(&mut document, &mut report);
         downing::rename(&mut document, &mut report);
+        context_settings::file::keep_hidden(&mut document, hidden, &mut report);
+        context_settings::file::check(&document, &mut report);
         let values = Values::read(Some(&document), &mut report);
         let mut context = Context {
             values: &values,

@@ -4,10 +4,11 @@
 //!
 //! | modules | job |
 //! | --- | --- |
+//! | `spark_settings` | which settings of a context go to Spark, and which are secret |
 //! | `hocon` | turns texts into trees that know where each value was written |
 //! | `key`, `values`, `types`, [`report`], `checks` | a key, the values of all, the released types, and what operators see |
 //! | `features`, `stores`, `times`, `context_defaults` | one module for each section: reads and checks its keys |
-//! | [`keys`], `document`, `reader`, `protection` | the whole table of keys, and what needs it |
+//! | [`keys`], `document`, `reader`, `protection`, `context_settings` | the whole table of keys, and what needs it |
 //! | `configuration` | reads all of it once, into one private value |
 //! | [`settings`], `drivers`, `job_defaults` | what is derived from that value for library users, drivers and jobs |
 
@@ -16,6 +17,7 @@ mod args;
 mod checks;
 mod configuration;
 mod context_defaults;
+pub(crate) mod context_settings;
 mod defaults;
 mod document;
 pub(crate) mod drivers;
@@ -52,7 +54,7 @@ pub(crate) use fuzzing::access_settings;
 pub use hocon::fault::{BodyError, Fault, Origin, Sources};
 pub use hocon::value::{Located, Tree};
 pub use hocon::{BODY_MAX, DEPTH_MAX, Document, parse_untrusted};
-pub(crate) use hocon::{Input, Snapshot, body_to_json};
+pub(crate) use hocon::{Hidden, Input, Snapshot, body_to_json, hidden_in_body};
 pub use key::{Effect, KeyDoc, Kind, Typed};
 pub use keys::key_table;
 pub use report::{ConfigErrors, Problem, Report, Source};

@@ -7,6 +7,7 @@ use super::key::{Effect, KeyDoc, Kind, Typed};
 use super::keys::{all, nearest, row};
 use super::report::{Aside, Problem, Report, Source, Understood, Unknown};
 use super::spark_settings::masked;
+use super::units::missing_unit;
 use super::values::{Setting, Values};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -66,6 +67,11 @@ impl Values {
                 setting.name = name;
                 match row.read(value) {
                     Ok(typed) => {
+                        if matches!(typed, Typed::Duration(_))
+                            && let Some(warning) = value.text().and_then(missing_unit)
+                        {
+                            report.notes.push(format!("{place}: {name}: {warning}"));
+                        }
                         setting.typed = Some(typed);
                         setting.source = Source::of(place);
                     }

@@ -4,6 +4,16 @@ pub use doyen_core::config::duration;
 pub(crate) use doyen_core::config::size;
 use std::time::Duration;
 
+/// A warning if this duration has no unit. People who leave it out mostly mean seconds.
+pub(super) fn missing_unit(text: &str) -> Option<String> {
+    let text = text.trim();
+    let is_bare = text.ends_with(|c: char| c.is_ascii_digit());
+    duration(text).filter(|time| is_bare && !time.is_zero())?;
+    Some(format!(
+        "a number without a unit means milliseconds: write {text}s for seconds, or {text}ms"
+    ))
+}
+
 /// A duration for people: the largest unit that leaves a whole number.
 #[must_use]
 pub(crate) fn show_duration(duration: Duration) -> String {

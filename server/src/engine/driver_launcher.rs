@@ -20,6 +20,7 @@ use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::SparkEngine;
 use super::{environment, held, job_defaults, process_engine};
+use crate::config::context_settings::restart;
 use crate::storage::logs::status::Inspection;
 use async_trait::async_trait;
 use doyen_core::identity::JobId;
@@ -413,6 +414,9 @@ impl Engine {
 }
 
 async fn start_spark(base: &EngineBase) -> Result<Option<SparkEngine>, JobError> {
+    if let Some(warning) = restart::damage(&base.context.settings) {
+        tracing::warn!("{warning}");
+    }
     match base.settings.text("doyen.engine").as_deref() {
         Some("process") => Ok(None),
         None | Some("spark") => SparkEngine::start(base).await.map(Some),

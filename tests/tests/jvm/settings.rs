@@ -107,6 +107,44 @@ fn command_lines(cluster: &Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_gets_keys_that_are_prefixes_and_its_defaults_in_utf_16() {
+    needs!(Spark, Jdk);
+    let spark = Spark::three();
+    let site = tempfile::tempdir().unwrap();
+    let defaults =
+        "\u{feff}spark.master local[3]\r\nspark.site.name Büro\r\nspark.cores.max 24\r\n";
+    let defaults: Vec<u8> = defaults.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(site.path().join("spark-defaults.conf"), defaults).unwrap();
+    fs::write(site.path().join("spark-env.sh"), "export SITE=1\r\n").unwrap();
+    let mut options = spark.options(1);
+    let folder = ("SPARK_CONF_DIR".into(), text(site.path()).into());
+    options.environment.push(folder);
+    options.extra += "spark.master = null
+        spark.context-settings.spark.speculation = true
+        spark.context-settings.spark.speculation.quantile = 0.8
+        spark.context-settings.spark.authenticate.secret = hunter2
+        spark.context-settings.spark.authenticate = true\n";
+    let cluster = spark.start(options).await;
+    let context = Context::create(&cluster, "site", &[("num-cpu-cores", "2")]).await;
+    let config = context.config().await;
+    for (key, value) in [
+        ("spark.speculation", "true"),
+        ("spark.speculation.quantile", "0.8"),
+        ("spark.authenticate", "true"),
+        ("spark.authenticate.secret", "*********(redacted)"),
+        ("spark.master", "local[3]"),
+        ("spark.site.name", "Büro"),
+        ("spark.cores.max", "2"),
+    ] {
+        assert_eq!(config["sparkConf"][key], value, "{key} in {config:#}");
+    }
+    has(&config["warnings"], "spark-defaults.conf is in UTF-16");
+    has(&config["warnings"], "spark-env.sh has Windows line ends");
+    assert!(!command_lines(&cluster).contains("hunter2"));
+    context.stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_spark_setting_is_named() {
     needs!(Spark, Jdk);
     let spark = Spark::three();

@@ -3,9 +3,10 @@
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::message::Body;
-use crate::config::body_to_json;
+use crate::config::{Hidden, body_to_json, hidden_in_body};
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::fs::File;
 use std::path::Path;
 
@@ -32,7 +33,6 @@ impl Setting {
 
     /// As HOCON. A value that is not JSON is a string, so no character in it has a meaning.
     fn line(&self, prefix: &str) -> String {
-        let quoted = |text: &str| Value::from(text).to_string();
         let path: Vec<String> = self.key.split('.').map(quoted).collect();
         let value = match serde_json::from_str::<IgnoredAny>(&self.value) {
             Ok(_) => self.value.clone(),
@@ -66,5 +66,20 @@ fn without_braces(text: &str) -> Result<String, String> {
     let fields = json.trim().strip_prefix('{');
     let fields = fields.and_then(|rest| rest.strip_suffix('}'));
     let fields = fields.ok_or("expected an object of settings")?;
-    Ok(format!("{fields}\n"))
+    // The server keeps those of Spark. They come first, so that they stay hidden from the job.
+    let mut hidden = hidden_in_body(text, None).map_err(|error| error.to_string())?;
+    hidden.sort_by_key(|hidden| Reverse(hidden.path.len()));
+    let line = |Hidden { path, value }: &Hidden| {
+        let path: Vec<String> = path.iter().map(|key| quoted(key)).collect();
+        format!("{} = {}\n", path.join("."), value.to_json())
+    };
+    Ok(hidden
+        .iter()
+        .map(line)
+        .chain([format!("{fields}\n")])
+        .collect())
+}
+
+fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
 }

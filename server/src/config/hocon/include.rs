@@ -6,6 +6,7 @@ use super::limits::{FILE_MAX, INCLUDE_DEPTH_MAX, INCLUDES_MAX};
 use super::parser::Loader;
 use super::snapshot::Snapshot;
 use super::tree::{Definition, Fields, Key, Node, assign};
+use crate::config::spark_settings::{context_setting, spark_key};
 use crate::support::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
 use crate::support::named_file;
 use hocon::HoconValue;
@@ -125,12 +126,47 @@ impl Loader {
         }
         let properties = hocon::adapters::properties::parse(text, None)
             .map_err(|error| Fault::at(at, error.to_string()))?;
+        self.add_spark_prefixes(text, &lines, to)?;
         for key in properties.keys() {
             let quoted = serde_json::Value::from(key).to_string();
             let value = properties.get(&quoted).ok_or_else(|| {
                 Fault::at(at, format!("the key {quoted} cannot be read: rename it"))
             })?;
             assign(to, key.into(), self.property(value, &[key], &lines, at)?);
+        }
+        Ok(())
+    }
+
+    /// The library drops a property whose key is the prefix of another. Those that are for Spark are
+    /// assigned first, so that they are hidden as in a HOCON file, and found again.
+    fn add_spark_prefixes(
+        &self,
+        text: &str,
+        lines: &BTreeMap<&str, Origin>,
+        to: &mut Fields,
+    ) -> Result<(), Fault> {
+        let all: Vec<&str> = text.split_inclusive('\n').collect();
+        for (key, &at) in lines {
+            let inner = format!("{key}.");
+            let next = lines.range(inner.as_str()..).next();
+            if !next.is_some_and(|(next, _)| next.starts_with(&inner)) {
+                continue;
+            }
+            let keys: Vec<Key> = key.split('.').map(Key::from).collect();
+            let path = [self.path.as_slice(), &keys].concat();
+            if context_setting(&path).is_none_or(|(_, name)| spark_key(&name).is_none()) {
+                continue;
+            }
+            let rest = all.get(at.line - 1..).unwrap_or_default();
+            let continued = rest.iter().take_while(|it| it.trim_end().ends_with('\\'));
+            let entry: String = rest.iter().take(continued.count() + 1).copied().collect();
+            let alone = hocon::adapters::properties::parse(&entry, None).ok();
+            if let Some(HoconValue::Scalar(value)) = alone.as_ref().and_then(|it| it.get(key)) {
+                self.check_depth(keys.len(), at)?;
+                let node = Node::Scalar(value.clone());
+                let value = Definition { node, origin: at }.below(&keys[1..], at);
+                assign(to, keys[0].clone(), value);
+            }
         }
         Ok(())
     }
@@ -292,7 +328,7 @@ fn read(path: &Path, room: usize) -> Result<String, String> {
     if is_pipe && bytes.trim_ascii().is_empty() {
         return Err(named_file::EMPTY_PIPE.to_owned());
     }
-    Ok(Encoding::Utf8.decode(&bytes))
+    Ok(Encoding::of_file(&bytes).decode(&bytes))
 }
 
 fn too_large() -> String {

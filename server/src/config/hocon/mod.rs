@@ -9,6 +9,7 @@
 //! value was written.
 
 pub(super) mod fault;
+mod hidden;
 mod include;
 mod json;
 mod lexer;
@@ -21,6 +22,7 @@ mod tests;
 mod tree;
 pub(super) mod value;
 
+pub(crate) use hidden::Hidden;
 pub use limits::{BODY_MAX, DEPTH_MAX};
 pub(crate) use snapshot::Snapshot;
 pub(super) use tree::{Assigned, Assignment};
@@ -28,7 +30,7 @@ pub(super) use tree::{Assigned, Assignment};
 use fault::{BodyError, Fault, Origin, Sources};
 use include::{Files, WORKING_DIRECTORY};
 use parser::Loader;
-use resolve::{Fallbacks, resolve};
+use resolve::{Fallbacks, Merge, resolve};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -66,22 +68,43 @@ pub(super) fn body_over_defaults_to_json(text: &str, defaults: &str) -> Result<S
     if !(text.contains("${") || text.contains("+=")) || json::copy(text).is_some() {
         return body_to_json(text);
     }
-    let resolved = || {
-        let (mut fields, mut default_fields) = (Fields::new(), Fields::new());
-        Loader::default().add(text, 0, &mut fields)?;
-        Loader::default().add(defaults, 0, &mut default_fields)?;
-        let fallbacks = Fallbacks {
-            defaults: &default_fields,
-            environment: &BTreeMap::new(),
-            missing: "no such key here, or below the server's doyen.job-config-roots",
-        };
-        within_depth(resolve(
-            &fields,
-            Some(&fallbacks),
-            text.len() + defaults.len(),
-        )?)
+    let resolved = with_body(text, defaults, |fields, fallbacks, bytes| {
+        within_depth(resolve(fields, Some(fallbacks), bytes, Merge::Hocon)?)
+    });
+    Ok(to_json_text(&resolved?))
+}
+
+/// What HOCON drops of Spark's keys in a body. Substitutions may refer to the JSON object `defaults`.
+pub(crate) fn hidden_in_body(text: &str, defaults: Option<&str>) -> Result<Vec<Hidden>, BodyError> {
+    if json::copy(text).is_some() {
+        return Ok(Vec::new());
+    }
+    with_body(
+        text,
+        defaults.unwrap_or_default(),
+        |fields, fallbacks, bytes| {
+            let resolved = resolve(fields, Some(fallbacks), bytes, Merge::Hocon)?;
+            hidden::find(fields, Some(fallbacks), bytes, &resolved)
+        },
+    )
+}
+
+/// Parses a body and its defaults, and calls `read` with them and their length.
+fn with_body<T>(
+    text: &str,
+    defaults: &str,
+    read: impl FnOnce(&Fields, &Fallbacks<'_>, usize) -> Result<T, Fault>,
+) -> Result<T, BodyError> {
+    let (mut fields, mut default_fields) = (Fields::new(), Fields::new());
+    for (text, fields) in [(text, &mut fields), (defaults, &mut default_fields)] {
+        Loader::default().add(text, 0, fields).map_err(BodyError)?;
+    }
+    let fallbacks = Fallbacks {
+        defaults: &default_fields,
+        environment: &BTreeMap::new(),
+        missing: "no such key here, or below the server's doyen.job-config-roots",
     };
-    Ok(to_json_text(&resolved().map_err(BodyError)?))
+    read(&fields, &fallbacks, text.len() + defaults.len()).map_err(BodyError)
 }
 
 /// A value as JSON, with numbers as they were written.
@@ -94,7 +117,7 @@ pub(super) fn to_json_text(value: &Located) -> String {
 fn parse_text(text: &str) -> Result<Located, Fault> {
     let mut fields = Fields::new();
     Loader::default().add(text, 0, &mut fields)?;
-    within_depth(resolve(&fields, None, text.len())?)
+    within_depth(resolve(&fields, None, text.len(), Merge::Hocon)?)
 }
 
 /// A configuration with everything resolved.
@@ -134,6 +157,7 @@ pub(super) struct Parsed {
     pub(super) snapshot: Arc<Snapshot>,
     /// Those that the filter chose, in the order of the text.
     pub(super) assignments: Vec<Assignment>,
+    pub(super) hidden: Vec<Hidden>,
 }
 
 /// Reads the input and lays `overrides` over it. Substitutions see these texts, then the HOCON text
@@ -157,8 +181,8 @@ pub(super) fn parse(
         environment,
     );
     let files = loader.files.unwrap_or_default();
-    let root = match root {
-        Ok(root) => root,
+    let (root, hidden) = match root {
+        Ok(read) => read,
         Err(fault) => return Err((files.sources, fault)),
     };
     let mut environment = environment.clone();
@@ -172,6 +196,7 @@ pub(super) fn parse(
         },
         snapshot: Arc::new(files.snapshot),
         assignments: loader.assignments,
+        hidden,
     })
 }
 
@@ -181,7 +206,7 @@ fn read_all(
     overrides: &[String],
     default_text: &str,
     environment: &BTreeMap<String, String>,
-) -> Result<Located, Fault> {
+) -> Result<(Located, Vec<Hidden>), Fault> {
     let mut fields = Fields::new();
     if let Some(path) = path {
         loader.add_file(path, None, &mut fields)?;
@@ -200,7 +225,10 @@ fn read_all(
         environment,
         missing: "no such key, default or environment variable",
     };
-    within_depth(resolve(&fields, Some(&fallbacks), loader.bytes)?)
+    let (fallbacks, bytes) = (Some(&fallbacks), loader.bytes);
+    let root = within_depth(resolve(&fields, fallbacks, bytes, Merge::Hocon)?)?;
+    let hidden = hidden::find(&fields, fallbacks, bytes, &root)?;
+    Ok((root, hidden))
 }
 
 /// A default from the table of keys. Tests read all of them.

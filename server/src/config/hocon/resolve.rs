@@ -23,13 +23,27 @@ pub(super) struct Fallbacks<'a> {
     pub(super) missing: &'static str,
 }
 
+/// What becomes of a key that is given both a value and an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Merge {
+    /// The later one hides the other.
+    Hocon,
+    /// The object keeps the value in its field [`OWN_VALUE`]. What cannot be resolved is left out.
+    KeepBoth,
+}
+
+/// No text has this key, unless it escapes a NUL.
+pub(super) const OWN_VALUE: &str = "\0";
+
 /// Resolves the fields of texts that have `bytes` bytes together.
 pub(super) fn resolve<'a>(
     root: &'a Fields,
     fallbacks: Option<&'a Fallbacks<'a>>,
     bytes: usize,
+    merge: Merge,
 ) -> Result<Located, Fault> {
     let mut resolver = Resolver {
+        merge,
         root,
         fallbacks,
         active: Vec::new(),
@@ -87,6 +101,7 @@ struct Assignment<'a, 'p> {
 }
 
 struct Resolver<'a> {
+    merge: Merge,
     root: &'a Fields,
     fallbacks: Option<&'a Fallbacks<'a>>,
     /// The substitutions being resolved, each with its focus.
@@ -133,7 +148,7 @@ impl<'a> Resolver<'a> {
         Ok(Value { shape, origin })
     }
 
-    /// What these assignments to one key amount to. Hidden ones are not evaluated.
+    /// What these assignments to one key amount to. HOCON does not evaluate hidden ones.
     fn key(
         &mut self,
         mut definitions: &'a [Definition],
@@ -154,15 +169,26 @@ impl<'a> Resolver<'a> {
                 path: place.path,
                 assignment: own.as_ref().or(place.assignment),
             };
-            let Some(value) = self.definition(last, place, focus)? else {
-                continue;
+            let active = self.active.len();
+            let value = match self.definition(last, place, focus) {
+                Ok(Some(value)) => value,
+                Err(fault) if self.merge == Merge::Hocon => return Err(fault),
+                Ok(None) | Err(_) => {
+                    self.active.truncate(active);
+                    continue;
+                }
             };
+            let looks_below = self.merge == Merge::KeepBoth && value.is_plain();
             let merged = match top {
-                Some(top) => top.over(value),
+                Some(top) => top.over(value, self.merge),
                 None => value,
             };
+            let is_complete = match self.merge {
+                Merge::Hocon => merged.hides_all(focus),
+                Merge::KeepBoth => !looks_below && merged.hides_all(&[]),
+            };
             // In `a = ${a} {…}` the earlier assignments are already included.
-            if merged.hides_all(focus) || own.is_some_and(|own| begins_with(last, own.path)) {
+            if is_complete || own.is_some_and(|own| begins_with(last, own.path)) {
                 return Ok(Some(merged));
             }
             top = Some(merged);
@@ -295,7 +321,7 @@ impl<'a> Resolver<'a> {
         let mut default = self.lookup(fallbacks.defaults, path, focus)?;
         default.iter_mut().for_each(|value| value.move_to(origin));
         match (found, default) {
-            (Some(found), Some(default)) => Ok(Some(found.over(default))),
+            (Some(found), Some(default)) => Ok(Some(found.over(default, Merge::Hocon))),
             (None, None) => match fallbacks.environment.get(&path.join(".")) {
                 Some(text) => self.scalar(text, ScalarType::String, origin),
                 None => Ok(None),
@@ -326,7 +352,8 @@ impl<'a> Resolver<'a> {
             return Ok(None);
         };
         let joined = parts.try_fold(first, |left, (right, _, at)| {
-            let joined = left.join(right).map_err(|message| Fault::at(at, message))?;
+            let joined = left.join(right, self.merge);
+            let joined = joined.map_err(|message| Fault::at(at, message))?;
             Ok(Value { origin, ..joined })
         });
         joined.map(Some)
@@ -366,7 +393,14 @@ fn begins_with(definition: &Definition, path: Path<'_, '_>) -> bool {
 
 impl Value<'_> {
     /// Lays this value over an earlier one: objects are merged, anything else hides what is below.
-    fn over(mut self, below: Self) -> Self {
+    fn over(mut self, mut below: Self, merge: Merge) -> Self {
+        if merge == Merge::KeepBoth {
+            match (&self.shape, &below.shape) {
+                (Shape::Object { .. }, _) if below.is_plain() => below = below.into_object(),
+                (_, Shape::Object { .. }) if self.is_plain() => self = self.into_object(),
+                _ => {}
+            }
+        }
         let Shape::Object { fields, sealed } = &mut self.shape else {
             return self;
         };
@@ -385,8 +419,8 @@ impl Value<'_> {
                 }
                 for (key, moved) in other {
                     let merged = match fields.remove(key) {
-                        Some(kept) if swapped => moved.over(kept),
-                        Some(kept) => kept.over(moved),
+                        Some(kept) if swapped => moved.over(kept, merge),
+                        Some(kept) => kept.over(moved, merge),
                         None => moved,
                     };
                     fields.insert(key, merged);
@@ -396,10 +430,25 @@ impl Value<'_> {
         self
     }
 
+    /// Whether it is neither an object nor null.
+    const fn is_plain(&self) -> bool {
+        !matches!(
+            self.shape,
+            Shape::Object { .. } | Shape::Scalar(_, ScalarType::Null)
+        )
+    }
+
+    fn into_object(self) -> Self {
+        let (origin, sealed) = (self.origin, false);
+        let fields = BTreeMap::from([(OWN_VALUE, self)]);
+        let shape = Shape::Object { fields, sealed };
+        Self { shape, origin }
+    }
+
     /// Concatenates two values.
-    fn join(mut self, mut right: Self) -> Result<Self, String> {
+    fn join(mut self, mut right: Self, merge: Merge) -> Result<Self, String> {
         match (&mut self.shape, &mut right.shape) {
-            (Shape::Object { .. }, Shape::Object { .. }) => return Ok(right.over(self)),
+            (Shape::Object { .. }, Shape::Object { .. }) => return Ok(right.over(self, merge)),
             (Shape::List(first), Shape::List(second)) => first.append(second),
             (Shape::Scalar(first, kind), Shape::Scalar(second, _)) => {
                 first.to_mut().push_str(second);

@@ -349,6 +349,7 @@ fn files_are_decoded_or_refused_with_the_place() {
         marked.as_bytes().to_vec(),
         utf16(&marked, u16::to_le_bytes),
         utf16(&marked, u16::to_be_bytes),
+        utf16(text, u16::to_le_bytes),
         b"# f\xfcr das Labor\nto = \"Troms\xc3\xb8\"".to_vec(),
     ] {
         assert_eq!(file(folder.path(), bytes), Ok(json!({"to": "Tromsø"})));
@@ -357,7 +358,6 @@ fn files_are_decoded_or_refused_with_the_place() {
         (b"\nto = \"Troms\xf8\"".to_vec(), "2:12"),
         (b"\nto = Troms\xf8".to_vec(), "2:11"),
         (b"to = \"\"\"\n\xf8\"\"\"".to_vec(), "2:1"),
-        (utf16(&text.replace('\r', ""), u16::to_le_bytes), "2:1"),
     ] {
         let error = file(folder.path(), bytes).unwrap_err();
         let expected = format!("main.conf:{place}: the text is not valid UTF-8");

@@ -1,7 +1,7 @@
 //! A parsed text before substitutions: every key with everything that was assigned to it.
 
 use super::fault::Origin;
-use hocon::ScalarValue;
+use hocon::{ScalarType, ScalarValue};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -76,6 +76,10 @@ impl Definition {
         }
     }
 
+    fn is_null(&self) -> bool {
+        matches!(&self.node, Node::Scalar(scalar) if scalar.value_type == ScalarType::Null)
+    }
+
     /// This value as the only field of objects along `path`.
     pub(super) fn below(self, path: &[Key], origin: Origin) -> Self {
         path.iter().rev().fold(self, |inner, key| Self {
@@ -111,8 +115,12 @@ pub(super) fn assign(fields: &mut Fields, key: Key, mut new: Definition) {
             return old.append(added);
         }
     }
-    if matches!(new.node, Node::Scalar(_) | Node::List(_)) {
+    // Objects stay below a value that hides them, so that `hidden` finds them.
+    let is_plain = |it: &Definition| matches!(it.node, Node::Scalar(_) | Node::List(_));
+    if new.is_null() {
         definitions.clear();
+    } else if is_plain(&new) {
+        definitions.pop_if(|last| is_plain(last) && !last.is_null());
     }
     definitions.push(new);
 }

@@ -3,6 +3,7 @@
 use super::names::{self, Usage};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::config::context_settings::restart;
 use crate::config::spark_settings::masked;
 use crate::service::{Error, Service, payload};
 use doyen_core::identity::ContextId;
@@ -43,7 +44,10 @@ pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Resul
         .pointer("/doyen/warnings")
         .and_then(Value::as_array);
     let own = own.into_iter().flatten().filter_map(Value::as_str);
-    reported.warnings.splice(..0, own.map(str::to_owned));
+    let own = own
+        .map(str::to_owned)
+        .chain(restart::damage(&context.settings));
+    reported.warnings.splice(..0, own);
     Ok(Config {
         id: context.id,
         name: context.name,

@@ -5,7 +5,7 @@ mod form;
 use super::reply::{self, Failure};
 use super::settings::HttpSettings;
 use crate::api::App;
-use crate::config::{BODY_MAX, body_to_json};
+use crate::config::{BODY_MAX, Hidden, body_to_json, hidden_in_body};
 use crate::support::encoding::Encoding;
 use axum::body::{Body, Bytes};
 use axum::http::header::{
@@ -160,6 +160,8 @@ impl TextBody {
 /// times as much memory as its text.
 pub(crate) struct Configuration {
     pub(crate) settings: Map<String, Value>,
+    /// What HOCON dropped of the keys below `spark`.
+    pub(crate) hidden: Vec<Hidden>,
     /// No other large text is read while the tree of this one is there.
     _turn: Option<OwnedSemaphorePermit>,
 }
@@ -215,7 +217,12 @@ pub(crate) async fn configuration(app: &App, body: &TextBody) -> Result<Configur
         return Err(reply::too_large(BODY_MAX as u64, "for the settings of a context").into());
     }
     let parse = app.settings.parse_body;
-    let (configuration, ()) = parsed(app, body, move |text| Ok((parse(text)?, ()))).await?;
+    let (configuration, ()) = parsed(app, body, move |text| {
+        let settings = parse(text)?;
+        let hidden = hidden_in_body(text, None).map_err(|error| error.to_string())?;
+        Ok((settings, hidden, ()))
+    })
+    .await?;
     Ok(configuration)
 }
 
@@ -230,7 +237,9 @@ pub(crate) async fn job_configuration(
     let parse = app.settings.parse_body;
     let defaults = app.extras.job_defaults.clone();
     parsed(app, body, move |text| {
-        let json = defaults.map_or_else(|| body_to_json(text), |defaults| defaults.resolve(text));
+        let json = defaults
+            .as_ref()
+            .map_or_else(|| body_to_json(text), |defaults| defaults.resolve(text));
         let json = json.map_err(|error| error.to_string())?;
         let mut reader = serde_json::Deserializer::from_str(&json);
         let own = reader
@@ -242,7 +251,14 @@ pub(crate) async fn job_configuration(
                  under another key"
             ));
         }
-        Ok((parse(&own)?, json))
+        // It takes two more passes over a text that may be large.
+        let hidden = if own.contains("context-settings") {
+            let defaults = defaults.as_ref().map(|defaults| &*defaults.0);
+            hidden_in_body(text, defaults).map_err(|error| error.to_string())?
+        } else {
+            Vec::new()
+        };
+        Ok((parse(&own)?, hidden, json))
     })
     .await
 }
@@ -250,7 +266,7 @@ pub(crate) async fn job_configuration(
 async fn parsed<T: Send + 'static>(
     app: &App,
     body: &TextBody,
-    parse: impl FnOnce(&str) -> Result<(Value, T), String> + Send + 'static,
+    parse: impl FnOnce(&str) -> Result<(Value, Vec<Hidden>, T), String> + Send + 'static,
 ) -> Result<(Configuration, T), Failure> {
     let text = if body.text.trim().is_empty() {
         "{}"
@@ -265,9 +281,16 @@ async fn parsed<T: Send + 'static>(
         app.large_texts.parse(parse, text.to_owned()).await
     };
     match parsed {
-        Ok((Value::Object(settings), more)) => {
+        Ok((Value::Object(settings), hidden, more)) => {
             let _turn = turn;
-            Ok((Configuration { settings, _turn }, more))
+            Ok((
+                Configuration {
+                    settings,
+                    hidden,
+                    _turn,
+                },
+                more,
+            ))
         }
         Ok(_) => Err(cannot_parse("the body must be an object of settings")),
         Err(message) => Err(cannot_parse(&message)),

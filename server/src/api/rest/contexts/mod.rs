@@ -158,7 +158,8 @@ pub(super) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
     let key = request.key("POST /contexts", &posted.bytes)?;
     let configuration = body::configuration(app, &posted).await?;
     let query = Layer::of_query(request.query.iter().filter(|(name, _)| *name != "_method"))?;
-    let settings = Layer::of_body(&configuration.settings)?.over(query);
+    let settings = Layer::of_body(&configuration.settings)?;
+    let settings = settings.with_hidden(&configuration.hidden).over(query);
     drop((configuration, posted));
     Ok(
         match contexts::create(service, caller, name, settings, key).await {

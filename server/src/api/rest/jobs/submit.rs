@@ -60,7 +60,8 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
         context: match named {
             Some(name) => Target::Context(name),
             None => {
-                Target::AdHoc(Layer::of_block(&parsed.settings)?.over(Layer::of_query(settings())?))
+                let block = Layer::of_block(&parsed.settings)?.with_hidden(&parsed.hidden);
+                Target::AdHoc(block.over(Layer::of_query(settings())?))
             }
         },
         key,

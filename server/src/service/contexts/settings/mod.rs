@@ -3,13 +3,13 @@
 
 mod class_path;
 mod isolation;
-mod lifecycle;
-mod restart;
 
 use crate::auth::caller::Caller;
-use crate::config::spark_settings::{DEFAULTED, WARNINGS, spark_key};
+use crate::config::Hidden;
+use crate::config::context_settings::{self, Flat, HIDDEN, restart};
+use crate::config::spark_settings::{DEFAULTED, WARNINGS, context_setting, spark_key};
 use crate::service::{Error, Service};
-use doyen_core::config::switch;
+use crate::support::text::cut;
 use doyen_core::records::restart::RestartPolicy;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -21,19 +21,14 @@ const DEPTH_MAX: usize = 32;
 const SETTINGS_BYTES_MAX: usize = 96 * 1024;
 /// How many ignored keys a warning names.
 const NAMED_MAX: usize = 10;
+/// How much of a key a warning shows.
+const NAME_CHARS_MAX: usize = 100;
 
 const BLOCK: &str = "spark.context-settings";
-const ENGINES: [&str; 2] = ["spark", "process"];
 const PROXY_USER: &str = "spark.proxy.user";
 const FACTORY: &str = "context-factory";
 const STREAMING_FACTORY: &str = "spark.jobserver.context.StreamingContextFactory";
 const STOP_ON_ERROR: &str = "stop-context-on-job-error";
-/// Settings that say yes or no.
-const FLAGS: [&str; 3] = [
-    "doyen.validate",
-    STOP_ON_ERROR,
-    "spark.session.hive.enabled",
-];
 
 /// One source of settings: each value by its dotted path, with the keys as they were written.
 #[derive(Clone, Debug, Default)]
@@ -80,7 +75,7 @@ impl Layer {
         let below_spark = spark.into_iter().flat_map(Map::keys);
         let keys = body.keys().filter(|key| *key != "spark").cloned();
         let keys = keys.chain(below_spark.map(|key| format!("spark.{key}")));
-        let short = |key: String| key.chars().take(100).collect::<String>();
+        let short = |key: String| key.chars().take(NAME_CHARS_MAX).collect::<String>();
         let ignored: Vec<_> = keys
             .filter(|k| k != BLOCK)
             .take(NAMED_MAX)
@@ -93,6 +88,25 @@ impl Layer {
             ));
         }
         Ok(layer)
+    }
+
+    /// Adds Spark's settings among those that HOCON dropped of the block, and reports the others.
+    pub(crate) fn with_hidden(mut self, hidden: &[Hidden]) -> Self {
+        for Hidden { path, value } in hidden {
+            // A body has no `spark.contexts`.
+            let Some((depth @ ..=2, name)) = context_setting(path) else {
+                continue;
+            };
+            if spark_key(&name).is_some() {
+                let entry = self.values.entry(name);
+                entry.or_insert_with(|| (path[depth..].to_vec(), value.to_json()));
+            } else if self.warnings.len() < NAMED_MAX {
+                let (at, name) = (value.origin, cut(&name, NAME_CHARS_MAX));
+                self.warnings
+                    .push(format!("{}:{}: {name}: {HIDDEN}", at.line, at.column));
+            }
+        }
+        self
     }
 
     /// The settings of a context under `spark.contexts`.
@@ -140,8 +154,19 @@ impl Layer {
         self.values.get(path).map(|(_, value)| value)
     }
 
-    fn paths(&self) -> impl Iterator<Item = &str> {
-        self.values.keys().map(String::as_str)
+    fn flat(&self) -> Flat<'_> {
+        let values = self.values.iter();
+        values
+            .map(|(path, (_, value))| (path.as_str(), value))
+            .collect()
+    }
+
+    /// Warns of settings that are probably mistakes.
+    fn reviewed(mut self) -> Self {
+        let values = self.values.iter();
+        let found = values.filter_map(|(path, (_, value))| context_settings::warning(path, value));
+        self.warnings.extend(found.take(NAMED_MAX));
+        self
     }
 
     fn set(&mut self, path: &str, value: Value) -> Option<Value> {
@@ -211,26 +236,6 @@ impl Layer {
         }
         Value::Object(root)
     }
-
-    fn check(&self) -> Result<(), String> {
-        let engine = self.get("doyen.engine").unwrap_or(&Value::Null);
-        if !(engine.is_null() || ENGINES.iter().any(|known| engine == known)) {
-            return Err(format!(
-                "context setting doyen.engine is {engine}: it may be {}",
-                ENGINES.join(" or ")
-            ));
-        }
-        let is_flag =
-            |value: &Value| value.is_boolean() || value.as_str().and_then(switch).is_some();
-        for name in FLAGS {
-            if let Some(value) = self.get(name).filter(|value| !is_flag(value)) {
-                return Err(format!(
-                    "context setting {name} is {value}: it may be true or false"
-                ));
-            }
-        }
-        lifecycle::check(self)
-    }
 }
 
 /// Whether a parameter of a job is a setting of its ad-hoc context.
@@ -249,9 +254,10 @@ pub(crate) fn has_block(body: &Map<String, Value>) -> bool {
 /// # Errors
 /// A setting is invalid, or the store is unavailable.
 pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved, Error> {
+    let asked = asked.reviewed();
     let mut settings = merged(&asked, &service.settings.context_defaults);
-    settings.check().map_err(Error::Invalid)?;
-    let policy = restart::resolve(&asked, &settings).map_err(Error::Invalid)?;
+    context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
+    let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
     if let Some(policy) = policy {
         let key = RestartPolicy::SETTING.to_owned();
         let value = (vec![key.clone()], serde_json::json!(policy));
@@ -375,7 +381,8 @@ mod tests {
             ),
             ("doyen.validate=yes", None),
         ] {
-            let error = layers(&json!({}), query, &json!({})).check().err();
+            let error =
+                context_settings::check(&layers(&json!({}), query, &json!({})).flat()).err();
             assert_eq!(error.as_deref(), expected);
         }
     }

@@ -1,9 +1,10 @@
 //! A context's restart policy, resolved from the settings that select it.
 
-use super::Layer;
-use crate::config::duration;
+use super::Flat;
+use crate::config::units::duration;
 use doyen_core::config::switch;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
+use serde::Deserialize;
 use serde_json::Value;
 
 const PREFIX: &str = "doyen.restart";
@@ -13,7 +14,8 @@ const BACKOFF: &str = "doyen.restart.backoff";
 const MAX_BACKOFF: &str = "doyen.restart.max-backoff";
 const RESET_AFTER: &str = "doyen.restart.reset-after";
 const LEASE: &str = "doyen.restart.lease";
-const SETTINGS: [&str; 6] = [
+pub(super) const DURATIONS: [&str; 4] = [BACKOFF, MAX_BACKOFF, RESET_AFTER, LEASE];
+pub(super) const SETTINGS: [&str; 6] = [
     POLICY,
     MAX_RESTARTS,
     BACKOFF,
@@ -33,12 +35,15 @@ const SUPERVISE: [&str; 3] = [
 ///
 /// # Errors
 /// Which setting is invalid, and what it may be.
-pub(super) fn resolve(asked: &Layer, merged: &Layer) -> Result<Option<RestartPolicy>, String> {
+pub(crate) fn resolve(
+    asked: &Flat<'_>,
+    merged: &Flat<'_>,
+) -> Result<Option<RestartPolicy>, String> {
     let is_ours = |path: &&str| {
         let rest = path.strip_prefix(PREFIX);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '-']))
     };
-    let mut ours = merged.paths().filter(is_ours);
+    let mut ours = merged.keys().copied().filter(is_ours);
     if let Some(path) = ours.find(|path| !SETTINGS.contains(path)) {
         return Err(format!(
             "context setting {path} is unknown: the settings of restarts are {}",
@@ -55,8 +60,19 @@ pub(super) fn resolve(asked: &Layer, merged: &Layer) -> Result<Option<RestartPol
     Ok(when.map(|_| policy))
 }
 
+/// A warning if the settings of a context's record have a policy that cannot be read.
+pub(crate) fn damage(record: &str) -> Option<String> {
+    let key = RestartPolicy::SETTING;
+    let settings: Value = serde_json::from_str(record).ok()?;
+    let error = RestartPolicy::deserialize(settings.get(key)?).err()?;
+    Some(format!(
+        "the stored {key} of this context cannot be read ({error}), so it will not be restarted: \
+         delete the context and create it again"
+    ))
+}
+
 /// What one layer selects, if anything; the inner `None` is `never`.
-fn selection(layer: &Layer) -> Result<Option<Option<RestartWhen>>, String> {
+fn selection(layer: &Flat<'_>) -> Result<Option<Option<RestartWhen>>, String> {
     let policies = "never, on-failure or always";
     let mut selected = read(layer, POLICY, policies, |text| match text {
         "never" => Some(None),
@@ -71,7 +87,7 @@ fn selection(layer: &Layer) -> Result<Option<Option<RestartWhen>>, String> {
     Ok(selected)
 }
 
-fn read_limits(layer: &Layer, policy: &mut RestartPolicy) -> Result<(), String> {
+fn read_limits(layer: &Flat<'_>, policy: &mut RestartPolicy) -> Result<(), String> {
     let expected = "a whole number from 0, or unlimited";
     let max = read(layer, MAX_RESTARTS, expected, |text| match text {
         "unlimited" => Some(None),
@@ -87,7 +103,7 @@ fn read_limits(layer: &Layer, policy: &mut RestartPolicy) -> Result<(), String> 
         let positive = |text: &str| millis(text).filter(|millis| *millis > 0);
         *field = read(layer, name, "a duration above 0, as `30 s`", positive)?.unwrap_or(*field);
     }
-    if layer.get(MAX_BACKOFF).is_none() {
+    if !layer.contains_key(MAX_BACKOFF) {
         policy.max_backoff_ms = policy.max_backoff_ms.max(policy.backoff_ms);
     }
     let leases = RestartPolicy::LEASE_MIN..=RestartPolicy::LEASE_MAX;
@@ -99,18 +115,18 @@ fn read_limits(layer: &Layer, policy: &mut RestartPolicy) -> Result<(), String> 
 }
 
 fn read<T>(
-    layer: &Layer,
+    layer: &Flat<'_>,
     name: &str,
     expected: &str,
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<T>, String> {
-    let parsed = match layer.get(name) {
+    let parsed = match layer.get(name).copied() {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text),
         Some(other) => parse(&other.to_string()),
     };
     parsed.map(Some).ok_or_else(|| {
-        let value = layer.get(name).unwrap_or(&Value::Null);
+        let value = layer.get(name).copied().unwrap_or(&Value::Null);
         format!("context setting {name} is {value}: it may be {expected}")
     })
 }
@@ -119,8 +135,24 @@ fn read<T>(
 mod tests {
     use super::*;
 
-    fn layer(query: &str) -> Layer {
-        Layer::of_query(query.split('&').filter_map(|pair| pair.split_once('='))).unwrap()
+    fn policy(asked: &str, merged: &str) -> Option<RestartPolicy> {
+        let owned = [asked, merged].map(|query| {
+            let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+            let pairs = pairs.map(|(name, value)| (name, Value::from(value)));
+            pairs.collect::<Vec<_>>()
+        });
+        let [asked, merged]: [Flat<'_>; 2] = (owned.each_ref())
+            .map(|pairs| pairs.iter().map(|(name, value)| (*name, value)).collect());
+        resolve(&asked, &merged).unwrap()
+    }
+
+    #[test]
+    fn a_stored_policy_that_cannot_be_read_is_reported() {
+        let record = |policy| serde_json::json!({ RestartPolicy::SETTING: policy }).to_string();
+        let whole = serde_json::json!(RestartPolicy::new(RestartWhen::Always));
+        assert_eq!((damage("{}"), damage(&record(whole))), (None, None));
+        let warning = damage(&record("always".into())).unwrap();
+        assert!(warning.contains("will not be restarted"), "{warning}");
     }
 
     #[test]
@@ -146,7 +178,7 @@ mod tests {
                 always,
             ),
         ] {
-            let policy = resolve(&layer(asked), &layer(&format!("{server}&{asked}"))).unwrap();
+            let policy = policy(asked, &format!("{server}&{asked}"));
             assert_eq!(policy.map(|one| one.when), expected, "{asked} {server}");
         }
     }
