@@ -111,7 +111,7 @@ fn a_spark_key_and_a_longer_one_are_both_kept() {
             "one = 1, two = 2, base.spark.a = 1, shared {{ spark.a = 1, spark.a.b = 2 }}
              spark.contexts.c = {block}"
         );
-        let (code, report) = check(&text, ("more.properties", b"spark.a.b=2\r\nspark.a 1\r\n"));
+        let (code, report) = check(&text, ("more.properties", b"spark.a.b=2\rspark.a 1\r\n"));
         assert_eq!(
             (code, &report["notes"]),
             (Some(0), &json!([])),

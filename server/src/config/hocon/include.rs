@@ -77,6 +77,8 @@ impl Loader {
             .extension()
             .is_some_and(|ending| ending == "properties")
         {
+            // In this format a carriage return alone ends a line too.
+            let text = text.replace("\r\n", "\n").replace('\r', "\n");
             self.add_properties(&text, super::start(source), to)?;
         } else {
             self.add(&text, source, to)?;
