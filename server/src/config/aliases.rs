@@ -120,7 +120,7 @@ mod tests {
             let default = row(older).unwrap().default.and_then(duration);
             let millis = default.unwrap_or(Duration::from_secs(4)).as_millis() + 1;
             let times = |name: &str| {
-                let (settings, report) = load(&format!("{name} = {millis}"), &[]);
+                let (settings, report) = load(&format!("{name} = {millis}ms"), &[]);
                 assert_eq!(report.errors, [], "{name}");
                 assert_eq!(report.warnings(), [""; 0], "{name}");
                 assert!(report.understood.iter().any(|row| row.key == name));
