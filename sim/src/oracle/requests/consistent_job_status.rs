@@ -2,7 +2,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | all answers show the same terminal state, error and result | nothing |
+//! | all answers show the same terminal state, error and result | for error and result, the job has not expired |
 //! | a request after an answer with a terminal state gets no earlier state | nothing |
 //! | a request after an acknowledgement finds the job | the history has not expired |
 //! | a finished job has run, and no job has run more often than its `attempt` says | nothing |
@@ -130,7 +130,9 @@ impl ConsistentJobStatus {
             return Ok(());
         }
         if let Some((since, end)) = self.ends.get(id) {
-            let is_same = (state, &job.error, &job.result) == (&end.state, &end.error, &end.result);
+            // Of a job that has expired before its key, a server tells only the state (rule C5).
+            let has_same_outcome = (&job.error, &job.result) == (&end.error, &end.result);
+            let is_same = *state == end.state && (has_same_outcome || job.is_expired());
             ensure!(
                 NAME,
                 at,
