@@ -2,6 +2,8 @@ package doyen.host
 
 import java.lang.reflect.InvocationTargetException
 
+import scala.util.Try
+
 /** The job is rejected before it runs. `reason` is that of the driver's `JobRefusal`. */
 private[doyen] final class Refusal(val reason: String, val error: Option[Map[String, String]])
     extends Exception(error.fold(reason)(_("message")), null, false, false)
@@ -17,8 +19,8 @@ private[doyen] object Refusal {
   def loading(message: String) =
     new Refusal("loading-failed", Some(Errors.plain("doyen.LoadingFailed", message)))
 
-  def loading(cause: Throwable, isOwn: String => Boolean) =
-    new Refusal("loading-failed", Some(Errors.describe(cause, isOwn)))
+  def loading(cause: Throwable, jars: JarSet) =
+    new Refusal("loading-failed", Some(Errors.ofJob(cause, jars)))
 }
 
 /** Exceptions in the form of the REST API: message, class and stack. */
@@ -33,6 +35,14 @@ private[doyen] object Errors {
 
   def plain(errorClass: String, message: String): Map[String, String] =
     Map("message" -> message.take(MessageCharsMax), "errorClass" -> errorClass, "stack" -> "")
+
+  /** Also names the jar that is to blame, if there is one. Call it on the job's thread. */
+  def ofJob(thrown: Throwable, jars: JarSet): Map[String, String] = {
+    val error = describe(thrown, jars.contains)
+    Try(Conflicts.explain(causes(thrown), jars)).getOrElse(None).fold(error) { why =>
+      error + ("message" -> s"${error("message").take(MessageCharsMax - why.length - 1)}\n$why")
+    }
+  }
 
   /** @param isOwn whether the class of this name belongs to the job */
   def describe(thrown: Throwable, isOwn: String => Boolean): Map[String, String] = {
@@ -58,7 +68,7 @@ private[doyen] object Errors {
   }
 
   /** Without the stack traces that Spark pastes into messages. A job's `getMessage` may throw. */
-  private def messageOf(error: Throwable): String = {
+  def messageOf(error: Throwable): String = {
     val message =
       try Option(error.getMessage)
       catch { case _: Throwable => None }

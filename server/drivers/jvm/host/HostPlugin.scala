@@ -10,7 +10,8 @@ import org.apache.spark.sql.doyen.Internals
 import org.apache.spark.util.MutableURLClassLoader
 
 /**
- * Lets executors replace a job's jar, which Spark cannot: it only appends to their class path.
+ * Gives each task its job's resources, and lets executors replace a job's jar. Spark only appends
+ * to their one class path.
  *
  * Spark's own `JobArtifactState` does not serve. Shuffles and cached blocks are still read with the
  * executor's first class loader, and a job's threads do not inherit the state.
@@ -34,6 +35,11 @@ final class HostPlugin extends SparkPlugin {
       }
     }
 
+    override def onTaskStart(): Unit =
+      for (jars <- HostPlugin.jars; slots <- ClassPaths.ofThread) {
+        jars.classPaths.enter(slots, Thread.currentThread.getContextClassLoader)
+      }
+
     override def onTaskSucceeded(): Unit =
       Try(Internals.stopIdlePythonDaemons(HostPlugin.PythonDaemonsKept))
   }
@@ -44,6 +50,9 @@ private[doyen] object HostPlugin {
   private val JobJar = """doyen-job-(\d+)-(\d+)\.jar""".r
 
   @volatile var executorsCanReplace = true
+
+  /** The jars of this JVM's tasks. */
+  @volatile var jars: Option[JarSet] = None
 
   /** The executor of a `local` master, which shares the driver's classes. */
   @volatile var local: Option[Internals.ExecutorLoaders] = None
@@ -56,6 +65,8 @@ private[doyen] object HostPlugin {
       extends MutableURLClassLoader(Array.empty[URL], base) {
     private val jars = new JarSet(base)
     private var versions = Map.empty[Int, Long]
+
+    HostPlugin.jars = Some(jars)
 
     def install(): Unit = loaders.set(this, jars.view)
 
@@ -73,7 +84,7 @@ private[doyen] object HostPlugin {
     private def put(slot: Int, version: Long, file: File): Unit =
       if (versions.get(slot).forall(_ < version)) {
         val replaced = jars.slots.get(slot)
-        jars.put(slot, new Jar(file))
+        jars.put(slot, new Jar(file, file.getName))
         versions += slot -> version
         install()
         replaced.foreach(_.file.delete())

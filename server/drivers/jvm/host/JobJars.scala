@@ -6,7 +6,7 @@ import java.util.zip.ZipOutputStream
 
 import org.apache.spark.SparkContext
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.Internals
+import org.apache.spark.sql.doyen.{Internals, Registries}
 import org.apache.spark.util.MutableURLClassLoader
 
 /** An entry of a job's class path: the binary's name, and a file whose name tells its content. */
@@ -23,60 +23,71 @@ private[doyen] final class JobJars(
   private var uploads = Map.empty[Int, Upload]
   private var version = 0L
 
+  /** What the log of a job says, by its slots and main class, until the context's jars change. */
+  private var notes = Map.empty[(List[Int], Option[String]), List[String]]
+
+  HostPlugin.jars = Some(jars)
+
   /**
    * After this the job sees its own version of each jar.
    *
-   * @param ownCode
-   *   the prefix of the names of the job's own classes
    * @param report
    *   gets what the author should know
    */
-  def use(job: Job, wanted: List[Upload], ownCode: Option[String], report: String => Unit): Unit =
+  def use(job: Job, wanted: List[Upload], mainClass: Option[String], report: String => Unit): Unit =
     synchronized {
-      def slotOf(upload: Upload) = uploads.collectFirst {
-        case (slot, known) if known.path == upload.path => slot
+      def slots = wanted.flatMap(slotOf).distinct
+      job.slots = slots
+      for (upload <- wanted if slotOf(upload).forall(isShadowed(job, _, mainClass))) {
+        add(job, upload, mainClass, report)
+        job.slots = slots
       }
-      job.slots = wanted.flatMap(slotOf).toSet
-      for (upload <- wanted if slotOf(upload).isEmpty) {
-        job.slots += add(job, upload, ownCode, report)
-      }
+      if (!jars.classPaths.used.contains(slots)) notes = Map.empty
+      val key = slots -> mainClass
+      if (!notes.contains(key)) notes += key -> Conflicts.ofClassPath(jars, slots, mainClass)
+      notes(key).foreach(report)
     }
 
-  private def add(
-      job: Job,
-      upload: Upload,
-      ownCode: Option[String],
-      report: String => Unit): Int = {
+  /** Gives the calling thread, and the tasks that it submits, the job's class path. */
+  def enter(job: Job): Unit = {
+    context.setLocalProperty(ClassPaths.SlotsProperty, job.slots.mkString(","))
+    jars.classPaths.enter(job.slots, jars.view)
+  }
+
+  private def slotOf(upload: Upload): Option[Int] = uploads.collectFirst {
+    case (slot, known) if known.path == upload.path => slot
+  }
+
+  /** A jar that came as another job's library may be behind another build of itself. */
+  private def isShadowed(job: Job, slot: Int, mainClass: Option[String]): Boolean = {
+    val loaded = jars.slots
+    (0 until slot).filterNot(job.slots.contains).exists { earlier =>
+      mainClass.exists(JobJars.isOtherBuild(loaded(slot), loaded(earlier), _))
+    }
+  }
+
+  private def add(job: Job, upload: Upload, mainClass: Option[String], report: String => Unit) = {
     val jar =
-      try new Jar(new File(upload.path))
+      try new Jar(new File(upload.path), upload.name)
       catch {
         case error: IOException =>
           throw Refusal.loading(
             s"${upload.name} is not a complete jar: ${error.getMessage}. " +
               "Build and upload it again.")
       }
-    val others = jars.slots.toList.sortBy(_._1).filterNot(entry => job.slots(entry._1))
-    val differing = others.map { case (slot, other) =>
-      def differs(name: String) = other.classes.get(name).exists(_ != jar.classes(name))
-      slot -> jar.classes.keys.filter(differs)
-    }
+    val others = jars.slots.toList.sortBy(_._1).filterNot(entry => job.slots.contains(entry._1))
     // A jar with other versions of the job's own classes is an older upload under another name.
-    val (older, libraries) = differing.partition { case (slot, classes) =>
-      uploads.get(slot).exists(_.name == upload.name) ||
-      ownCode.exists(prefix => classes.exists(_.startsWith(prefix)))
+    val older = others.collect {
+      case (slot, other) if other.name == upload.name || mainClass.exists { main =>
+            JobJars.hasOtherCode(jar, other, main) || JobJars.isOtherBuild(jar, other, main)
+          } =>
+        slot
     }
-    for ((slot, classes) <- libraries if classes.nonEmpty) {
-      report(
-        s"${classes.size} classes of ${upload.name}, such as ${classes.min}, are hidden by other " +
-          s"versions in ${uploads(slot).name}, which this context loaded first")
-    }
-    val replaced = older.map(_._1)
+    val replaced = older ++ slotOf(upload)
     if (replaced.nonEmpty) release(job, upload, replaced, jar, report)
-    val slot = replaced.headOption.getOrElse(jars.slots.size)
     for (emptied <- replaced.drop(1)) put(emptied, None)
-    put(slot, Some(upload))
+    put(replaced.headOption.getOrElse(jars.slots.size), Some(upload))
     if (replaced.nonEmpty) switchLoaders()
-    slot
   }
 
   /** Refuses the upload while the old classes are in use, and drops what only holds on to them. */
@@ -123,10 +134,13 @@ private[doyen] final class JobJars(
       report(why(entry.title))
       entry.drop()
     }
+    def isOldClass(found: Class[_]) = stale.exists(_ eq found.getClassLoader)
+    Registries.forgetInDriver(context, isOldClass).foreach(title => report(why(title)))
   }
 
   private def put(slot: Int, upload: Option[Upload]): Unit = {
     version += 1
+    notes = Map.empty
     val file = new File(folder, HostPlugin.jarName(slot, version))
     // The driver deletes its own copy when a newer upload arrives, even if that is refused here.
     upload match {
@@ -134,7 +148,7 @@ private[doyen] final class JobJars(
       case None => JobJars.writeEmpty(file)
     }
     val old = jars.slots.get(slot).map(_.file)
-    jars.put(slot, new Jar(file))
+    jars.put(slot, new Jar(file, upload.fold("")(_.name)))
     uploads = upload.fold(uploads - slot)(uploads.updated(slot, _))
     if (!context.isLocal) context.addJar(file.getPath)
     for (replaced <- old) {
@@ -145,18 +159,28 @@ private[doyen] final class JobJars(
 
   private def switchLoaders(): Unit = {
     setDriverLoader.foreach(_(jars.view))
+    for ((old, renewed) <- Registries.renewSessionLoader(jars.view)) {
+      jars.classPaths.moveThreads(old, renewed)
+    }
     for (executor <- HostPlugin.local) {
       val old = executor.jars
       val loader = new MutableURLClassLoader(old.getURLs, jars.view)
       executor.set(loader, loader)
-      for (thread <- Internals.threads if thread.getContextClassLoader eq old) {
-        thread.setContextClassLoader(loader)
-      }
+      jars.classPaths.moveThreads(old, loader)
     }
   }
 }
 
 private[doyen] object JobJars {
+
+  private def hasOtherCode(jar: Jar, other: Jar, mainClass: String): Boolean =
+    jar.otherVersionsIn(other).exists(_.startsWith(Jar.ownCode(mainClass)))
+
+  /** Equal classes are not enough to share them: they may keep what they read from a resource. */
+  private def isOtherBuild(jar: Jar, other: Jar, mainClass: String): Boolean =
+    jar.classes.contains(mainClass) && other.classes.contains(mainClass) &&
+      (hasOtherCode(jar, other, mainClass) ||
+        Conflicts.firstOfEach(List(jar)) != Conflicts.firstOfEach(List(other)))
 
   /**
    * Puts an empty archive in the place of a file that Spark serves. Tasks that are already

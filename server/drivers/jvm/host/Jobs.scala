@@ -16,8 +16,8 @@ private[doyen] final class Job(val id: String) {
   /** False once its code has returned. A JVM job may leave streams running. */
   @volatile var isRunning = true
 
-  /** The slots of its jars. */
-  @volatile var slots = Set.empty[Int]
+  /** The slots of its jars, in the order of its `cp`. */
+  @volatile var slots = List.empty[Int]
 
   private val streams = new ConcurrentHashMap[AnyRef, () => Option[() => Unit]]
 

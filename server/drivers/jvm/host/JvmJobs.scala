@@ -75,23 +75,18 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
         case refused: ResultRefused =>
           "failed" -> Seq("error" -> Errors.plain("doyen.ResultRefused", refused.getMessage))
         case error: Throwable =>
-          val described = Errors.describe(error, shared.jars.contains)
+          val described = Errors.ofJob(error, shared.jars)
           System.err.println(described("stack"))
           "failed" -> Seq("error" -> described)
       }
 
     private def prepare(): () => Any = {
       val uploads = request.messages("jars").map(jar => Upload(jar.text("name"), jar.text("path")))
-      // Two segments name an organisation, as in `com.acme`.
-      val ownCode = Jar.packageOf(mainClass).split('.').take(2).mkString(".") match {
-        case "" => mainClass
-        case prefix => s"$prefix."
-      }
       shared.join(job.id)
       shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
       ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
-      shared.jobJars.use(job, uploads, Some(ownCode), line => System.err.println(s"doyen: $line"))
-      thread.setContextClassLoader(shared.jars.view)
+      shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))
+      shared.jobJars.enter(job)
       val work =
         shared.application.prepare(job, uploads.map(_.path), mainClass, request.text("config"))
       if (isKilled.get) throw new InterruptedException

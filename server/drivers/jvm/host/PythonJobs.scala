@@ -126,7 +126,7 @@ final class PythonEntry private[host] (shared: Shared) {
   def join(id: String): Unit = {
     if (job.isEmpty) job = Some(Jobs.begin(id))
     shared.join(id)
-    Thread.currentThread.setContextClassLoader(shared.jars.view)
+    job.foreach(shared.jobJars.enter)
   }
 
   /** Ships a package to the executors. */

@@ -7,6 +7,7 @@ import scala.util.Try
 
 import org.apache.commons.io.FileUtils
 import org.apache.spark.{SparkConf, SparkContext, SparkException}
+import org.apache.spark.scheduler.SparkListenerInterface
 import org.apache.spark.sql.SparkSession
 import org.apache.spark.util.Utils
 
@@ -23,6 +24,14 @@ class SharedSparkContext(settings: SparkConf)
   override def appName: String = sys.props.get(SharedSparkContext.TagProperty) match {
     case Some(tag) if taskScheduler != null && applicationId == null => s"${super.appName} $tag"
     case _ => super.appName
+  }
+
+  override def addSparkListener(listener: SparkListenerInterface): Unit =
+    super.addSparkListener(GuardedListener.wrap(listener))
+
+  override def removeSparkListener(listener: SparkListenerInterface): Unit = {
+    val added = listenerBus.listeners.toArray(Array.empty[SparkListenerInterface])
+    added.find(GuardedListener.unwrap(_) eq listener).foreach(super.removeSparkListener)
   }
 
   override def addFile(path: String): Unit = addFile(path, recursive = false)

@@ -37,6 +37,7 @@ private[doyen] object SparkSettings {
 
     val classPath = start.texts("class_path").flatMap(download(_, conf, warn))
     classPath.foreach(jar => loader.addURL(jar.toURI.toURL))
+    Conflicts.ofSettings(conf, loader).foreach(warn)
     append(conf, "spark.jars", classPath.map(_.toURI.toString))
     append(conf, "spark.plugins", Seq(classOf[HostPlugin].getName))
     append(conf, "spark.sql.streaming.streamingQueryListeners", Seq(classOf[StreamOwners].getName))

@@ -56,7 +56,7 @@ final class JobApplication(setup: Setup) extends Application {
       case Good(container) => container.getSparkJob
       case Bad(JobClassNotFound) => throw Refusal.classNotFound
       case Bad(JobWrongType | JobLoadError(_: JobClasses.NoJob)) => throw Refusal.wrongType
-      case Bad(JobLoadError(error)) => throw Refusal.loading(error, setup.jars.contains)
+      case Bad(JobLoadError(error)) => throw Refusal.loading(error, setup.jars)
     }
     val target = contextFor(loaded)
     target match {
