@@ -6,6 +6,7 @@ mod endings;
 mod factories;
 mod install;
 mod jobs;
+mod libraries;
 mod linkage;
 mod ports;
 mod python;
