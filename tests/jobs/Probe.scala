@@ -2,6 +2,7 @@
 // further versions by changing the text `version-000`.
 package alpha {
 
+  import java.lang.management.ManagementFactory
   import java.lang.reflect.Proxy
   import java.net.{URI, URL}
   import java.security.{Provider, Security}
@@ -9,6 +10,7 @@ package alpha {
   import java.util.Properties
   import java.util.concurrent.{CountDownLatch, TimeUnit}
   import java.util.concurrent.atomic.AtomicInteger
+  import javax.management.ObjectName
 
   import scala.concurrent.{Await, ExecutionContext, Future}
   import scala.concurrent.duration.Duration
@@ -16,14 +18,20 @@ package alpha {
 
   import com.typesafe.config.{Config, ConfigFactory}
   import org.apache.hadoop.conf.Configuration
-  import org.apache.hadoop.fs.{FileSystem, RawLocalFileSystem}
+  import org.apache.hadoop.fs.{FileSystem, Path, RawLocalFileSystem}
+  import org.apache.hadoop.io.compress.{CompressionCodecFactory, DefaultCodec}
+  import org.apache.logging.log4j.LogManager
+  import org.apache.logging.log4j.core.{LogEvent, Logger}
+  import org.apache.logging.log4j.core.appender.AbstractAppender
   import org.apache.spark.SparkContext
   import org.apache.spark.scheduler.{JobSucceeded, SparkListener, SparkListenerJobEnd}
   import org.apache.spark.scheduler.SparkListenerTaskEnd
   import org.apache.spark.sql.SparkSession
+  import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
+  import org.apache.spark.sql.catalyst.rules.Rule
   import org.apache.spark.sql.execution.QueryExecution
-  import org.apache.spark.sql.execution.datasources.jdbc.DriverRegistry
-  import org.apache.spark.sql.jdbc.{JdbcDialect, JdbcDialects}
+  import org.apache.spark.sql.execution.datasources.jdbc.{DriverRegistry, JDBCOptions}
+  import org.apache.spark.sql.jdbc.{JdbcConnectionProvider, JdbcDialect, JdbcDialects}
   import org.apache.spark.sql.util.QueryExecutionListener
   import spark.jobserver.{NamedRddSupport, SparkJob, SparkJobValid, SparkJobValidation}
 
@@ -145,14 +153,56 @@ package alpha {
     override def toString: String = "alpha version-000"
   }
 
+  class Connections extends JdbcConnectionProvider {
+    val name: String = "alpha"
+
+    def canHandle(driver: Driver, options: Map[String, String]): Boolean =
+      options.get("connectionProvider").contains(name)
+
+    def getConnection(driver: Driver, options: Map[String, String]): Connection =
+      new Database().connect("jdbc:alpha:", new Properties)
+
+    def modifiesSecurityContext(driver: Driver, options: Map[String, String]): Boolean = false
+  }
+
+  class Codec extends DefaultCodec {
+    override def getDefaultExtension: String = ".alpha"
+    override def toString: String = "alpha version-000"
+  }
+
+  class Appender extends AbstractAppender("alpha", null, null, true, null) {
+    start()
+    def append(event: LogEvent): Unit = ()
+    override def toString: String = "alpha version-000"
+  }
+
+  trait GaugeMBean {
+    def getVersion: String
+  }
+
+  class Gauge extends GaugeMBean {
+    def getVersion: String = "alpha version-000"
+  }
+
   object Registered {
+    private val beans = ManagementFactory.getPlatformMBeanServer
+    private val gauge = beans.registerMBean(new Gauge, new ObjectName("alpha:type=Gauge"))
+    private val logger = LogManager.getRootLogger.asInstanceOf[Logger]
+
+    logger.addAppender(new Appender)
     Security.addProvider(new Provider("alpha", "1", "alpha version-000") {})
     JdbcDialects.registerDialect(new Dialect)
 
     def versions: List[String] = {
       val driver = classOf[Database].getName
       DriverRegistry.register(driver)
+      val options = Map("driver" -> driver, "connectionProvider" -> "alpha")
+      val table = new JDBCOptions("jdbc:alpha:", "table", options)
       List(
+        JdbcDialects.get(table.url).createConnectionFactory(table)(0).getCatalog,
+        new CompressionCodecFactory(new Configuration).getCodec(new Path("a.alpha")).toString,
+        beans.getAttribute(gauge.getObjectName, "Version").toString,
+        logger.getAppenders.get("alpha").toString,
         DriverRegistry.get(driver).connect("jdbc:alpha:", new Properties).getCatalog,
         FileSystem.get(new URI("alpha:///"), new Configuration).toString,
         JdbcDialects.get("jdbc:alpha:").toString,
@@ -173,6 +223,9 @@ package alpha {
       })
       session.newSession().listenerManager.register(new Queries)
       session.listenerManager.register(new Queries)
+      session.experimental.extraOptimizations :+= new Rule[LogicalPlan] {
+        def apply(plan: LogicalPlan): LogicalPlan = plan
+      }
       val thread = new Thread(() => {
         while (!sys.props.contains("late.go")) Thread.sleep(20)
         try Late.note("thread")
@@ -202,6 +255,7 @@ package alpha {
       val queries = manager.getClass.getMethod("listListeners").invoke(manager)
       Map(
         "listener" -> sys.props.get("late.listener").orNull,
+        "rules" -> session.experimental.extraOptimizations.size,
         "thread" -> sys.props("late.thread"),
         "queries" -> queries.asInstanceOf[Array[_]].length)
     }

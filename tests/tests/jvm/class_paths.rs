@@ -56,6 +56,14 @@ impl Probes {
         for (service, provider) in [
             ("java.sql.Driver", "# Ours.\r\nalpha.Database\r\n"),
             ("org.apache.hadoop.fs.FileSystem", "alpha.Store"),
+            (
+                "org.apache.hadoop.io.compress.CompressionCodec",
+                "alpha.Codec",
+            ),
+            (
+                "org.apache.spark.sql.jdbc.JdbcConnectionProvider",
+                "alpha.Connections",
+            ),
         ] {
             entries.push(file(&format!("META-INF/services/{service}"), provider));
         }
@@ -145,7 +153,7 @@ impl Probes {
         self.run("alpha", "alpha", "leave", "").await;
         self.upload("alpha", "alpha", 2, files("first")).await;
         let (left, log) = self.run("alpha", "alpha", "left", "").await;
-        let expected = json!({"listener": null, "queries": 0, "thread": "version-001"});
+        let expected = json!({"listener": null, "queries": 0, "rules": 0, "thread": "version-001"});
         assert_eq!(left, expected);
         assert_eq!(log.matches("doyen: listener alpha.").count(), 3, "{log}");
         for word in ["first", "third"] {
@@ -225,7 +233,14 @@ async fn server(spark: &Spark) -> Cluster {
 
 async fn locally(spark: Spark) {
     let cluster = server(&spark).await;
+    let mut classes = spark.job_api.compile(PROBE).unwrap();
+    classes.retain(|(path, _)| path.starts_with("alpha/"));
+    let older = tempfile::NamedTempFile::with_suffix(".jar").unwrap();
+    let classes = with_text(&classes, "alpha", "kappa");
+    std::fs::write(&older, wheel::zip(&classes).unwrap()).unwrap();
+    let cp = format!("file://{}", text(older.path()));
     let settings = [
+        ("cp", cp.as_str()),
         ("spark.sql.extensions", "alpha.Extensions"),
         ("spark.driver.userClassPathFirst", "false"),
     ];
@@ -234,6 +249,9 @@ async fn locally(spark: Spark) {
     has(warnings, "alpha.Extensions, which is not on the context's");
     assert!(!warnings.to_string().contains("userClassPathFirst"));
     probes.all().await;
+    probes.upload("kappa", "kappa", 1, Vec::new()).await;
+    let (_, log) = probes.run("kappa", "kappa", "files", "").await;
+    assert!(log.contains(".jar of Spark or the context's cp"), "{log}");
     probes.context.stop(cluster).await;
 }
 
