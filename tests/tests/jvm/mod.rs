@@ -1,10 +1,12 @@
 //! Scala and Java jobs on real Spark, and what they share with Python jobs.
 
+mod class_paths;
 mod data_files;
 mod endings;
 mod factories;
 mod install;
 mod jobs;
+mod libraries;
 mod linkage;
 mod ports;
 mod python;
