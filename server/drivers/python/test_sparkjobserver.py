@@ -1,12 +1,18 @@
 """Tests of the package that need no Spark: ``python3 -m unittest test_sparkjobserver``."""
 
 import itertools
+import os
+import sys
+import tempfile
 import threading
 import unittest
+import zipfile
 from collections import UserDict, deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from unittest import mock
 
+from sparkjobserver import wheels
 from sparkjobserver.api import ValidationProblem, build_problems
 from sparkjobserver.config import ConfigMissingException, ConfigTree, ConfigWrongTypeException
 from sparkjobserver.errors import describe
@@ -135,6 +141,40 @@ class ThreadsJoin(unittest.TestCase):
                 pool.submit(client.send, command).result()
         self.assertEqual(client.sent, ["group", "a", "b"])
         self.assertEqual(len(client.deque), 1, "a second entry would keep it open for ever")
+
+
+class WheelsUnpack(unittest.TestCase):
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = folder.name
+
+    def archive(self, name: str, text: str, mode: int = 0o644) -> str:
+        path = os.path.join(self.folder, "wheel.zip")
+        member = zipfile.ZipInfo(name)
+        member.external_attr = mode << 16
+        with zipfile.ZipFile(path, "w") as archive:
+            archive.writestr(member, text)
+        return path
+
+    def test_programs_stay_executable(self) -> None:
+        folder = wheels.unpack(self.archive("lib/tool", "#!/bin/sh", 0o755))
+        self.assertTrue(os.access(os.path.join(folder, "lib/tool"), os.X_OK))
+
+    def test_beyond_a_limit_nothing_is_left(self) -> None:
+        archive = self.archive("lib.py", "12345")
+        for limit, value in [("BYTES_MAX", 4), ("FILES_MAX", 0)]:
+            with mock.patch.object(wheels, limit, value), self.assertRaises(ValueError):
+                wheels.unpack(archive)
+        self.assertEqual(os.listdir(self.folder), ["wheel.zip"])
+
+    def test_a_wheel_replaces_an_installed_package_that_is_already_imported(self) -> None:
+        folder = wheels.unpack(self.archive("early.py", "VERSION = 2"))
+        installed = mock.Mock(__file__="/usr/lib/python3/site-packages/early.py", VERSION=1)
+        with mock.patch.dict(sys.modules, early=installed), mock.patch.dict(os.environ):
+            with mock.patch.object(sys, "path", list(sys.path)):
+                wheels.activate_in_job([folder])
+                self.assertEqual(__import__("early").VERSION, 2)
 
 
 class ProblemsShow(unittest.TestCase):

@@ -15,7 +15,7 @@ import traceback
 from collections import abc
 from contextlib import suppress
 
-from sparkjobserver import errors, packages
+from sparkjobserver import errors, packages, wheels
 from sparkjobserver.api import JobEnvironment, ValidationProblem
 from sparkjobserver.config import ConfigTree
 from sparkjobserver.events import Events
@@ -112,13 +112,14 @@ def let_threads_join(client, join):
 def _load(task, attachment):
     module_name, _, class_name = task["main_class"].rpartition(".")
     try:
-        archives, module_name = packages.prepare(task["packages"], module_name)
+        class_path, module_name = packages.prepare(task["packages"], module_name)
     except packages.BadPackageError as error:
         raise Refused(_loading_failed(str(error)))
     if not module_name or not class_name:
         raise Refused({"reason": "class-not-found"})
     try:
-        _ship(archives, attachment)
+        _ship(class_path, attachment)
+        wheels.activate_in_job([package.folder or package.archive for package in class_path])
         module = importlib.import_module(module_name)
     except ImportError as error:
         traceback.print_exc()
@@ -126,12 +127,9 @@ def _load(task, attachment):
         if is_missing and error.name and (module_name + ".").startswith(error.name + "."):
             raise Refused({"reason": "class-not-found"})
         refusal = _loading_failed(str(error), error)
-        native = packages.native_code(archives)
-        if native is not None:
-            refusal["error"]["message"] += (
-                ". The class path has native code (%s), which Python cannot import from an "
-                "archive: install that package for python.executable." % (native,)
-            )
+        hint = packages.wrong_platform(class_path)
+        if hint is not None:
+            refusal["error"]["message"] = hint + " " + refusal["error"]["message"]
         raise Refused(refusal)
     except Exception as error:
         traceback.print_exc()
@@ -148,14 +146,23 @@ def _load(task, attachment):
         raise Refused(_loading_failed(str(error), error))
 
 
-def _ship(archives, attachment):
+def _ship(class_path, attachment):
     """As ``addPyFile`` does, with fewer calls of the JVM."""
-    context = attachment.context
-    sys.path[:0] = archives
+    context, environment = attachment.context, attachment.context.environment
+    archives = [package.archive for package in class_path]
+    folder = os.path.dirname(archives[0])
+    own = packages.own_archive(folder)
     # Spark keeps Python workers for others of the same environment, with all that they imported.
-    context.environment["DOYEN_PACKAGE"] = ",".join(map(os.path.basename, archives))
+    environment["DOYEN_PACKAGE"] = ",".join(map(os.path.basename, archives))
+    unpacked = [os.path.basename(package.archive) for package in class_path if package.folder]
+    if unpacked:
+        environment[wheels.NAMES_VARIABLE] = ",".join(unpacked)
+        environment[wheels.FOLDER_VARIABLE] = folder
+        # For its `sitecustomize`: in an executor's working folder, or else the driver's own.
+        paths = [os.path.basename(own), own, environment.get("PYTHONPATH")]
+        environment["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     if not context.master.startswith("local") or context.master.startswith("local-cluster"):
-        archives = archives + [packages.own_archive(os.path.dirname(archives[0]))]
+        archives.append(own)
     # A worker puts each one before those that it has.
     for path in reversed(archives):
         attachment.entry.addPackage(path)

@@ -1,4 +1,4 @@
-"""The Python files of a job's class path, as archives that driver and executors import from."""
+"""The Python files of a job's class path, as archives for executors and paths to import from."""
 
 from __future__ import annotations
 
@@ -7,46 +7,63 @@ import os
 import re
 import zipfile
 import zlib
-from typing import Mapping, Sequence
+from importlib.machinery import EXTENSION_SUFFIXES
+from typing import Mapping, NamedTuple, Sequence
+
+from sparkjobserver import wheels
 
 
 class BadPackageError(Exception):
     """An entry of the class path cannot be used; the message names it."""
 
 
-def prepare(entries: Sequence[Mapping[str, str]], module: str) -> tuple[list[str], str]:
-    """The archives for entries with a ``name`` and a ``path``, and the module of the job's class.
+class Package(NamedTuple):
+    """An entry of the class path. ``folder`` is ``None`` for a source file."""
+
+    name: str
+    archive: str
+    folder: str | None
+
+
+def prepare(entries: Sequence[Mapping[str, str]], module: str) -> tuple[list[Package], str]:
+    """The packages for entries with a ``name`` and a ``path``, and the module of the job's class.
 
     A source file is the module of its own name. The first one also stands in for ``module`` if no
     entry has that, so that the name of the upload does not matter.
     """
     names = {entry["path"]: _module_of(entry["name"]) for entry in entries if _is_source(entry)}
+    folders = {entry["path"]: _unpack(entry) for entry in entries if entry["path"] not in names}
     provided = set(names.values())
-    for entry in entries:
-        if entry["path"] not in names:
-            provided |= _checked_modules(entry)
+    provided |= {_module_of(name) for folder in folders.values() for name in os.listdir(folder)}
     if names and module.split(".")[0] not in provided:
         first = next(iter(names))
         names[first] = module = module or names[first]
-    paths = [entry["path"] for entry in entries]
-    return [_wrap(path, names[path]) if path in names else path for path in paths], module
+
+    def package(name: str, path: str) -> Package:
+        return Package(name, _wrap(path, names[path]) if path in names else path, folders.get(path))
+
+    return [package(entry["name"], entry["path"]) for entry in entries], module
 
 
-def native_code(archives: Sequence[str]) -> str | None:
-    """A compiled extension in the archives, which Python cannot import from there."""
-    for path in archives:
-        with zipfile.ZipFile(path) as archive:
-            for name in archive.namelist():
-                if name.endswith(".so"):
-                    return name
+def wrong_platform(packages: Sequence[Package]) -> str | None:
+    """Names a package whose native code this Python cannot load."""
+    for package in packages:
+        foreign = wheels.foreign_extension(package.folder) if package.folder else None
+        if foreign is not None:
+            return (
+                f"The package {package.name} is built for another Python or platform: it has "
+                f"{foreign}, and this Python loads *{EXTENSION_SUFFIXES[0]}. Upload its wheel for "
+                "this one."
+            )
     return None
 
 
 def own_archive(folder: str) -> str:
-    """This package as one file, for executors on other hosts."""
+    """This package as one file, for the Python of tasks."""
     source = os.path.dirname(os.path.abspath(__file__))
     names = [name for name in sorted(os.listdir(source)) if name.endswith(".py")]
     files = {f"sparkjobserver/{name}": os.path.join(source, name) for name in names}
+    files["sitecustomize.py"] = os.path.join(source, "worker_site.py")
     return _write_once(os.path.join(folder, "sparkjobserver.zip"), files)
 
 
@@ -60,24 +77,18 @@ def _module_of(name: str) -> str:
     return re.sub(r"\W", "_", stem)
 
 
-def _checked_modules(entry: Mapping[str, str]) -> set[str]:
-    """Its top-level names. All of it is read once: a cut-off upload must not fail later."""
-    name, marker = entry["name"], entry["path"] + ".checked"
+def _unpack(entry: Mapping[str, str]) -> str:
+    name = entry["name"]
     try:
-        with zipfile.ZipFile(entry["path"]) as archive:
-            damaged = None if os.path.exists(marker) else archive.testzip()
-            modules = {_module_of(path.split("/")[0]) for path in archive.namelist()}
-    except (zipfile.BadZipFile, zlib.error, OSError, EOFError) as error:
+        return wheels.unpack(entry["path"])
+    except (zipfile.BadZipFile, zlib.error, EOFError) as error:
         raise BadPackageError(
             f"the package {name} is not a complete wheel, egg or zip: {error}. "
             "Build and upload it again."
         ) from None
-    if damaged is not None:
-        raise BadPackageError(
-            f"the package {name} is damaged at {damaged}. Build and upload it again."
-        )
-    with open(marker, "w", encoding="ascii"):
-        return modules
+    # `zipfile` raises RuntimeError for encryption and for unknown kinds of compression.
+    except (OSError, ValueError, RuntimeError) as error:
+        raise BadPackageError(f"the package {name} cannot be unpacked: {error}") from None
 
 
 def _wrap(path: str, module: str) -> str:

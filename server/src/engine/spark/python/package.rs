@@ -27,6 +27,8 @@ const FILES: &[(&str, &str)] = files![
     "job.py",
     "named.py",
     "packages.py",
+    "wheels.py",
+    "worker_site.py",
 ];
 
 /// Unpacks the package under `data-dir/python/<hash>` unless it is there; gives that folder, for
