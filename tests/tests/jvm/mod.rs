@@ -12,3 +12,5 @@ mod reload;
 mod restart;
 mod settings;
 mod support;
+mod threads;
+mod wheels;

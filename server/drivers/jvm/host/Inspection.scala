@@ -5,7 +5,6 @@ import scala.collection.mutable
 import org.apache.spark.{Success, TaskKilled}
 import org.apache.spark.scheduler._
 import org.apache.spark.sql.Dataset
-import org.apache.spark.sql.doyen.SharedSparkContext
 
 /** Answers the driver's question for the progress of jobs and the named objects. */
 private[doyen] final class Inspection(shared: Shared) {
@@ -93,8 +92,7 @@ private final class ProgressListener extends SparkListener {
 
   override def onJobStart(event: SparkListenerJobStart): Unit = synchronized {
     for {
-      properties <- Option(event.properties)
-      job <- Option(properties.getProperty(SharedSparkContext.JobProperty))
+      job <- Owner.of(event.properties).map(_.candidates).collect { case List(only) => only }
       info <- event.stageInfos
     } stages.getOrElseUpdate(info.stageId, new Stage(job, info.numTasks)).sparkJobs += event.jobId
   }

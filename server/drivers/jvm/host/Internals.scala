@@ -186,7 +186,7 @@ object Internals {
   }
 
   /** scalac prefixes the name of a private field with its owner if an inner class uses it. */
-  private def field(owner: AnyRef, name: String): Field = {
+  private[doyen] def field(owner: AnyRef, name: String): Field = {
     val classes = Iterator.iterate[Class[_]](owner.getClass)(_.getSuperclass).takeWhile(_ != null)
     val found = classes
       .flatMap(_.getDeclaredFields.iterator)
@@ -196,7 +196,7 @@ object Internals {
     found
   }
 
-  private def read[T](owner: AnyRef, name: String): T =
+  private[doyen] def read[T](owner: AnyRef, name: String): T =
     field(owner, name).get(owner).asInstanceOf[T]
 
   private def call[T](owner: AnyRef, name: String): T = {

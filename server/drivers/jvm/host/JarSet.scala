@@ -61,6 +61,12 @@ private[doyen] final class JarSet(base: ClassLoader) {
 
   def contains(className: String): Boolean = groups.exists(_.contains(className))
 
+  /** Whether the jars in these slots have the class, or have taken classes from its loader. */
+  def reaches(slots: Set[Int], className: String): Boolean =
+    groups.filter(_.slots.keys.exists(slots)).exists { group =>
+      group.contains(className) || group.uses.asScala.exists(_.contains(className))
+    }
+
   /** The loaders that go if `jar` takes this slot. */
   def affected(slot: Int, jar: Jar): Set[JarGroup] = {
     def withUsers(found: Set[JarGroup]): Set[JarGroup] = {

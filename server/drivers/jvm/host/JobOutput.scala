@@ -4,10 +4,12 @@ import java.io.{OutputStream, PrintStream}
 import java.nio.charset.StandardCharsets.{ISO_8859_1, UTF_8}
 import java.util.concurrent.ConcurrentHashMap
 
-import org.apache.logging.log4j.{Level, LogManager}
+import scala.util.control.NonFatal
+
+import org.apache.logging.log4j.LogManager
 import org.apache.logging.log4j.core.{LogEvent, Logger}
 import org.apache.logging.log4j.core.appender.AbstractAppender
-import org.apache.logging.log4j.core.config.{Configurator, Property}
+import org.apache.logging.log4j.core.config.Property
 import org.apache.logging.log4j.core.layout.PatternLayout
 
 /**
@@ -17,35 +19,69 @@ import org.apache.logging.log4j.core.layout.PatternLayout
 private[doyen] final class JobOutput(channel: Channel) {
   private val ChunkBytes = 32 * 1024
 
-  private val captured = ConcurrentHashMap.newKeySet[String]
-  private val engineLog = System.err
-  private val stream = new PrintStream(new Router, true, "UTF-8")
-
-  System.setOut(stream)
-  System.setErr(stream)
-  LogManager.getRootLogger match {
-    case root: Logger =>
-      val appender = new Appender
-      appender.start()
-      root.addAppender(appender)
-    case _ => // The site has replaced Log4j.
+  /** The jobs whose logs are open, each with whether it has the pointer to the context's log. */
+  private val captured = new ConcurrentHashMap[String, java.lang.Boolean]
+  private val (engineOut, engineLog) = (System.out, System.err)
+  private val stream = new PrintStream(new Router, true, "UTF-8") {
+    // A job that closes a writer on `System.out` would silence all others.
+    override def close(): Unit = flush()
   }
 
-  /** Runs the job's code. Its own loggers say more than Spark's, unless the site decides. */
-  def capture[T](job: Job, mainClass: String)(work: => T): T = {
-    val logger = Jar.packageOf(mainClass) match {
-      case "" => mainClass
-      case name => name
-    }
-    if (!JobOutput.siteConfiguresLogging && !LogManager.getLogger(logger).isInfoEnabled) {
-      Configurator.setLevel(logger, Level.INFO)
-    }
-    captured.add(job.id)
+  setStreams(stream, stream)
+  private val logging = LogManager.getRootLogger match {
+    case root: Logger => Some(new JobLogging(root.getContext, () => new Appender, withOwnStreams))
+    case _ => None // The site has replaced Log4j.
+  }
+
+  /** Runs the job's code. */
+  def capture[T](job: Job)(work: => T): T = {
+    captured.put(job.id, false)
     try Console.withOut(stream)(Console.withErr(stream)(work))
     finally captured.remove(job.id)
   }
 
-  private def target: Option[String] = Jobs.current.map(_.id).filter(captured.contains)
+  /** Adds a line of Doyen's own to the job's log. */
+  def note(job: String, text: String): Unit = {
+    val line = s"doyen: $text\n".getBytes(UTF_8)
+    send(job, line, 0, line.length)
+  }
+
+  /** Undoes what ended jobs did to the standard streams and to Log4j. */
+  def restore(ended: Job): Unit = {
+    setStreams(stream, stream)
+    try logging.foreach(_.restore(ended))
+    catch { case NonFatal(error) => engineLog.println(s"cannot restore the logging: $error") }
+  }
+
+  private def setStreams(out: PrintStream, err: PrintStream): Unit = {
+    System.setOut(out)
+    System.setErr(err)
+  }
+
+  /** Log4j searches the context class loader for its file, and a job's jar may have one. */
+  private def withOwnStreams(work: () => Unit): Unit = {
+    val loader = Thread.currentThread.getContextClassLoader
+    Thread.currentThread.setContextClassLoader(ClassLoader.getSystemClassLoader)
+    setStreams(engineOut, engineLog)
+    try work()
+    finally {
+      setStreams(stream, stream)
+      Thread.currentThread.setContextClassLoader(loader)
+    }
+  }
+
+  /** The job whose log gets the calling thread's output. Those that may miss it are told once. */
+  private def target(): Option[String] = Ownership.current.flatMap {
+    case Owner.Known(id) => Some(id).filter(captured.containsKey)
+    case Owner.Unknown(likely, _) =>
+      for (id <- likely if captured.replace(id, false, true)) {
+        note(
+          id,
+          s"output of the thread ${Thread.currentThread.getName} and of others like it is in the " +
+            "context's log: they may work for other jobs too")
+      }
+      None
+  }
 
   /** One character a byte, since a write may end inside a UTF-8 sequence. */
   private def send(job: String, bytes: Array[Byte], offset: Int, length: Int): Unit =
@@ -57,18 +93,18 @@ private[doyen] final class JobOutput(channel: Channel) {
   private final class Router extends OutputStream {
     override def write(byte: Int): Unit = write(Array(byte.toByte), 0, 1)
 
-    override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = target match {
+    override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = target() match {
       case Some(job) => send(job, bytes, offset, length)
       case None => engineLog.write(bytes, offset, length)
     }
   }
 
   private final class Appender
-      extends AbstractAppender("job", null, null, true, Property.EMPTY_ARRAY) {
+      extends AbstractAppender(JobOutput.AppenderName, null, null, true, Property.EMPTY_ARRAY) {
     private val layout =
       PatternLayout.newBuilder().withPattern("%d{ISO8601} %p %c{1}: %m%n%ex").build()
 
-    override def append(event: LogEvent): Unit = for (job <- target) {
+    override def append(event: LogEvent): Unit = for (job <- target()) {
       val line = layout.toSerializable(event).getBytes(UTF_8)
       send(job, line, 0, line.length)
     }
@@ -76,7 +112,9 @@ private[doyen] final class JobOutput(channel: Channel) {
 }
 
 private[doyen] object JobOutput {
-  private val siteConfiguresLogging =
+  val AppenderName = "job"
+
+  val siteConfiguresLogging: Boolean =
     Seq("log4j2.properties", "log4j2.xml", "log4j.properties").exists { name =>
       ClassLoader.getSystemResource(name) != null
     } || sys.props.keys.exists(_.matches("log4j2?\\.configuration(File)?"))

@@ -2,87 +2,163 @@ package doyen.host
 
 import java.util.{Collections, UUID, WeakHashMap}
 import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.atomic.AtomicLong
 
 import scala.collection.JavaConverters._
+import scala.collection.mutable
 
-import org.apache.spark.{JobExecutionStatus, SparkContext, TaskContext}
+import org.apache.spark.SparkContext
+import org.apache.spark.scheduler.{SparkListener, SparkListenerJobStart}
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.{Internals, SharedSparkContext}
+import org.apache.spark.sql.doyen.{Internals, ThreadInternals}
 import org.apache.spark.sql.streaming.StreamingQueryListener
 
-/** A job of any language, from its start until nothing of it runs in Spark. */
-private[doyen] final class Job(val id: String) {
+/**
+ * A job of any language, from its start until nothing of it runs in Spark.
+ *
+ * @param mainClass
+ *   that of a Scala or Java job
+ */
+private[doyen] final class Job(val id: String, val mainClass: Option[String], jars: JarSet) {
 
   /** False once its code has returned. A JVM job may leave streams running. */
   @volatile var isRunning = true
 
+  /** True once nothing of it may run in Spark any more. */
+  @volatile var isCancelled = false
+
   /** The slots of its jars. */
   @volatile var slots = Set.empty[Int]
 
-  private val streams = new ConcurrentHashMap[AnyRef, () => Option[() => Unit]]
+  private val streams = new ConcurrentHashMap[AnyRef, (Owner, () => Option[() => Unit])]
+
+  /** `com.acme.` for `com.acme.jobs.Main`, and `reports.` for `reports.daily.Main`. */
+  private val loggerPrefix = mainClass.map { name =>
+    val segments = Jar.packageOf(name).split('.')
+    val count =
+      if (name.startsWith("org.apache.")) segments.length
+      else if (segments(0).length > 3) 1
+      else 2
+    segments.take(count).mkString("", ".", ".")
+  }
 
   /** @param stopper how to stop the stream, or `None` once it has ended */
-  def addStream(key: AnyRef, stopper: () => Option[() => Unit]): Unit = streams.put(key, stopper)
+  def addStream(
+      key: AnyRef,
+      stopper: () => Option[() => Unit],
+      owner: Owner = Owner.Known(id)): Unit = streams.put(key, owner -> stopper)
 
-  def activeStreams: List[() => Unit] = streams.values.asScala.toList.flatMap(_())
+  /** Each with its owner, which may be another job, and how to stop it. */
+  def activeStreams: List[(Owner, () => Unit)] =
+    streams.values.asScala.toList.flatMap { case (owner, stopper) => stopper().map(owner -> _) }
+
+  def hasClass(name: String): Boolean = jars.reaches(slots, name)
+
+  def isMainClass(name: String): Boolean = mainClass.contains(name.takeWhile(_ != '$'))
+
+  /** Those of its organisation, and those with a plain name: libraries name theirs after classes. */
+  def ownsLogger(name: String): Boolean = loggerPrefix.exists { prefix =>
+    s"$name.".startsWith(prefix) || name.nonEmpty && name.indexOf('.') < 0
+  }
 }
 
-/** Which job a thread, a task or a stream belongs to. */
+/** The jobs of the context, and how their work in Spark is ended. */
 private[doyen] object Jobs {
+  private val CancelledIdsMax = 10000
+
   private val jobs = new ConcurrentHashMap[String, Job]
   private val owners = Collections.synchronizedMap(new WeakHashMap[Thread, String])
-  private val inherited = new InheritableThreadLocal[String]
+  private val finished = new AtomicLong
 
-  def begin(id: String): Job = jobs.computeIfAbsent(id, new Job(_))
+  /** The latest jobs that were cancelled and have ended. Their threads may live on. */
+  private val cancelledIds = mutable.LinkedHashSet.empty[String]
+
+  /** Call it once, on the thread that starts the threads of jobs. */
+  def install(context: SparkContext, jars: JarSet): Unit = {
+    Ownership.install(context, jars)
+    GlobalPool.install()
+    context.addSparkListener(new SparkListener {
+      override def onJobStart(event: SparkListenerJobStart): Unit =
+        Owner.of(event.properties) match {
+          case Some(Owner.Known(id)) if cancelledIds.synchronized(cancelledIds(id)) =>
+            context.cancelJob(event.jobId, s"because job $id has ended")
+          case _ =>
+        }
+    })
+  }
+
+  def begin(id: String, mainClass: Option[String], jars: JarSet): Job =
+    jobs.computeIfAbsent(id, new Job(_, mainClass, jars))
 
   def find(id: String): Option[Job] = Option(id).flatMap(id => Option(jobs.get(id)))
 
   def end(job: Job): Unit = {
+    if (job.isCancelled) cancelledIds.synchronized {
+      cancelledIds += job.id
+      if (cancelledIds.size > CancelledIdsMax) cancelledIds -= cancelledIds.head
+    }
+    else finished.incrementAndGet()
     job.isRunning = false
     active
   }
 
+  /** How many jobs have ended that may leave work behind. */
+  def finishedCount: Long = finished.get
+
   /** The jobs that run, or whose streams do. Forgets the others. */
   def active: List[Job] = {
     jobs.values.removeIf(job => !job.isRunning && job.activeStreams.isEmpty)
-    jobs.values.asScala.toList
+    known
   }
+
+  /** The jobs that were active at the last look. It takes no lock, so loggers may call it. */
+  def known: List[Job] = jobs.values.asScala.toList
+
+  def isActive(job: Job): Boolean = jobs.get(job.id) eq job
 
   /** Makes what the calling thread submits to Spark part of the job. */
   def join(context: SparkContext, id: String): Unit = {
+    Ownership.join(id)
     // A job may set a group of its own; the tag stays.
     context.setJobGroup(id, id, interruptOnCancel = true)
-    context.addJobTag(id)
-    context.setLocalProperty(SharedSparkContext.JobProperty, id)
     owners.put(Thread.currentThread, id)
-    inherited.set(id)
   }
 
   def owner(thread: Thread): Option[String] = Option(owners.get(thread))
 
-  /** The job for which the calling thread works. */
-  def current: Option[Job] = find(Option(TaskContext.get()) match {
-    case Some(task) => task.getLocalProperty(SharedSparkContext.JobProperty)
-    case None => inherited.get
-  })
+  /** The job for which the calling thread works, if that is known. */
+  def current: Option[Job] = Ownership.current.collect { case Owner.Known(id) => id }.flatMap(find)
 
   /**
-   * Cancels the job's Spark jobs and stops its streams. Returns whether there were any.
+   * Cancels the job's Spark jobs and stops its streams. Returns whether there were any. Work with an
+   * unknown owner ends only when no job that may own it wants it any more.
    *
    * @param waitMs
    *   how long to wait for each stream, which stops when its own code allows
    */
   def cancel(context: SparkContext, id: String, waitMs: Long = 0): Boolean = {
-    val streams = find(id).toList.flatMap(_.activeStreams)
-    val stopping = streams.map(stop => background(s"stop a stream of $id")(stop()))
-    val tracker = context.statusTracker
-    val running = tracker.getActiveJobIds().nonEmpty && tracker.getJobIdsForTag(id).exists { job =>
-      tracker.getJobInfo(job).exists(_.status == JobExecutionStatus.RUNNING)
-    }
-    context.cancelJobsWithTag(id)
+    find(id).foreach(_.isCancelled = true)
+    def ends(owner: Owner) = owner.candidates.contains(id) && !isWanted(owner)
+    val streams = find(id).toList.flatMap(_.activeStreams).filter(stream => ends(stream._1))
+    val stopping = streams.map { case (_, stop) => background(s"stop a stream of $id")(stop()) }
+    val tags = ThreadInternals.runningTags(context).filter(tag => ends(Owner.parse(tag)))
+    (tags + id).foreach(tag => context.cancelJobsWithTag(tag))
     if (waitMs > 0) stopping.foreach(_.join(waitMs))
-    running || streams.nonEmpty
+    tags.nonEmpty || streams.nonEmpty
   }
+
+  /** The other jobs for whose sake work goes on that may be this cancelled job's. */
+  def sharingWork(context: SparkContext, job: Job): List[String] = {
+    ThreadInternals.awaitEvents(context)
+    val inSpark = ThreadInternals.runningTags(context).toList.map(Owner.parse)
+    val work = inSpark ++ job.activeStreams.map(_._1) ++ Ownership.busyPoolThreads
+    val shared = work.collect { case owner: Owner.Unknown if owner.likely.contains(job.id) => owner }
+    shared.flatMap(_.candidates).distinct.filter(wantsWork)
+  }
+
+  private def isWanted(owner: Owner) = owner.candidates.exists(wantsWork)
+
+  private def wantsWork(id: String) = find(id).exists(!_.isCancelled)
 
   def background(name: String)(work: => Unit): Thread = {
     val thread = new Thread(() => work, name)
@@ -93,10 +169,11 @@ private[doyen] object Jobs {
 
   def addQuery(id: UUID): Unit =
     for {
-      job <- current
+      owner <- Ownership.current.toList
+      job <- owner.candidates.flatMap(find)
       session <- SparkSession.getActiveSession.orElse(SparkSession.getDefaultSession)
     } {
-      job.addStream(id, () => Internals.activeQuery(session, id))
+      job.addStream(id, () => Internals.activeQuery(session, id), owner)
     }
 }
 

@@ -14,7 +14,8 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
   private val running = new ConcurrentHashMap[String, Run]
 
   def start(request: Message): Unit = {
-    val run = new Run(Jobs.begin(request.text("job")), request)
+    val job = Jobs.begin(request.text("job"), Some(request.text("main_class")), shared.jars)
+    val run = new Run(job, request)
     running.put(run.job.id, run)
     run.thread.start()
   }
@@ -51,18 +52,34 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     }
 
     private def run(): Unit = {
-      val (event, fields) = output.capture(job, mainClass)(outcome())
+      val (event, fields) = output.capture(job)(outcome())
       synchronized { hasReturned = true }
       Thread.interrupted()
       // If Spark has stopped, the end of the context tells the job why.
       if (!shared.context.isStopped) {
         if (event != "finished" || isKilled.get) Jobs.cancel(shared.context, job.id, StreamsStopMs)
+        if (isKilled.get) awaitSharedWork()
         Jobs.end(job)
+        output.restore(job)
         running.remove(job.id)
         val id = "job" -> job.id
         if (isKilled.get) shared.channel.send("killed", id, "interrupted" -> isInterrupted)
         else shared.channel.send(event, id +: fields: _*)
       }
+    }
+
+    /** A job is not reported as killed while work goes on that may be its own. */
+    private def awaitSharedWork(): Unit = {
+      def others = if (shared.context.isStopped) Nil else Jobs.sharingWork(shared.context, job)
+      val first = others
+      if (first.nonEmpty) {
+        output.note(
+          job.id,
+          "the kill waits for Spark work on a thread pool. It is not cancelled, since it may " +
+            s"belong to this job or to ${first.mkString(", ")}")
+        while (others.nonEmpty) Thread.sleep(GraceMs)
+      }
+      if (!shared.context.isStopped) Jobs.cancel(shared.context, job.id, StreamsStopMs)
     }
 
     private def outcome(): (String, Seq[(String, Any)]) =

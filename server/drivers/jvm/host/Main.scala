@@ -81,9 +81,10 @@ private final class Host(channel: Channel, start: Message) {
     new Shared(channel, Setup(start, conf, new NamedStore, jars, warnings += _))
   }
   private val context = shared.context
+  Jobs.install(context, shared.jars)
   private val output = new JobOutput(channel)
   private val jvmJobs = new JvmJobs(shared, output, new Results(start.number("result_bytes_max")))
-  private val pythonJobs = new PythonJobs(shared)
+  private val pythonJobs = new PythonJobs(shared, output)
   private val inspection = new Inspection(shared)
   SparkSettings.addPythonFiles(context)
 

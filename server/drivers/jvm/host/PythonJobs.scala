@@ -21,7 +21,7 @@ import py4j.{ClientServer, GatewayServer}
  * The JVM's side of Python jobs. Each process has a gateway of its own: a gateway calls back one
  * process only, and keeps every object that it gave to Python until Python returns it.
  */
-private[doyen] final class PythonJobs(shared: Shared) {
+private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
   private val random = new Random(new SecureRandom)
   private val gateways = new ConcurrentHashMap[Long, (ClientServer, PythonEntry)]
 
@@ -51,6 +51,7 @@ private[doyen] final class PythonJobs(shared: Shared) {
     for (job <- entry.job) {
       Jobs.cancel(shared.context, job.id)
       Jobs.end(job)
+      output.restore(job)
     }
     entry.claims.forEach(_.fail(new IllegalStateException("the job that created it has ended")))
     clean("listeners of a job stay in Spark")(removeListeners(server))
@@ -82,7 +83,9 @@ private[doyen] final class PythonJobs(shared: Shared) {
           new File(SparkFiles.get(name)).delete()
           JobJars.writeEmpty(new File(old.getParent, name))
         }
-        new File(s"$old.checked").delete()
+        for (file <- old.getParentFile.listFiles if file.getPath.startsWith(s"$old.unpack")) {
+          FileUtils.deleteQuietly(file)
+        }
         oldPackages -= old
       }
     }
@@ -124,7 +127,7 @@ final class PythonEntry private[host] (shared: Shared) {
 
   /** Called by each of the job's threads. */
   def join(id: String): Unit = {
-    if (job.isEmpty) job = Some(Jobs.begin(id))
+    if (job.isEmpty) job = Some(Jobs.begin(id, None, shared.jars))
     shared.join(id)
     Thread.currentThread.setContextClassLoader(shared.jars.view)
   }

@@ -47,6 +47,8 @@ class SharedSparkContext(settings: SparkConf)
   /** Cancels the Spark jobs of the calling job only. */
   override def cancelAllJobs(): Unit =
     Option(getLocalProperty(SharedSparkContext.JobProperty)) match {
+      case Some(owner) if owner.startsWith(SharedSparkContext.UnknownOwner) =>
+        System.err.println("doyen: cancelAllJobs() has no effect on a thread that jobs share")
       case Some(job) => cancelJobsWithTag(job)
       case None => super.cancelAllJobs()
     }
@@ -69,6 +71,9 @@ object SharedSparkContext {
 
   /** The Spark local property that holds the id of the job. Threads and tasks inherit it. */
   val JobProperty = "doyen.job"
+
+  /** How `JobProperty` begins if it lists the jobs that may own the work. */
+  val UnknownOwner = "one-of:"
 
   /** The system property with the attempt's tag, under a standalone master. */
   val TagProperty = "doyen.tag"

@@ -1,0 +1,49 @@
+package org.apache.spark.sql.doyen
+
+import java.util.{Collections, Properties}
+import java.util.concurrent.TimeoutException
+
+import scala.concurrent.{ExecutionContext, ExecutionContextExecutor}
+import scala.util.Try
+
+import org.apache.spark.{JobExecutionStatus, SparkContext}
+
+/** What the host needs of Spark, Scala and Java beyond their public APIs to follow a job's work. */
+object ThreadInternals {
+  private val EventsWithinMs = 1000L
+
+  /** Returns the calling thread's properties from before. */
+  def replaceLocalProperties(
+      context: SparkContext,
+      replacement: InheritableThreadLocal[Properties]): Properties = {
+    val before = context.getLocalProperties
+    Internals.field(context, "localProperties").set(context, replacement)
+    before
+  }
+
+  /** Scala 2.13 keeps it in the companion, 2.12 in `Implicits`. */
+  def replaceGlobalPool(replacement: ExecutionContextExecutor): Unit =
+    for (owner <- Seq(ExecutionContext, ExecutionContext.Implicits)) {
+      Try(Internals.field(owner, "global")).foreach(_.set(owner, replacement))
+    }
+
+  /** How many tasks the calling thread has completed, if it is of a `ThreadPoolExecutor`. */
+  def completedPoolTasks: Option[Long] = Try {
+    val thread = Thread.currentThread
+    // Java 19 has moved the field.
+    val worker = Try(Internals.read[AnyRef](thread, "target"))
+      .getOrElse(Internals.read[AnyRef](Internals.read[AnyRef](thread, "holder"), "task"))
+    Internals.read[Long](worker, "completedTasks")
+  }.toOption
+
+  /** The tags of the Spark jobs that run. */
+  def runningTags(context: SparkContext): Set[String] = {
+    val running = context.statusStore.jobsList(Collections.singletonList(JobExecutionStatus.RUNNING))
+    running.flatMap(_.jobTags).toSet
+  }
+
+  /** Lets `runningTags` catch up with the scheduler, unless a listener holds up the events. */
+  def awaitEvents(context: SparkContext): Unit =
+    try context.listenerBus.waitUntilEmpty(EventsWithinMs)
+    catch { case _: TimeoutException => }
+}
