@@ -62,12 +62,7 @@ def activate_in_job(paths: Sequence[str]) -> None:
     for name in [name for name in sys.modules if name.split(".")[0] in hidden]:
         del sys.modules[name]
     _add_sites(paths)
-    if "numpy" in provided:
-        # PySpark 3 looks for NumPy once, to convert its values.
-        for name in ("types", "utils", "functions"):
-            module = sys.modules.get(f"pyspark.sql.{name}")
-            if module is not None and "has_numpy" in vars(module):
-                vars(module).update(has_numpy=True, np=importlib.import_module("numpy"))
+    _tell_pyspark(provided)
 
 
 def activate_in_worker() -> None:
@@ -98,6 +93,17 @@ def _add_sites(paths: Sequence[str]) -> None:
     for path in filter(os.path.isdir, paths):
         site.addsitedir(path)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*paths, os.getenv("PYTHONPATH")]))
+
+
+def _tell_pyspark(provided: set[str]) -> None:
+    """PySpark looks for optional packages once, as for NumPy to convert its values."""
+    for name in ("sql.types", "sql.utils", "sql.functions", "testing.utils"):
+        names = getattr(sys.modules.get(f"pyspark.{name}"), "__dict__", {})
+        # Spark 3 has the first form, Spark 4 the second.
+        if "numpy" in provided and "has_numpy" in names:
+            names.update(has_numpy=True, np=importlib.import_module("numpy"))
+        for flag in names.keys() & {f"have_{package}" for package in provided}:
+            names[flag] = True
 
 
 def _is_site(path: str) -> bool:
