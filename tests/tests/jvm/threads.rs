@@ -187,7 +187,12 @@ async fn changes_to_the_logging_end_with_their_job(context: &Context) {
 }
 
 const UNTAGGED: &str = r#"
-import pathlib, time
+import os, pathlib, time
+
+def wait(gate):
+    pathlib.Path(gate + ".worker").write_text(str(os.getpid()))
+    pathlib.Path(gate + ".started").touch()
+    time.sleep(600)
 
 class Job:
     def validate(self, context, runtime, config):
@@ -197,14 +202,19 @@ class Job:
         spark = context.sparkContext
         spark.setLogLevel("OFF")
         spark.clearJobTags()
-        wait = lambda _: (pathlib.Path(gate + ".started").touch(), time.sleep(600))
-        spark.parallelize([0], 1).foreach(wait)
+        spark.parallelize([gate], 1).foreach(wait)
 "#;
 
 async fn python_jobs_keep_their_tag_and_leave_no_log_level(context: &Context) {
     let uploaded = context.api.upload("untagged", "text/x-python", UNTAGGED);
     uploaded.await.unwrap().expect(&[201]).unwrap();
     let job = Gated::start(context, "untagged", "untagged.Job", "").await;
-    assert_eq!(context.kill(&job.id).await, "rung: cancelled");
+    let worker = std::fs::read_to_string(job.file("worker")).unwrap();
+    let worker = PathBuf::from("/proc").join(worker).join("exe");
+    assert!(worker.exists());
+    context.kill(&job.id).await;
+    let is_gone = async || (!worker.exists()).then_some(()).ok_or(String::new());
+    let ended = wait::until("the task ends", SPARK_SOON, is_gone);
+    ended.await.unwrap();
     logs_as_usual(context, "a Python job", "WARN").await;
 }

@@ -56,7 +56,7 @@ private[doyen] final class JobLogging(
       try reset()
       finally restorer = None
     }
-    // A level that is set on a `Logger` itself is not in the configuration, and has no known author.
+    // A level that is set on a `Logger` itself is in no snapshot, and has no known author.
     for (logger <- context.getLoggers.asScala if logger.getLevel != logger.get.getLevel) {
       if (running.isEmpty || ended.ownsLogger(logger.getName)) logger.setLevel(logger.get.getLevel)
     }

@@ -56,7 +56,7 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
 
   def isMainClass(name: String): Boolean = mainClass.contains(name.takeWhile(_ != '$'))
 
-  /** Those of its organisation, and those with a plain name: libraries name theirs after classes. */
+  /** Its organisation's, and those with a plain name: libraries name theirs after classes. */
   def ownsLogger(name: String): Boolean = loggerPrefix.exists { prefix =>
     s"$name.".startsWith(prefix) || name.nonEmpty && name.indexOf('.') < 0
   }
@@ -130,8 +130,8 @@ private[doyen] object Jobs {
   def current: Option[Job] = Ownership.current.collect { case Owner.Known(id) => id }.flatMap(find)
 
   /**
-   * Cancels the job's Spark jobs and stops its streams. Returns whether there were any. Work with an
-   * unknown owner ends only when no job that may own it wants it any more.
+   * Cancels the job's Spark jobs and stops its streams. Returns whether there were any. Work with
+   * an unknown owner ends only when no job that may own it wants it any more.
    *
    * @param waitMs
    *   how long to wait for each stream, which stops when its own code allows
@@ -152,7 +152,9 @@ private[doyen] object Jobs {
     ThreadInternals.awaitEvents(context)
     val inSpark = ThreadInternals.runningTags(context).toList.map(Owner.parse)
     val work = inSpark ++ job.activeStreams.map(_._1) ++ Ownership.busyPoolThreads
-    val shared = work.collect { case owner: Owner.Unknown if owner.likely.contains(job.id) => owner }
+    val shared = work.collect {
+      case owner: Owner.Unknown if owner.likely.contains(job.id) => owner
+    }
     shared.flatMap(_.candidates).distinct.filter(wantsWork)
   }
 

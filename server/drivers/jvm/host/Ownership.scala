@@ -225,7 +225,8 @@ private[doyen] object Ownership {
     val tags = properties.getProperty(TagsKey, "").split(',').filter(_.nonEmpty)
     if (before != owner.tag || !tags.contains(owner.tag)) {
       properties.setProperty(JobProperty, owner.tag)
-      properties.setProperty(TagsKey, (tags.filter(_ != before) :+ owner.tag).distinct.mkString(","))
+      val kept = tags.filter(_ != before)
+      properties.setProperty(TagsKey, (kept :+ owner.tag).distinct.mkString(","))
       for (key <- GroupKeys if properties.getProperty(key) == before) {
         properties.setProperty(key, owner.tag)
       }

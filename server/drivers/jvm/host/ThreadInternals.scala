@@ -38,8 +38,8 @@ object ThreadInternals {
 
   /** The tags of the Spark jobs that run. */
   def runningTags(context: SparkContext): Set[String] = {
-    val running = context.statusStore.jobsList(Collections.singletonList(JobExecutionStatus.RUNNING))
-    running.flatMap(_.jobTags).toSet
+    val running = Collections.singletonList(JobExecutionStatus.RUNNING)
+    context.statusStore.jobsList(running).flatMap(_.jobTags).toSet
   }
 
   /** Lets `runningTags` catch up with the scheduler, unless a listener holds up the events. */
