@@ -14,3 +14,5 @@ mod reload;
 mod restart;
 mod settings;
 mod support;
+mod threads;
+mod wheels;

@@ -127,6 +127,12 @@ private[doyen] final class JarSet(val base: ClassLoader) {
     else inJars ++ inBase
   }
 
+  /** Whether the jars in these slots have the class, or have taken classes from its loader. */
+  def reaches(slots: Seq[Int], className: String): Boolean =
+    groups.filter(_.slots.keys.exists(slots.contains)).exists { group =>
+      group.contains(className) || group.uses.asScala.exists(_.contains(className))
+    }
+
   /** The loaders that go if `jar` takes this slot. */
   def affected(slot: Int, jar: Jar): Set[JarGroup] = {
     def withUsers(found: Set[JarGroup]): Set[JarGroup] = {
