@@ -225,6 +225,7 @@ private[doyen] object Ownership {
     val tags = properties.getProperty(TagsKey, "").split(',').filter(_.nonEmpty)
     if (before != owner.tag || !tags.contains(owner.tag)) {
       properties.setProperty(JobProperty, owner.tag)
+      if (before != null && before != owner.tag) setClassPath(properties, owner)
       val kept = tags.filter(_ != before)
       properties.setProperty(TagsKey, (kept :+ owner.tag).distinct.mkString(","))
       for (key <- GroupKeys if properties.getProperty(key) == before) {
@@ -232,6 +233,18 @@ private[doyen] object Ownership {
       }
     }
     properties.putIfAbsent("spark.job.interruptOnCancel", "true")
+  }
+
+  /** Tasks must not read the resources of the job for which this thread worked before. */
+  private def setClassPath(properties: Properties, owner: Owner): Unit = {
+    val likely = owner match {
+      case Owner.Unknown(ids, _) => ids
+      case known => known.candidates
+    }
+    likely.flatMap(Jobs.find).map(_.slots).distinct match {
+      case List(slots) => properties.setProperty(ClassPaths.SlotsProperty, slots.mkString(","))
+      case _ => properties.remove(ClassPaths.SlotsProperty)
+    }
   }
 
   private def entries(properties: Properties): Map[AnyRef, AnyRef] =
