@@ -168,6 +168,11 @@ class WheelsUnpack(unittest.TestCase):
                 wheels.unpack(archive)
         self.assertEqual(os.listdir(self.folder), ["wheel.zip"])
 
+    def test_wheels_come_behind_pyspark_and_the_standard_library_in_tasks(self) -> None:
+        site = "/venv/lib/python3.12/site-packages"
+        paths = [f"{site}/pyspark/python/lib/pyspark.zip", "/usr/lib/python3.12", site]
+        self.assertEqual(wheels._first_site(paths), 2)
+
     def test_a_wheel_replaces_an_installed_package_that_is_already_imported(self) -> None:
         folder = wheels.unpack(self.archive("early.py", "VERSION = 2"))
         installed = mock.Mock(__file__="/usr/lib/python3/site-packages/early.py", VERSION=1)

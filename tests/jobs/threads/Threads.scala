@@ -74,6 +74,7 @@ package com.logs.jobs {
       val gate = config.getString("gate")
       config.getString("on") match {
         case "par" => ParVector(gate).foreach(Gate.inTask(sc, _))
+        case "broken-par" => ParVector(1, 2).foreach(_ => throw new NoSuchMethodError("in par"))
         case "untagged" =>
           sc.clearJobTags()
           sc.clearJobGroup()

@@ -26,10 +26,15 @@ async fn all(spark: &Spark) {
     let cluster = spark.server().await;
     cluster.api(0).upload_jar("threads", jar).await.unwrap();
     let context = Context::create(&cluster, "threads", &[("spark.master", "local[4]")]).await;
-    for class in [ACTS, "com.logs.jobs.JavaActs"] {
-        a_kill_waits_for_work_that_may_be_a_neighbours(&context, class).await;
+    for (class, on) in [
+        (ACTS, "shared"),
+        ("com.logs.jobs.JavaActs", "shared"),
+        (ACTS, "par"),
+    ] {
+        a_kill_waits_for_work_that_may_be_a_neighbours(&context, class, on).await;
     }
-    for on in ["global", "par", "own", "untagged"] {
+    a_fatal_error_in_a_parallel_collection_fails_the_job(&context).await;
+    for on in ["global", "own", "untagged"] {
         a_kill_ends_known_work_beside_a_neighbour(&context, on).await;
     }
     a_kill_ends_work_that_no_other_job_can_own(&context).await;
@@ -78,9 +83,9 @@ impl Gated {
     }
 }
 
-async fn a_kill_waits_for_work_that_may_be_a_neighbours(context: &Context, class: &str) {
-    let killed = Gated::start(context, "threads", class, "shared").await;
-    let neighbour = Gated::start(context, "threads", class, "shared").await;
+async fn a_kill_waits_for_work_that_may_be_a_neighbours(context: &Context, class: &str, on: &str) {
+    let killed = Gated::start(context, "threads", class, on).await;
+    let neighbour = Gated::start(context, "threads", class, on).await;
     let kill = context
         .api
         .call(Call::delete(format!("/jobs/{}", killed.id)));
@@ -94,6 +99,18 @@ async fn a_kill_waits_for_work_that_may_be_a_neighbours(context: &Context, class
     answer.unwrap();
     assert_eq!(context.end(&killed.id).await["status"], "KILLED");
     killed.reaches("interrupted").await;
+}
+
+async fn a_fatal_error_in_a_parallel_collection_fails_the_job(context: &Context) {
+    let config = json!({"gate": "", "on": "broken-par"});
+    let report = context
+        .end(&context.start("threads", ACTS, config).await)
+        .await;
+    assert_eq!(report["status"], "ERROR", "{report:#}");
+    assert!(
+        report["result"].to_string().contains("in par"),
+        "{report:#}"
+    );
 }
 
 async fn a_kill_ends_known_work_beside_a_neighbour(context: &Context, on: &str) {

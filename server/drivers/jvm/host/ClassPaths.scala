@@ -47,8 +47,14 @@ private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
         val narrowed = left.filter(_.exists(_.classes.contains(caller)))
         if (narrowed.isEmpty) left else narrowed
       }
-      if (own.isEmpty && callers.isEmpty) Nil else matching.headOption.getOrElse(Nil)
+      if (own.isEmpty && callers.isEmpty) inherited else matching.headOption.getOrElse(Nil)
     }
+  }
+
+  /** For a thread that a library has started in a task: only its class loader tells its job. */
+  private def inherited: List[Jar] = Thread.currentThread.getContextClassLoader match {
+    case loader: ClassPathLoader if !Ownership.isInstalled => jarsOf(loader.classPath.slots)
+    case _ => Nil
   }
 
   /** These loaders are about to go. */

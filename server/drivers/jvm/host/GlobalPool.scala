@@ -1,6 +1,7 @@
 package doyen.host
 
 import scala.concurrent.{ExecutionContext, ExecutionContextExecutor}
+import scala.util.Try
 
 import org.apache.logging.log4j.ThreadContext
 import org.apache.spark.sql.SparkSession
@@ -50,5 +51,10 @@ private[doyen] final class GlobalPool private (pool: ExecutionContext)
 }
 
 private[doyen] object GlobalPool {
-  def install(): Unit = ThreadInternals.replaceGlobalPool(new GlobalPool(ExecutionContext.global))
+  def install(): Unit = {
+    // Parallel collections must bind to the real pool. On any other they use Futures, which never
+    // complete after a fatal error such as `NoSuchMethodError`.
+    Try(Class.forName("scala.collection.parallel.package$"))
+    ThreadInternals.replaceGlobalPool(new GlobalPool(ExecutionContext.global))
+  }
 }

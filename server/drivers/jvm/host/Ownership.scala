@@ -67,6 +67,9 @@ private[doyen] object Ownership {
 
   @volatile private var isJobClass: String => Boolean = Set.empty[String]
 
+  /** False on an executor that has a JVM of its own. */
+  @volatile var isInstalled = false
+
   /** Pool threads whose last use of Spark had an unknown owner. */
   private val inDoubt = Collections.synchronizedMap(new WeakHashMap[Thread, Owner.Unknown])
 
@@ -80,6 +83,7 @@ private[doyen] object Ownership {
   /** Takes over the local properties of the context, whichever factory made it. */
   def install(context: SparkContext, jars: JarSet): Unit = {
     isJobClass = jars.contains
+    isInstalled = true
     val before = ThreadInternals.replaceLocalProperties(context, new LocalProperties)
     states.set(new State(before, None, Nil))
   }

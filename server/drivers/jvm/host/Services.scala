@@ -1,5 +1,6 @@
 package doyen.host
 
+import java.net.{URI, URL}
 import java.sql.{Connection, Driver, DriverManager, DriverPropertyInfo}
 import java.sql.SQLFeatureNotSupportedException
 import java.util.Properties
@@ -40,8 +41,22 @@ private final class Services(base: ClassLoader, current: () => List[Jar]) {
   def load(jars: List[Jar], view: ClassLoader): Unit = {
     for (jar <- jars) loaded.computeIfAbsent(jar, new Providers(_)).register(view)
     // Hadoop has no way to add a codec, but it can be made to look again.
-    if (loaded.keySet.asScala.exists(_.hasService(Registries.CodecService))) {
-      Registries.reloadCodecs(view)
+    val withCodecs = loaded.keySet.asScala.toList.filter(_.hasService(Registries.CodecService))
+    if (withCodecs.nonEmpty) Registries.reloadCodecs(new CodecLoader(withCodecs, view))
+  }
+
+  /** Hadoop has one list of codecs for all jobs. It must not depend on which job asks first. */
+  private final class CodecLoader(jars: List[Jar], view: ClassLoader) extends ClassLoader(view) {
+    override def getResources(name: String): java.util.Enumeration[URL] = {
+      def loads(codec: String) =
+        try Class.forName(codec, true, view).getConstructor().newInstance() != null
+        catch { case NonFatal(_) | _: LinkageError => false }
+      if (name != Jar.ServiceFolder + Registries.CodecService) super.getResources(name)
+      else {
+        val usable = jars.filter(_.providers(Registries.CodecService).forall(loads))
+        val files = usable.map(jar => URI.create(jar.root + name).toURL)
+        (base.getResources(name).asScala ++ files).asJavaEnumeration
+      }
     }
   }
 

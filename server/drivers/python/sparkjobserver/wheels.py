@@ -82,8 +82,7 @@ def activate_in_worker() -> None:
         return pkgutil.get_importer(folders[os.path.basename(path)])
 
     sys.path_hooks.insert(0, find_unpacked)
-    sites = [at for at, path in enumerate(sys.path) if _is_site(path)]
-    first = min(sites, default=len(sys.path))
+    first = _first_site(sys.path)
     sys.path[first:first] = folders.values()
     _add_sites(list(folders.values()))
 
@@ -106,12 +105,14 @@ def _tell_pyspark(provided: set[str]) -> None:
             names[flag] = True
 
 
-def _is_site(path: str) -> bool:
-    return re.search(r"/(site|dist)-packages(/|$)", path) is not None
+def _first_site(paths: Sequence[str]) -> int:
+    """Where installed packages begin. The PySpark of pip lies below them, and comes earlier."""
+    sites = [at for at, path in enumerate(paths) if re.search(r"/(site|dist)-packages/?$", path)]
+    return min(sites, default=len(paths))
 
 
 def _is_installed(module: object) -> bool:
-    return _is_site(getattr(module, "__file__", None) or "")
+    return bool(re.search(r"/(site|dist)-packages/", getattr(module, "__file__", None) or ""))
 
 
 def _extract(path: str, folder: str) -> None:
