@@ -44,6 +44,13 @@ package alpha {
       val argument = if (config.hasPath("with")) config.getString("with") else ""
       config.getString("do") match {
         case "files" => everywhere(sc)(Files.all)
+        case "own-pool" =>
+          val pool = java.util.concurrent.Executors.newFixedThreadPool(1)
+          val read: java.util.concurrent.Callable[List[String]] = () => Files.all.distinct
+          pool.submit(read).get
+          while (!new java.io.File(argument).exists) Thread.sleep(20)
+          try pool.submit(read).get
+          finally pool.shutdown()
         case "static" => everywhere(sc)(List(Kept.query))
         case "share" => namedRdds.update("files", sc.parallelize(Seq(0)).flatMap(_ => Files.all)).id
         case "shared" => namedRdds.get[String]("files").get.collect().distinct

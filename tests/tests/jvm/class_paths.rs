@@ -136,6 +136,32 @@ impl Probes {
         assert!(log.contains("shared with the jobs of report-test"), "{log}");
         self.sees("report-test", "sigma", ("files", ""), "test")
             .await;
+        self.own_pools_read_their_jobs_files().await;
+        // A new upload of a jar without classes reaches the static fields of the other jars.
+        for word in ["second", "third"] {
+            self.upload_entries("settings", &files(word)).await;
+            self.sees("settings,report-test", "sigma", ("static", ""), word)
+                .await;
+        }
+    }
+
+    /// Both jobs have the code that the pools run, so only a thread's creator tells them apart.
+    async fn own_pools_read_their_jobs_files(&self) {
+        let folder = tempfile::tempdir().unwrap();
+        let gate = folder.path().join("gate");
+        let mut jobs = Vec::new();
+        for (cp, word) in [("report-test", "test"), ("settings,report-test", "front")] {
+            let config = json!({"do": "own-pool", "with": gate});
+            jobs.push((self.context.start(cp, "sigma.Probe", config).await, word));
+        }
+        std::fs::write(gate, "").unwrap();
+        let mut logs = String::new();
+        for (id, word) in jobs {
+            let report = self.context.end(&id).await;
+            assert_eq!(report["result"], json!([word]), "{report:#}");
+            logs += &self.context.log(&id);
+        }
+        assert!(logs.contains("in which their jars differ"), "{logs}");
     }
 
     async fn each_jar_has_its_jdbc_driver(&self) {

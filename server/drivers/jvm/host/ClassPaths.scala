@@ -38,7 +38,8 @@ private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
   def current: List[Jar] = {
     val own = ClassPaths.ofThread
     val alone = set.slots.keys.toList.sorted.filterNot(used.flatten.toSet).map(List(_))
-    val candidates = (own.toList ++ used ++ alone).distinct.map(jarsOf)
+    val first = own.fold(Ownership.suspects.map(_.slots))(List(_))
+    val candidates = (first ++ used ++ alone).distinct.map(jarsOf)
     // `ConfigFactory.load` comes here for each call, and a stack trace is slow.
     if (own.isDefined && candidates.tail.forall(_.isEmpty)) candidates.head
     else {
@@ -48,6 +49,20 @@ private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
         if (narrowed.isEmpty) left else narrowed
       }
       if (own.isEmpty && callers.isEmpty) inherited else matching.headOption.getOrElse(Nil)
+    }
+  }
+
+  /** Warns if the calling thread may work for several jobs that differ in this resource. */
+  def warnIfInDoubt(name: String, chosen: List[Jar]): Unit = if (Ownership.isInstalled) {
+    def source(jars: List[Jar]) = jars.find(_.resources.contains(name))
+    def checksum(jars: List[Jar]) = source(jars).map(_.resources(name))
+    val suspects = Ownership.suspects
+    if (suspects.exists(job => checksum(jarsOf(job.slots)) != checksum(chosen))) {
+      val ids = suspects.map(_.id).sorted.mkString(" or ")
+      val from = source(chosen).fold("finds none")(jar => s"reads that of ${jar.name}")
+      for (job <- suspects if job.doubts.add(name)) job.report(
+        s"a pool's thread that may work for job $ids asks for $name, in which their " +
+          s"jars differ, and $from. Read resources on the job's own thread.")
     }
   }
 

@@ -112,6 +112,7 @@ private[doyen] final class JarSet(val base: ClassLoader) {
     def inBase = base.getResources(name).asScala
     def inJars = {
       val own = classPaths.current
+      classPaths.warnIfInDoubt(name, own)
       val foreign = asked.filterNot(_.jars.exists(own.contains)).toList.flatMap(_.jars)
       for {
         jar <- (foreign ++ own).iterator if jar.hasResource(name)
@@ -139,8 +140,12 @@ private[doyen] final class JarSet(val base: ClassLoader) {
       val more = found ++ groups.filter(group => found.exists(group.uses.contains))
       if (more == found) found else withUsers(more)
     }
-    if (slots.keys.forall(_ < slot)) Set.empty
-    else withUsers(groups.filter(group => group.slots.contains(slot) || group.overlaps(jar)).toSet)
+    // The classes beside a jar of only resources may keep what they have read in static fields.
+    val isSettings = slots.get(slot).exists(old => old.classes.isEmpty && old.resources.nonEmpty)
+    val readers = classPaths.used.filter(path => isSettings && path.contains(slot)).flatten
+    def goes(group: JarGroup) =
+      (slot :: readers).exists(group.slots.contains) || group.overlaps(jar)
+    if (slots.keys.forall(_ < slot)) Set.empty else withUsers(groups.filter(goes).toSet)
   }
 
   def put(slot: Int, jar: Jar): Unit = synchronized {

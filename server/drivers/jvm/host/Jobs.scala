@@ -30,6 +30,12 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
   /** The slots of its jars, in the order of its `cp`. */
   @volatile var slots = List.empty[Int]
 
+  /** Writes a line to its log, from any thread. */
+  @volatile var report: String => Unit = (_: String) => ()
+
+  /** The resources of which its log says that their reader's job is in doubt. */
+  val doubts: java.util.Set[String] = ConcurrentHashMap.newKeySet[String]
+
   private val streams = new ConcurrentHashMap[AnyRef, (Owner, () => Option[() => Unit])]
 
   /** `com.acme.` for `com.acme.jobs.Main`, and `reports.` for `reports.daily.Main`. */

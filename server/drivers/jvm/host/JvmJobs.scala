@@ -100,6 +100,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     private def prepare(): () => Any = {
       val uploads = request.messages("jars").map(jar => Upload(jar.text("name"), jar.text("path")))
       shared.join(job.id)
+      job.report = output.note(job.id, _)
       shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
       ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
       shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))

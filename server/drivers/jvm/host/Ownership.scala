@@ -101,6 +101,13 @@ private[doyen] object Ownership {
     case None => Owner.of(states.get.refreshed())
   }
 
+  /** The jobs that may own the calling thread's work, if that is in doubt. Its creator is first. */
+  def suspects: List[Job] = current match {
+    case Some(Owner.Unknown(likely, _)) =>
+      likely.flatMap(Jobs.find).sortBy(job => !states.get.creators.contains(job))
+    case _ => Nil
+  }
+
   /** The calling thread's local properties, for work that another thread does on its behalf. */
   def capture(): Properties = {
     val properties = copy(states.get.refreshed())
@@ -149,7 +156,7 @@ private[doyen] object Ownership {
     var properties: Properties = own
     var isJoined = false
 
-    private val creators = creator.toList.flatMap(_.candidates).flatMap(Jobs.find)
+    val creators: List[Job] = creator.toList.flatMap(_.candidates).flatMap(Jobs.find)
     private val finishedBefore = Jobs.finishedCount
     private val isSparks = createdAt.find(!isIn(Plumbing)(_)).exists(isInfrastructure)
     private val hasFirstTask = createdAt.exists { frame =>
@@ -245,8 +252,9 @@ private[doyen] object Ownership {
       case Owner.Unknown(ids, _) => ids
       case known => known.candidates
     }
-    likely.flatMap(Jobs.find).map(_.slots).distinct match {
-      case List(slots) => properties.setProperty(ClassPaths.SlotsProperty, slots.mkString(","))
+    likely.flatMap(Jobs.find).map(_.slots.mkString(",")).distinct match {
+      case paths if paths.contains(properties.getProperty(ClassPaths.SlotsProperty)) =>
+      case List(path) => properties.setProperty(ClassPaths.SlotsProperty, path)
       case _ => properties.remove(ClassPaths.SlotsProperty)
     }
   }

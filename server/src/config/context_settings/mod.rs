@@ -82,7 +82,10 @@ pub(crate) fn warning(name: &str, value: &Value) -> Option<String> {
         return None;
     }
     let mut durations = LIMITS.iter().chain(&restart::DURATIONS);
-    if name == NAMED_OBJECT_TIMEOUT || durations.any(|known| *known == name) {
+    if name == NAMED_OBJECT_TIMEOUT
+        || name.ends_with("-init-timeout")
+        || durations.any(|known| *known == name)
+    {
         let text = value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned);
