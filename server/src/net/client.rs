@@ -48,13 +48,12 @@ pub(crate) fn builder(trust: Trust, proxy: Proxy) -> ClientBuilder {
 
 /// A client for any web server, which keeps no idle connection. It trusts `more` and the system's
 /// authorities, and still works on a system that has none.
-pub(crate) fn for_web(
+fn for_web(
     more: Vec<Certificate>,
-    proxy: Proxy,
     configure: fn(ClientBuilder) -> ClientBuilder,
 ) -> reqwest::Result<Client> {
     let build = |trust| {
-        let builder = builder(trust, proxy).user_agent(USER_AGENT);
+        let builder = builder(trust, Proxy::Never).user_agent(USER_AGENT);
         configure(builder.pool_max_idle_per_host(0)).build()
     };
     build(Trust::SystemAnd(more.clone())).or_else(|_| build(Trust::Only(more)))
@@ -97,7 +96,7 @@ fn build(
 ) -> Result<Client, String> {
     let own = ca_file.map(authorities).transpose();
     let own = own.map_err(|why| format!("{CA_FILE}: {why}"))?;
-    for_web(own.unwrap_or_default(), Proxy::Never, configure).map_err(describe)
+    for_web(own.unwrap_or_default(), configure).map_err(describe)
 }
 
 /// Why the body of a response was not read.

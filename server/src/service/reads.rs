@@ -2,6 +2,7 @@
 
 use super::{Error, Service};
 use crate::storage::records::records;
+use crate::support::retry::RetryPolicy;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::content::Record;
 use doyen_core::store::key::Key;
@@ -9,7 +10,7 @@ use doyen_core::store::transaction::{Query, Snapshot};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Queues may be long and configurations large, so folders are read in pages.
 const RECORDS_PER_READ: usize = 500;
@@ -88,12 +89,10 @@ impl Service {
     where
         R: Future<Output = Result<T, Error>>,
     {
-        let until = Instant::now() + timeout;
+        let mut retry = RetryPolicy::every(RETRY_PAUSE).within(timeout).start();
         loop {
             match read().await {
-                Err(Error::StoreUnavailable(_)) if Instant::now() < until => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
+                Err(Error::StoreUnavailable(_)) if retry.wait().await => {}
                 other => return other,
             }
         }

@@ -1,9 +1,10 @@
 //! Reads that wait together share one round of the store (rule B2).
 
+use crate::support::lock::lock;
 use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
 use doyen_runtime::store::MetaDataDao;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// Rounds under way at once: while one is answered the next one is on its way.
@@ -85,7 +86,7 @@ impl Rounds {
     }
 
     fn turns(&self) -> MutexGuard<'_, Turns> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.turns)
     }
 
     /// Has a place in the next round; `None` when that is full.

@@ -3,12 +3,13 @@
 use super::widgets::now;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::support::lock::lock;
 use doyen_core::identity::Identity;
 use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_core::records::singleton::Epoch;
 use doyen_core::time::Stamp;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 const EVENTS_MAX: usize = 100;
 const MOVES_MAX: usize = 10;
@@ -35,7 +36,7 @@ pub(super) struct Move {
 impl Journal {
     /// Records an event of the server `own`.
     pub(crate) fn record(&self, event: ClusterEvent, own: &Identity) {
-        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = lock(&self.0);
         match &event {
             // These name users' contexts, and a busy site would have nothing else here.
             ClusterEvent::AttemptEnded { .. } => return,
@@ -48,11 +49,7 @@ impl Journal {
     }
 
     pub(super) fn history(&self, caller: &Caller) -> History {
-        let mut history = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let mut history = lock(&self.0).clone();
         // A warning is free text, which may name any user's context.
         if !caller.has(Permission::AllUsers) {
             history

@@ -4,12 +4,13 @@ use super::reply::{self, Failure, Outcome, Remembered};
 use super::request::ApiRequest;
 use crate::api::App;
 use crate::service::Error;
+use crate::support::lock::lock;
 use axum::body::Bytes;
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How stale an answer is, in seconds.
@@ -130,7 +131,7 @@ impl AnswerCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 }
 

@@ -88,7 +88,7 @@ async fn lists_and_reports_show_the_newest_version_of_each_name() {
     assert_eq!(all["wordcount"]["binary-type"], "Wheel");
     assert_eq!(all.as_object().unwrap().len(), 1);
     let objects = world.objects.objects.lock().unwrap();
-    let hash = crate::storage::binaries::checked::hex(&Sha256::digest(ZIP));
+    let hash = crate::support::hex::hex(&Sha256::digest(ZIP));
     assert_eq!(
         objects.keys().collect::<Vec<_>>(),
         [&hash],

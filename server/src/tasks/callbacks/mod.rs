@@ -6,6 +6,7 @@ use super::Supervisor;
 use crate::auth::signature::Signer;
 use crate::config::features::callbacks::{ALLOWED_HOSTS, CallbackSettings};
 use crate::net::client::LazyClient;
+use crate::support::lock::lock;
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::{Attempt, Delivery, RetryPolicy, Step, turn};
 use doyen_core::records::callback::{CallbackReport, CallbackStatus};
@@ -22,7 +23,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -301,7 +302,7 @@ impl Sender {
 
     async fn permits(&self, url: &str) -> Permits {
         let of_origin = {
-            let mut origins = self.origins.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut origins = lock(&self.origins);
             origins.retain(|_, limit| limit.strong_count() > 0);
             let known = origins.entry(origin_of(url)).or_default();
             known.upgrade().unwrap_or_else(|| {

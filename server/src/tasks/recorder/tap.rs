@@ -1,5 +1,6 @@
 //! The recorder's part in the host's task: it copies each step into a bounded queue.
 
+use crate::support::lock::lock;
 use doyen_core::input::{Command, Input};
 use doyen_core::output::Output;
 use doyen_core::process::{ClusterView, Process};
@@ -10,7 +11,7 @@ use doyen_core::store::transaction::ReadOutcome;
 use doyen_core::time::Time;
 use doyen_runtime::host::Decider;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The memory of steps that wait for the writer. Beyond it the recording ends.
@@ -156,7 +157,7 @@ impl Queue {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

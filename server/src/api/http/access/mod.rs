@@ -14,13 +14,14 @@ use crate::auth::caller::Caller;
 use crate::auth::{Logins, Permission, Rejection, Verdict};
 use crate::net::tls::https::ClientCertificate;
 use crate::service::Error;
+use crate::support::lock::lock;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Request, StatusCode};
 use axum::response::Response;
 use doyen_core::identity::JobId;
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The server's log mentions an unavailable provider at most this often.
@@ -190,7 +191,7 @@ impl Access {
     }
 
     fn warn_unavailable(&self, reason: &str) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = lock(&self.warned);
         if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());
             tracing::warn!(reason, "logins cannot be checked and are answered with 503");

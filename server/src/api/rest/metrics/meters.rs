@@ -5,12 +5,13 @@ use super::store::{MeteredStore, StoreMeters};
 use super::timer::Timer;
 use crate::api::App;
 use crate::api::http::operation::{OPERATIONS, Operation};
+use crate::support::lock::lock;
 use axum::http::StatusCode;
 use doyen_core::identity::Role;
 use doyen_runtime::store::MetaDataDao;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// The meters of requests and of the store.
@@ -76,7 +77,7 @@ impl Meters {
     }
 
     pub(crate) fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.requests)
     }
 }
 

@@ -10,6 +10,7 @@
 
 use super::filter::{JobClass, position_at};
 use crate::service::Service;
+use crate::support::lock::lock;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Change;
@@ -17,7 +18,7 @@ use doyen_runtime::store::MetaDataDao;
 use futures_util::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
@@ -236,7 +237,7 @@ impl HistoryIndex {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 
