@@ -13,6 +13,7 @@ mod python;
 mod reload;
 mod restart;
 mod settings;
+mod statements;
 mod support;
 mod threads;
 mod wheels;

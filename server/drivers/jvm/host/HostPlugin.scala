@@ -2,9 +2,11 @@ package doyen.host
 
 import java.io.File
 import java.net.URL
+import java.util.Collections
 
 import scala.util.Try
 
+import org.apache.spark.SparkContext
 import org.apache.spark.api.plugin.{DriverPlugin, ExecutorPlugin, PluginContext, SparkPlugin}
 import org.apache.spark.sql.doyen.Internals
 import org.apache.spark.util.MutableURLClassLoader
@@ -18,6 +20,9 @@ import org.apache.spark.util.MutableURLClassLoader
  */
 final class HostPlugin extends SparkPlugin {
   override def driverPlugin(): DriverPlugin = new DriverPlugin {
+    override def init(spark: SparkContext, context: PluginContext): java.util.Map[String, String] =
+      Collections.singletonMap(HostPlugin.CellsKey, CellClasses.serve(spark))
+
     override def receive(message: Any): AnyRef = {
       HostPlugin.executorsCanReplace = false
       null
@@ -27,6 +32,13 @@ final class HostPlugin extends SparkPlugin {
   override def executorPlugin(): ExecutorPlugin = new ExecutorPlugin {
     override def init(context: PluginContext, extra: java.util.Map[String, String]): Unit = {
       val isChildFirst = context.conf.getBoolean("spark.executor.userClassPathFirst", false)
+      if (context.executorID != "driver") {
+        CellClasses.fetchFrom(extra.get(HostPlugin.CellsKey))
+        // Such an executor replaces no jars; the empty set gives it the classes of statements.
+        for (loaders <- Internals.executorLoaders if isChildFirst) {
+          loaders.set(loaders.jars, new JarSet(loaders.jars).view)
+        }
+      }
       Internals.executorLoaders.filter(_ => !isChildFirst) match {
         case Some(loaders) if context.executorID == "driver" => HostPlugin.local = Some(loaders)
         case Some(loaders) => new HostPlugin.FetchedJars(loaders, loaders.jars).install()
@@ -46,6 +58,7 @@ final class HostPlugin extends SparkPlugin {
 }
 
 private[doyen] object HostPlugin {
+  private val CellsKey = "cells"
   private val PythonDaemonsKept = 3
   private val JobJar = """doyen-job-(\d+)-(\d+)\.jar""".r
 

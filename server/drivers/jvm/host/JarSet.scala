@@ -93,6 +93,8 @@ private[doyen] final class JarSet(val base: ClassLoader) {
 
   val classPaths = new ClassPaths(this, base)
 
+  val cells = new CellClasses(this)
+
   /** Sees all jars. The JVM caches what a loader resolves, so a replacement makes a new one. */
   def view: ClassLoader = current
 
@@ -101,6 +103,13 @@ private[doyen] final class JarSet(val base: ClassLoader) {
   def slots: Map[Int, Jar] = groups.flatMap(_.slots).toMap
 
   def contains(className: String): Boolean = groups.exists(_.contains(className))
+
+  /** A class of one of the jars, or of a Scala statement. */
+  def ownClass(name: String): Class[_] =
+    if (CellClasses.isCell(name)) cells.ownClass(name)
+    else {
+      groups.find(_.contains(name)).getOrElse(throw new ClassNotFoundException(name)).ownClass(name)
+    }
 
   /**
    * What a lookup of the calling thread finds, best first.
@@ -228,8 +237,7 @@ private object JarGroup {
 
 /** Resolves classes in all jars of a set, and defines none itself. */
 private final class JarView(set: JarSet, base: ClassLoader) extends ClassLoader(base) {
-  override def findClass(name: String): Class[_] =
-    set.all.find(_.contains(name)).getOrElse(throw new ClassNotFoundException(name)).ownClass(name)
+  override def findClass(name: String): Class[_] = set.ownClass(name)
 
   override def getResource(name: String): URL = set.resources(name, None).find(_ => true).orNull
 

@@ -46,6 +46,9 @@ private[doyen] final class JobOutput(channel: Channel) {
     send(job, line, 0, line.length)
   }
 
+  /** Adds a line of Doyen's own to the context's log. */
+  def noteInContext(text: String): Unit = engineLog.println(s"doyen: $text")
+
   /** Undoes what ended jobs did to the standard streams and to Log4j. */
   def restore(ended: Job): Unit = {
     setStreams(stream, stream)

@@ -53,6 +53,8 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   val context: SparkContext = application.sparkContext
   val jobJars = new JobJars(context, jars, named, new File(setup.start.text("packages")))
 
+  val sessions = new Sessions(this)
+
   private val ownSession = SparkSession.getDefaultSession
 
   lazy val session: SparkSession = ownSession.getOrElse(SparkSession.builder().getOrCreate())
@@ -85,6 +87,7 @@ private final class Host(channel: Channel, start: Message) {
   private val output = new JobOutput(channel)
   private val jvmJobs = new JvmJobs(shared, output, new Results(start.number("result_bytes_max")))
   private val pythonJobs = new PythonJobs(shared, output)
+  private val statements = new Statements(shared, output)
   private val inspection = new Inspection(shared)
   SparkSettings.addPythonFiles(context)
 
@@ -112,7 +115,12 @@ private final class Host(channel: Channel, start: Message) {
 
   private def carryOut(command: Message): Unit = command.text("command") match {
     case "run" => jvmJobs.start(command)
-    case "kill" => jvmJobs.kill(command.text("job"))
+    case "kill" =>
+      jvmJobs.kill(command.text("job"))
+      statements.kill(command.text("job"))
+    case "statement" => statements.start(command)
+    case "end-statement" => Session.end(command.text("job"))
+    case "close-session" => statements.close(command.number("session"))
     case "open" => pythonJobs.open(command.number("process"))
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))

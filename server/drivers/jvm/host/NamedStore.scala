@@ -5,6 +5,8 @@ import java.util.concurrent.{TimeUnit, TimeoutException}
 
 import scala.collection.JavaConverters._
 
+import org.apache.spark.sql.Dataset
+
 /** The named objects of a context, for JVM and Python jobs alike. */
 private[doyen] final class NamedStore {
   import NamedStore._
@@ -74,4 +76,13 @@ private[doyen] final class NamedStore {
 
 private object NamedStore {
   final case class Entry(value: AnyRef, unpersist: () => Unit)
+
+  /** JVM jobs store a `NamedDataFrame`, a class of the job API, and Python jobs the frame itself. */
+  def frameIn(value: AnyRef): Option[Dataset[_]] = {
+    val parts = value match {
+      case wrapper: Product => wrapper.productIterator
+      case other => Iterator(other)
+    }
+    parts.collectFirst[Dataset[_]] { case frame: Dataset[_] => frame }
+  }
 }

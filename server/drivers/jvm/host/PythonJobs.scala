@@ -125,6 +125,9 @@ final class PythonEntry private[host] (shared: Shared) {
 
   def session: SparkSession = shared.session
 
+  /** The session whose Python interpreter this process is. */
+  def statements(number: Long, isAttached: Boolean): Session = shared.sessions(number, isAttached)
+
   def setTemporaryFolder(path: String): Unit = folder = Some(new File(path))
 
   def addBroadcast(id: Long): Unit = broadcasts.add(id)
@@ -168,17 +171,11 @@ final class PythonEntry private[host] (shared: Shared) {
 
   def destroy(name: String): Unit = shared.named.destroy(name)
 
-  /** JVM jobs store a `NamedDataFrame`, a class of the job API. */
-  private def frameOf(name: String, value: AnyRef): Dataset[_] = {
-    val parts = value match {
-      case wrapper: Product => wrapper.productIterator
-      case other => Iterator(other)
-    }
-    parts.collectFirst[Dataset[_]] { case frame: Dataset[_] => frame }.getOrElse {
+  private def frameOf(name: String, value: AnyRef): Dataset[_] =
+    NamedStore.frameIn(value).getOrElse {
       throw new IllegalArgumentException(
         s"named object $name is a ${value.getClass.getSimpleName}: Python can use data frames only")
     }
-  }
 }
 
 /** Either the data frame that has a name, or, if that is null, the duty to create it. */

@@ -14,12 +14,14 @@ import threading
 import traceback
 from collections import abc
 from contextlib import suppress
+from functools import partial
 
 from sparkjobserver import errors, packages, wheels
 from sparkjobserver.api import JobEnvironment, ValidationProblem
 from sparkjobserver.config import ConfigTree
 from sparkjobserver.events import Events
 from sparkjobserver.named import NamedDataFrames
+from sparkjobserver.session import Session
 
 _MESSAGE_CHARACTERS_MAX = 4096
 # The reader of results takes 128 levels.
@@ -52,8 +54,12 @@ def main(request):
             line = lines.readline()
         if not line:
             return
+        task = json.loads(line)
+        if task["command"] == "statement":
+            join_threads = partial(let_threads_join, attachment.gateway._gateway_client)
+            return Session(task, attachment, join_threads).serve(task, driver, events)
         _end_with(driver)
-        _run(json.loads(line), request, attachment, events)
+        _run(task, request, attachment, events)
         event, fields = "finished", {}
     except Refused as refused:
         event, fields = "refused", {"refusal": refused.refusal}

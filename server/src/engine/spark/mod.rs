@@ -17,6 +17,7 @@ pub(crate) mod placed;
 mod python;
 pub(crate) mod secrets;
 pub(crate) mod site_files;
+pub(crate) mod statement;
 mod submit;
 mod succession;
 
@@ -37,6 +38,7 @@ use host::{Host, Ready, Rendezvous};
 use placed::Placed;
 use python::{Python, PythonJobs};
 use serde_json::{Value, json};
+use statement::Sessions;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,6 +74,7 @@ pub(super) struct SparkEngine {
     host: Arc<Host>,
     /// `None` if the context's factory admits no Python jobs.
     python: Option<Arc<PythonJobs>>,
+    sessions: Sessions,
     /// Whether a cluster manager has placed the JVM.
     is_placed: bool,
 }
@@ -125,6 +128,7 @@ impl SparkEngine {
         }
         publish(base, &spark, &conf, &ready).await;
         Ok(Self {
+            sessions: Sessions::new(base, Arc::clone(&host), Arc::clone(&python)),
             python: ready.admits_python.then_some(python),
             application_id: ready.application_id,
             url: ready.url,
@@ -174,6 +178,9 @@ impl SparkEngine {
         control: JobControl,
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
+        if job.main_class == statement::MAIN_CLASS {
+            return self.sessions.run(job, files, control, running).await;
+        }
         let class_path = match unless_over(&control, ClassPath::fetch(base, job)).await {
             Ok(class_path) => class_path,
             Err(end) => return end,

@@ -4,8 +4,10 @@ mod fork_server;
 mod interpreter;
 mod package;
 mod process;
+mod session;
 
 pub(super) use interpreter::Python;
+pub(super) use session::PythonSession;
 
 use super::host::{Host, JobEvent, Ready};
 use super::installation::Installation;
@@ -64,6 +66,11 @@ impl PythonJobs {
         self.server().await?;
         self.refill();
         Ok(())
+    }
+
+    /// A process that stays, for the statements of one session.
+    pub(super) async fn session(self: &Arc<Self>) -> Result<PythonSession, JobError> {
+        Ok(PythonSession::new(self.take().await?))
     }
 
     /// One job, until it has reported its end or its process is gone.

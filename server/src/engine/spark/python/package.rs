@@ -19,6 +19,7 @@ const FILES: &[(&str, &str)] = files![
     "__init__.py",
     "api.py",
     "attach.py",
+    "cells.py",
     "config.py",
     "data.py",
     "errors.py",
@@ -27,6 +28,7 @@ const FILES: &[(&str, &str)] = files![
     "job.py",
     "named.py",
     "packages.py",
+    "session.py",
     "wheels.py",
     "worker_site.py",
 ];

@@ -11,7 +11,7 @@ use crate::engine::spark::host::Host;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use rustix::fs::{CWD, Mode, mkfifoat};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
 use std::io;
 use std::path::Path;
@@ -111,9 +111,18 @@ impl PythonProcess {
     }
 
     /// Logs what is in the pipe now, without waiting for more.
-    fn drain(&mut self) {
+    pub(super) fn drain(&mut self) {
         let read = rustix::io::read(&self.pipes.output, &mut self.pipes.buffer[..]);
         self.log(read.unwrap_or(0));
+    }
+
+    /// Sends SIGINT to the process, and perhaps to those that it has started.
+    pub(super) fn interrupt(&self, with_children: bool) {
+        if with_children {
+            self.signal_group(Signal::INT);
+        } else if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| !self.has_exited) {
+            let _ = kill_process(pid, Signal::INT);
+        }
     }
 
     fn signal_group(&self, signal: Signal) {

@@ -1,0 +1,38 @@
+package org.apache.spark.sql.doyen
+
+import java.io.{File, InputStream}
+import java.nio.channels.Channels
+
+import scala.util.Try
+
+import org.apache.spark.{SparkContext, SparkEnv}
+import org.apache.spark.sql.{Dataset, SparkSession}
+import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
+import org.apache.spark.util.Utils
+
+/** What notebook sessions need of Spark beyond its public API. */
+object SessionInternals {
+
+  /** A new folder that executors can read through Spark's own connection, and its URI. */
+  def servedFolder(context: SparkContext, name: String): (File, String) = {
+    val folder = Utils.createTempDir(Utils.getLocalDir(context.getConf), name)
+    folder -> context.env.rpcEnv.fileServer.addDirectory(s"/$name", folder)
+  }
+
+  def open(uri: String): InputStream = Channels.newInputStream(SparkEnv.get.rpcEnv.openChannel(uri))
+
+  /** The same data in another session. Spark 4 has moved the method. */
+  def inSession(frame: Dataset[_], session: SparkSession): Dataset[_] = {
+    val owner = Try[Class[_]](Class.forName("org.apache.spark.sql.classic.Dataset"))
+      .getOrElse[Class[_]](classOf[Dataset[_]])
+    val ofRows = owner.getMethods.filter { method =>
+      method.getName == "ofRows" && method.getParameterCount == 2
+    }
+    val plan: LogicalPlan = frame.queryExecution.analyzed
+    ofRows.head.invoke(null, session, plan).asInstanceOf[Dataset[_]]
+  }
+
+  /** Unlike the public method, it leaves the view's data in the cache, which sessions share. */
+  def forgetView(session: SparkSession, name: String): Unit =
+    session.sessionState.catalog.dropTempView(name)
+}

@@ -1,0 +1,78 @@
+package doyen.host
+
+import java.util.concurrent.ConcurrentHashMap
+
+import scala.util.control.NonFatal
+
+import org.apache.spark.sql.{Dataset, SparkSession}
+import org.apache.spark.sql.doyen.SessionInternals
+
+/** The notebook sessions of a context, by the numbers that the driver gives them. */
+private[doyen] final class Sessions(shared: Shared) {
+  private val sessions = new ConcurrentHashMap[Long, Session]
+
+  def apply(number: Long, isAttached: Boolean): Session =
+    sessions.computeIfAbsent(number, _ => new Session(shared, number, isAttached))
+
+  def close(number: Long): Unit = Option(sessions.remove(number)).foreach(_.close())
+}
+
+/**
+ * What the interpreters of one session share. Python calls it through its gateway.
+ *
+ * @param isAttached
+ *   the context is not its own, so it keeps its settings, views and functions apart
+ */
+final class Session private[host] (shared: Shared, number: Long, isAttached: Boolean) {
+  private val tag = s"doyen-session-$number"
+
+  /** The named data frames that it has as views. */
+  private var views = Map.empty[String, Dataset[_]]
+
+  lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
+
+  /** Starts a statement on the calling thread. */
+  def begin(job: String): Unit = {
+    Jobs.begin(job, None, shared.jars)
+    join(job)
+    if (isAttached) showNamedFrames()
+  }
+
+  /** Makes the calling thread work for this statement. */
+  def join(job: String): Unit = {
+    shared.join(job)
+    shared.context.addJobTag(tag)
+    SparkSession.setActiveSession(spark)
+  }
+
+  private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
+    shared.context.cancelJobsWithTag(tag)
+    if (isAttached) spark.streams.active.foreach(_.stop())
+  }
+
+  private def showNamedFrames(): Unit = synchronized {
+    val frames = shared.named.values.flatMap { case (name, value) =>
+      NamedStore.frameIn(value).map(name -> _)
+    }.toMap[String, Dataset[_]]
+    for ((name, old) <- views if !frames.get(name).exists(_ eq old)) {
+      SessionInternals.forgetView(spark, name)
+    }
+    for ((name, frame) <- frames if !views.get(name).exists(_ eq frame)) {
+      try SessionInternals.inSession(frame, spark).createTempView(s"`${name.replace("`", "``")}`")
+      catch {
+        case NonFatal(error) =>
+          System.err.println(s"doyen: the named data frame $name is no view: ${Errors.title(error)}")
+      }
+    }
+    views = frames
+  }
+}
+
+private[doyen] object Session {
+
+  /** Later statements may use the threads that it started, even if it was cancelled. */
+  def end(id: String): Unit = for (job <- Jobs.find(id)) {
+    job.isCancelled = false
+    Jobs.end(job)
+  }
+}

@@ -1,0 +1,175 @@
+"""The Python interpreter of a session: a job's process that stays for statement after statement.
+
+Each line of its input is a statement. It writes the output to the statement's result file and
+reports ``done``. SIGINT interrupts the statement that runs, and does nothing between two.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import logging
+import os
+import select
+import signal
+import sys
+import threading
+import types
+import warnings
+from contextlib import suppress
+from typing import Any, Callable, TextIO
+
+from sparkjobserver.cells import Cells, error_output
+from sparkjobserver.events import Events
+
+
+class _Copy(io.TextIOBase):
+    """A standard stream. All goes to the log; what a statement prints first is also kept."""
+
+    encoding = "utf-8"
+
+    def __init__(self, log: TextIO) -> None:
+        self._log = log
+        self._parts: list[str] = []
+        self._room = 0
+        self.dropped = 0
+
+    @property
+    def buffer(self) -> Any:
+        return self._log.buffer
+
+    def fileno(self) -> int:
+        return self._log.fileno()
+
+    def writable(self) -> bool:
+        return True
+
+    def close(self) -> None:
+        """Later statements need it."""
+
+    def write(self, text: str) -> int:
+        self._log.write(text)
+        kept = text[: max(self._room, 0)]
+        if kept:
+            self._parts.append(kept)
+            self._room -= len(kept)
+        self.dropped += len(text) - len(kept)
+        return len(text)
+
+    def begin(self, characters_max: int) -> None:
+        self._parts, self._room, self.dropped = [], characters_max, 0
+
+    def end(self) -> str:
+        self._room = 0
+        text = "".join(self._parts)
+        if self.dropped:
+            text += f"\n[doyen: {self.dropped} more characters are not shown; see the job's log]\n"
+        return text
+
+
+class Session:
+    """``join_threads`` takes what each new thread must call before it uses Spark."""
+
+    def __init__(
+        self, first: dict[str, Any], attachment: Any, join_threads: Callable[[Any], None]
+    ) -> None:
+        self._job = first["job"]
+        self._is_running = False
+        self._jvm = attachment.entry.statements(first["session"], first["attached"])
+        join_threads(lambda: self._jvm.join(self._job))
+        self._streams = [_Copy(sys.stdout), _Copy(sys.stderr)]
+        for stream in (sys.stdout, sys.stderr):
+            stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # type: ignore[union-attr]
+        sys.stdout, sys.stderr = self._streams
+        os.environ.setdefault("MPLBACKEND", "agg")
+        # Py4J logs an interrupt on the root logger, which would thereby be configured.
+        vars(sys.modules["py4j.java_gateway"])["logging"] = _WithoutRootLogger("logging")
+        # Pickling finds the classes of cells here. The fork server's module must stay alive.
+        self._fork_server, main = sys.modules["__main__"], types.ModuleType("__main__")
+        sys.modules["__main__"] = main
+        vars(main).update(_predefined(attachment.context, self._jvm.spark()))
+        self._cells = Cells(vars(main))
+
+    def serve(self, task: dict[str, Any], driver: int, events: Events) -> None:
+        """Runs this statement and all that follow, until the driver is gone."""
+        threading.Thread(target=_end_with, args=[driver], daemon=True).start()
+        process = os.getpid()
+        with open(driver, "rb", closefd=False) as lines:
+            while True:
+                output = self._output(task)
+                if os.getpid() != process:
+                    os._exit(0)  # The cell has forked.
+                events.send("done", ok=_keep(output, task))
+                line = lines.readline()
+                if not line:
+                    return
+                task = json.loads(line)
+
+    def _output(self, task: dict[str, Any]) -> dict[str, Any]:
+        signal.signal(signal.SIGINT, self._interrupt)
+        self._job = task["job"]
+        self._jvm.begin(self._job)
+        for stream in self._streams:
+            stream.begin(task["printed_max"])
+        try:
+            try:
+                self._is_running = True
+                if task["action"] == "complete":
+                    return {"candidates": self._cells.complete(task["code"])}
+                data = self._cells.run(task["code"])
+            finally:
+                self._is_running = False
+        except BaseException as error:
+            self._is_running = False
+            return error_output(error)
+        finally:
+            printed = "".join(stream.end() for stream in self._streams)
+        if data is not None:
+            return {"status": "ok", "data": data}
+        output: dict[str, Any] = {"status": "ok", "data": {"text/plain": printed.rstrip()}}
+        if any(stream.dropped for stream in self._streams):
+            output["truncated"] = True
+        return output
+
+    def _interrupt(self, *_: object) -> None:
+        if self._is_running:
+            raise KeyboardInterrupt
+
+
+class _WithoutRootLogger(types.ModuleType):
+    """The module ``logging``, whose ``exception`` does nothing."""
+
+    def __getattr__(self, name: str) -> Any:
+        return (lambda *_, **__: None) if name == "exception" else getattr(logging, name)
+
+
+def _predefined(context: Any, jvm_session: Any) -> dict[str, Any]:
+    from pyspark.sql import SparkSession, SQLContext
+
+    classes: Any = SparkSession
+    spark = classes(context, jvm_session)
+    classes._instantiatedSession = classes._activeSession = spark
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        return {"spark": spark, "sc": context, "sqlContext": SQLContext(context, spark)}
+
+
+def _keep(output: dict[str, Any], task: dict[str, Any]) -> bool:
+    """Writes the result file; whether the statement succeeded."""
+    try:
+        data = json.dumps(output, ensure_ascii=False).encode("utf-8", "replace")
+        if len(data) > task["result_bytes_max"]:
+            raise ValueError(f"the output has more than {task['result_bytes_max']} bytes")
+    except ValueError as error:
+        return _keep(error_output(error), task)
+    with open(os.open(task["result"], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        file.write(data)
+    return output.get("status") != "error"
+
+
+def _end_with(driver: int) -> None:
+    hangup = select.poll()
+    hangup.register(driver, 0)
+    with suppress(OSError):
+        hangup.poll()
+    os._exit(137)
