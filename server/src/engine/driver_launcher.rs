@@ -18,8 +18,9 @@ use super::managers::executors::Succession;
 use super::paths::DriverFolder;
 use super::result::keep_result;
 use super::settings::Settings;
-use super::spark::SparkEngine;
-use super::{environment, held, job_defaults, process_engine};
+use super::spark::placed::PLACED;
+use super::spark::{SparkEngine, Submitter};
+use super::{application, environment, held, job_defaults, process_engine};
 use crate::config::context_settings::restart;
 use crate::storage::logs::status::Inspection;
 use async_trait::async_trait;
@@ -66,8 +67,10 @@ struct Shared {
 
 struct Engine {
     base: EngineBase,
-    /// The Spark side; `None` for engine `process`.
+    /// The JVM that runs the jobs; `None` if each is a process.
     spark: Option<SparkEngine>,
+    /// `Some` if the one job is a call of `spark-submit`.
+    submitter: Option<Submitter>,
     gone: watch::Sender<Option<JobError>>,
 }
 
@@ -229,8 +232,8 @@ impl Shared {
             }
             spark = start_spark(&base) => spark,
         };
-        let spark = match spark {
-            Ok(spark) => spark,
+        let (spark, submitter) = match spark {
+            Ok(started) => started,
             Err(error) => {
                 keeper.end().await;
                 return (false, Some(error));
@@ -245,6 +248,7 @@ impl Shared {
         let engine = Arc::new(Engine {
             base,
             spark,
+            submitter,
             gone: watch::Sender::new(None),
         });
         self.engine.send_replace(Some(Arc::clone(&engine)));
@@ -347,9 +351,22 @@ impl Shared {
             let job = job.id.clone();
             let _ = reports.send(EffectReport::JobRunning { job }).await;
         };
-        let end = match &engine.spark {
-            None => process_engine::run(base, job, &files, control.clone(), running).await,
-            Some(spark) => spark.run(base, job, &files, control.clone(), running).await,
+        let end = match (&engine.spark, &engine.submitter) {
+            (_, Some(submitter)) => {
+                submitter
+                    .run(base, job, &files, control.clone(), running)
+                    .await
+            }
+            // An executable's argument may begin like an application's class.
+            (None, None)
+                if application::is_application(job) && application::Spec::is_in(&files.config) =>
+            {
+                JobEnd::loading_failed(
+                    "an application needs Spark, and this context has doyen.engine=process",
+                )
+            }
+            (None, None) => process_engine::run(base, job, &files, control.clone(), running).await,
+            (Some(spark), None) => spark.run(base, job, &files, control.clone(), running).await,
         };
         let report = match end {
             JobEnd::Returned => self.finish(job, &files, &mut control).await,
@@ -413,13 +430,20 @@ impl Engine {
     }
 }
 
-async fn start_spark(base: &EngineBase) -> Result<Option<SparkEngine>, JobError> {
+async fn start_spark(
+    base: &EngineBase,
+) -> Result<(Option<SparkEngine>, Option<Submitter>), JobError> {
     if let Some(warning) = restart::damage(&base.context.settings) {
         tracing::warn!("{warning}");
     }
     match base.settings.text("doyen.engine").as_deref() {
-        Some("process") => Ok(None),
-        None | Some("spark") => SparkEngine::start(base).await.map(Some),
+        Some("process") => Ok((None, None)),
+        Some(application::ENGINE) if std::env::var_os(PLACED).is_none() => {
+            Ok((None, Some(Submitter::start(base).await?)))
+        }
+        None | Some("spark" | application::ENGINE) => {
+            Ok((Some(SparkEngine::start(base).await?), None))
+        }
         Some(other) => {
             let message = format!(
                 "the context's setting doyen.engine is `{other}`; it may be spark or process"

@@ -11,6 +11,7 @@
 //! [`driver_launcher::DriverLauncher`] those of a driver. No decision about contexts or jobs is
 //! made here.
 
+pub(crate) mod application;
 pub mod attempt;
 mod base;
 pub(crate) mod cluster;

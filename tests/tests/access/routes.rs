@@ -43,6 +43,9 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("PUT /data?reset=reboot", "data:reset", Filtered, 200),
     ("GET /jobs", "jobs:read", Filtered, 200),
     ("POST /jobs?cp=long&mainClass=long&context=private", "jobs:start", Missing(404), 202),
+    ("POST /applications/files/{name}", "binaries:upload", NoOwner, 201),
+    // The driver of her context refuses it, since it has no Spark.
+    ("POST /applications", "jobs:start", Missing(404), 400),
     ("GET /jobs/{id}", "jobs:read", Missing(404), 200),
     ("GET /jobs/{id}/config", "jobs:read", Missing(404), 200),
     ("GET /jobs/{id}/log", "jobs:log", Missing(404), 200),
@@ -99,6 +102,8 @@ impl Objects {
             call.body = executable("quick_job").unwrap().into();
         } else if route == "POST /data/{name}" {
             call.body = "x".into();
+        } else if route == "POST /applications" {
+            call.body = r#"{"file": "hdfs:///a.py", "context": "private"}"#.into();
         } else if route == "GET /events" {
             // The stream has no end; a test of its own reads it.
             call.method = hyper::Method::HEAD;

@@ -1,8 +1,11 @@
 //! Doyen's Python client after `pip install`, and spark-jobserver's.
 
 use super::support::{Started, User, url};
+use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{cluster_with, stop_clean};
+use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_of_the_client_works() {
@@ -14,6 +17,21 @@ async fn every_call_of_the_client_works() {
     let script = user.script(&python, "doyen_client_calls.py");
     Started::new(script).end().await.ok();
     stop_clean(cluster, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_client_runs_an_application() {
+    needs!(Heavy, Clients, Spark);
+    let python = Need::Clients.python();
+    let mut options = Options::new(find_doyen(), 1);
+    options.python = Some(Need::Spark.python());
+    JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
+    let mut cluster = Cluster::start(options).await.unwrap();
+    let user = User::new(&[url(&cluster, 0)]);
+    user.install_client(&python).await;
+    let script = user.script(&python, "doyen_client_application.py");
+    Started::new(script).end().await.ok();
+    cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

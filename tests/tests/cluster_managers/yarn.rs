@@ -13,7 +13,7 @@ use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::yarn::{self, Yarn};
-use doyen_tests::wait;
+use doyen_tests::{applications, wait};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -242,5 +242,20 @@ async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgo
     site.count_words(name, SCALA_JOB).await;
 
     site.delete(name).await;
+    site.wait_until_nothing_runs().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_application_runs_once_in_the_application_master() {
+    needs!(Heavy, Spark);
+    let site = Site::start().await;
+    let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
+    let jar = applications::upload_jar(&site.api, &job_api).await.unwrap();
+    let ended = applications::check_class(&site.api, &jar, None).await;
+    let report = ended.unwrap().report;
+    let context = report["context"].as_str().unwrap();
+    let listed = site.wait_for_applications(context, &["FAILED"]).await;
+    assert_eq!(listed[0]["id"], report["application"]["applicationId"]);
+    applications::check_script(&site.api, None).await.unwrap();
     site.wait_until_nothing_runs().await;
 }

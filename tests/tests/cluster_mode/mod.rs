@@ -1,5 +1,6 @@
 //! Spark's cluster deploy mode on real standalone masters and workers.
 
+mod applications;
 mod bucket;
 mod endings;
 mod executors;

@@ -11,7 +11,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-from . import connection, logs
+from . import applications, connection, logs
 from .errors import JobFailedError, NotFoundError, WaitTimeoutError
 from .models import Binary, Context, Job
 from .transport import Request, Transport, log
@@ -156,6 +156,46 @@ class Client:
         if "Warning" in response.headers:
             log.warning("%s", response.headers["Warning"])
         return str(response.json()["jobId"])
+
+    def submit_application(
+        self,
+        file: StrPath,
+        args: Sequence[str] = (),
+        *,
+        main_class: str | None = None,
+        conf: Mapping[str, Any] | None = None,
+        jars: Sequence[StrPath] = (),
+        py_files: Sequence[StrPath] = (),
+        files: Sequence[StrPath] = (),
+        archives: Sequence[StrPath] = (),
+        context: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> str:
+        """Starts a jar's `main` or a Python script, as `spark-submit` does. Returns the job's id.
+
+        Paths are uploaded, and URIs are read where it runs. `conf` has the other options, such as
+        `spark.driver.memory` and `spark.jars.packages`. Without `context` the application starts
+        Spark itself. `wait` raises `JobFailedError` unless its exit code is 0.
+        """
+        key = _key(idempotency_key)
+        lists = {"jars": jars, "pyFiles": py_files, "files": files, "archives": archives}
+        if any(isinstance(items, str) for items in (args, *lists.values())):
+            raise TypeError("args, jars, py_files, files and archives are lists, not strings")
+        body: dict[str, object] = {
+            "file": applications.name_at_server(self._transport, file),
+            "class": main_class,
+            "args": list(args),
+            "conf": {
+                name: str(value).lower() if isinstance(value, bool) else str(value)
+                for name, value in _flattened(conf or {})
+                if value is not None
+            },
+            "context": context,
+        }
+        for name, items in lists.items():
+            body[name] = [applications.name_at_server(self._transport, item) for item in items]
+        request = Request("POST", ["applications"], {}, _body(body), idempotency_key=key)
+        return str(self._transport.call(request).json()["jobId"])
 
     def wait(
         self,

@@ -100,6 +100,12 @@ class Job:
     def has_ended(self) -> bool:
         return self.status in ("FINISHED", "ERROR", "KILLED")
 
+    @property
+    def exit_code(self) -> int | None:
+        """That of an application that has ended by itself. Lists of jobs leave it out."""
+        code: int | None = self.raw.get("application", {}).get("exitCode")
+        return code
+
     @classmethod
     def from_json(cls, data: dict[str, Any]) -> Job:
         seconds, _, unit = data["duration"].partition(" ")

@@ -51,7 +51,7 @@ object Bootstrap {
     val hostCode =
       try Main.run(address)
       finally log.close()
-    val code = hostCode.max(awaitDriver())
+    val code = hostCode.abs.max(awaitDriver())
     // YARN takes an exit for a failure, whatever its code.
     if (code != 0 || !sys.props.get("spark.master").contains("yarn")) sys.exit(code)
   }
@@ -149,6 +149,12 @@ private final class Staging(val url: String, secret: String) {
   }
 }
 
+private object EngineLog {
+
+  /** Gets the output too. It is set once the JVM runs an application. */
+  @volatile var copy: (Array[Byte], Int, Int) => Unit = (_, _, _) => ()
+}
+
 /** Copies what this JVM prints or logs to the sidecar, and so to the driver's `engine.log`. */
 private final class EngineLog(sidecar: OutputStream) {
   System.setOut(copying(System.out))
@@ -166,6 +172,7 @@ private final class EngineLog(sidecar: OutputStream) {
   def close(): Unit = Try(sidecar.close())
 
   private def send(bytes: Array[Byte], offset: Int, length: Int): Unit = Try {
+    EngineLog.copy(bytes, offset, length)
     sidecar.write(bytes, offset, length)
     sidecar.flush()
   }

@@ -98,18 +98,26 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       }
 
     private def prepare(): () => Any = {
-      val uploads = request.messages("jars").map(jar => Upload(jar.text("name"), jar.text("path")))
       shared.join(job.id)
       job.report = output.note(job.id, _)
       shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
-      ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
-      shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))
-      shared.jobJars.enter(job)
-      val work =
-        shared.application.prepare(job, uploads.map(_.path), mainClass, request.text("config"))
+      val work = if (request.flag("application")) prepareApplication() else prepareJob()
       if (isKilled.get) throw new InterruptedException
       shared.channel.send("running", "job" -> job.id)
       work
+    }
+
+    private def prepareApplication(): () => Any = {
+      val main = new SharedMain(shared, job, request)
+      () => main.run()
+    }
+
+    private def prepareJob(): () => Any = {
+      val uploads = request.messages("jars").map(jar => Upload(jar.text("name"), jar.text("path")))
+      ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
+      shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))
+      shared.jobJars.enter(job)
+      shared.application.prepare(job, uploads.map(_.path), mainClass, request.text("config"))
     }
   }
 }

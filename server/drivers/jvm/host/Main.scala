@@ -22,15 +22,16 @@ object Main {
   private[host] def run(addressFile: String): Int = {
     val channel = new Channel(addressFile)
     try channel.receive().fold(0) { start =>
-      val host =
-        try Some(new Host(channel, start))
-        catch {
+      val serve: Option[() => Int] =
+        try {
+          if (start.flag("application")) Some(new PlacedMain(channel, start)).map(main => () => main.serve())
+          else Some(new Host(channel, start)).map(host => () => { host.serve(); 0 })
+        } catch {
           case error: Throwable =>
             channel.send("ended", "error" -> startError(error))
             None
         }
-      host.foreach(_.serve())
-      if (host.isDefined) 0 else 1
+      serve.fold(1)(_())
     } finally channel.close()
   }
 

@@ -116,6 +116,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
 final class PythonEntry private[host] (shared: Shared) {
   @volatile private[host] var job = Option.empty[Job]
   @volatile private[host] var folder = Option.empty[File]
+  @volatile private var guest = Option.empty[Guest]
   private[host] val broadcasts = new ConcurrentLinkedQueue[Long]
   private[host] val claims = new ConcurrentLinkedQueue[NamedStore#Claim]
 
@@ -137,6 +138,13 @@ final class PythonEntry private[host] (shared: Shared) {
     if (job.isEmpty) job = Some(Jobs.begin(id, None, shared.jars))
     shared.join(id)
     job.foreach(shared.jobJars.enter)
+    guest.foreach(_.activate())
+  }
+
+  /** Makes the job an application. `task` is JSON. */
+  def host(task: String): Guest = {
+    guest = Some(Guest.of(shared, task))
+    guest.get
   }
 
   /** Ships a package to the executors. */

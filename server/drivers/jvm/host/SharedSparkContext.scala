@@ -53,6 +53,11 @@ class SharedSparkContext(settings: SparkConf)
     }
   }
 
+  /** An application may reach this through a library, such as `StreamingContext`. */
+  override def stop(exitCode: Int): Unit =
+    if (getLocalProperty(SharedSparkContext.GuestProperty) == null) super.stop(exitCode)
+    else System.err.println("doyen: stop() has no effect: the context is shared")
+
   /** Cancels the Spark jobs of the calling job only. */
   override def cancelAllJobs(): Unit =
     Option(getLocalProperty(SharedSparkContext.JobProperty)) match {
@@ -80,6 +85,9 @@ object SharedSparkContext {
 
   /** The Spark local property that holds the id of the job. Threads and tasks inherit it. */
   val JobProperty = "doyen.job"
+
+  /** The Spark local property that marks the threads of an application. */
+  val GuestProperty = "doyen.application"
 
   /** How `JobProperty` begins if it lists the jobs that may own the work. */
   val UnknownOwner = "one-of:"

@@ -26,7 +26,9 @@ private[doyen] object SparkSettings {
       warn(s"$mode of spark-defaults.conf is ignored: set it in Doyen's configuration")
     }
     for ((key, value) <- start.map("defaults")) conf.setIfMissing(key, value)
-    JobOutput.defaultLevel.foreach(conf.setIfMissing("spark.log.level", _))
+    // An application has Spark to itself, and logs as under spark-submit.
+    val runsJobs = !start.flag("application")
+    if (runsJobs) JobOutput.defaultLevel.foreach(conf.setIfMissing("spark.log.level", _))
     if (conf.get("spark.master").matches("local(\\[.*)?")) {
       // Nothing listens beyond loopback unless configured.
       for (key <- Seq("host", "bindAddress")) conf.setIfMissing(s"spark.driver.$key", "127.0.0.1")
@@ -39,8 +41,11 @@ private[doyen] object SparkSettings {
     classPath.foreach(jar => loader.addURL(jar.toURI.toURL))
     Conflicts.ofSettings(conf, loader).foreach(warn)
     append(conf, "spark.jars", classPath.map(_.toURI.toString))
-    append(conf, "spark.plugins", Seq(classOf[HostPlugin].getName))
-    append(conf, "spark.sql.streaming.streamingQueryListeners", Seq(classOf[StreamOwners].getName))
+    if (runsJobs) {
+      append(conf, "spark.plugins", Seq(classOf[HostPlugin].getName))
+      val listeners = "spark.sql.streaming.streamingQueryListeners"
+      append(conf, listeners, Seq(classOf[StreamOwners].getName))
+    }
 
     for ((key, value) <- conf.getAll if key.startsWith("spark.")) sys.props(key) = value
     sys.props(SharedSparkContext.PackagesProperty) = start.text("packages")
@@ -62,7 +67,7 @@ private[doyen] object SparkSettings {
    * Spark takes the UI's address from SPARK_LOCAL_IP alone. Set at the JVM's start, that variable
    * would also move the address that executors connect to, and only the JVM knows the master.
    */
-  private def confineUi(conf: SparkConf, warn: String => Unit): Unit = {
+  private[host] def confineUi(conf: SparkConf, warn: String => Unit): Unit = {
     val isChosen = sys.env.contains("SPARK_LOCAL_IP") || conf.get("spark.master") == "yarn"
     val isEnabled = conf.get("spark.ui.enabled", "true").trim.equalsIgnoreCase("true")
     for (address <- sys.env.get("DOYEN_SPARK_UI_ADDRESS") if !isChosen) {

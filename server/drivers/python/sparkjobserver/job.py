@@ -82,6 +82,9 @@ def _run(task, request, attachment, events):
         if why is not None:
             raise Refused(_loading_failed(why))
         entry.join(task["job"])
+    if task.get("application"):
+        _keep(_run_application(task, attachment, events), task)
+        return
     job = _load(task, attachment)
     data = _validate(job, session, _tree_of_file(task["config"]))
     events.send("running")
@@ -89,6 +92,28 @@ def _run(task, request, attachment, events):
     named = NamedDataFrames(entry, session)
     environment = JobEnvironment(task["job"], named, settings, int(task["attempt"]))
     _keep(job.run_job(session, environment, data), task)
+
+
+def _run_application(task, attachment, events):
+    from py4j.protocol import Py4JJavaError
+
+    from sparkjobserver import application
+
+    try:
+        class_path, _ = packages.prepare(task["packages"], "")
+        guest = attachment.entry.host(json.dumps(task))
+        for note in guest.start():
+            print("doyen: " + note, file=sys.stderr)
+    except packages.BadPackageError as error:
+        raise Refused(_loading_failed(str(error)))
+    except Py4JJavaError as error:
+        raise Refused(_loading_failed(str(error.java_exception.getMessage())))
+    if class_path:
+        _ship(class_path, attachment)
+        wheels.activate_in_job([package.folder or package.archive for package in class_path])
+    application.share_spark(attachment, guest)
+    events.send("running")
+    return application.run(task, attachment.context._temp_dir)
 
 
 def _end_with(driver):

@@ -1,5 +1,6 @@
 //! The REST API. A resource has its handlers, the types of its responses and their description.
 
+mod applications;
 mod binaries;
 mod cluster;
 mod contexts;
@@ -53,6 +54,8 @@ pub(super) async fn perform(
         Operation::KillJob => jobs::kill(app, request).await,
         Operation::GetJobConfig => read!(jobs::config),
         Operation::GetJobLog => logs::of_job(app, request).await,
+        Operation::SubmitApplication => applications::submit(app, request, body).await,
+        Operation::UploadApplicationFile => applications::upload(app, request, body).await,
         Operation::ListData => read!(data::list),
         Operation::ResetData => data::reset(app, request).await,
         Operation::GetData => data::get(app, request).await,

@@ -2,7 +2,7 @@
 
 use super::jobs::report::JobReport;
 use super::jobs::submit::JobOutcome;
-use super::{binaries, cluster, contexts, data, events, jobs, metrics};
+use super::{applications, binaries, cluster, contexts, data, events, jobs, metrics};
 use crate::api::description::{Description, common};
 use crate::api::http::operation::{OPERATIONS, Operation};
 use crate::api::http::reply::{self, ErrorResponse, Success};
@@ -24,6 +24,8 @@ server is configured for one.";
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
 #[openapi(components(schemas(
+    applications::Posted,
+    applications::Upload,
     binaries::Binary,
     binaries::BinaryList,
     cluster::Cluster,
@@ -89,6 +91,8 @@ fn describe(operation: Operation) -> Description {
         Operation::KillJob => jobs::openapi::kill(),
         Operation::GetJobConfig => jobs::openapi::config(),
         Operation::GetJobLog => jobs::openapi::log(),
+        Operation::SubmitApplication => applications::describe_submit(),
+        Operation::UploadApplicationFile => applications::describe_upload(),
         Operation::ListData => data::describe_list(),
         Operation::ResetData => data::describe_reset(),
         Operation::GetData => data::describe_get(),

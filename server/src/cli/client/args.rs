@@ -27,6 +27,18 @@ Examples:
   doyen contexts show etl --json | jq -r .state
   doyen contexts delete etl";
 
+const RUN_EXAMPLES: &str = "\
+Examples:
+  doyen run pi.py -- 100
+  doyen run app.jar --class com.example.Main --conf spark.executor.memory=4g -- in out
+  doyen run report.py --py-files lib.zip --files report.conf --context etl
+
+A path is uploaded; a URI such as hdfs:///app.jar is read where the application
+runs. The application runs once, even if a server fails meanwhile.
+
+Exits with the application's code; with 3 if it has none, as after a kill.
+Ctrl-C or SIGTERM kills the application (130); a second one stops waiting.";
+
 const SUBMIT_EXAMPLES: &str = "\
 Examples:
   doyen submit wordcount examples.WordCount --context etl --config job.conf
@@ -80,6 +92,9 @@ pub(crate) enum ClientVerb {
     /// List, show, create or delete contexts
     #[command(after_help = CONTEXTS_EXAMPLES)]
     Contexts(Remote<ContextsArgs>),
+    /// Run a Spark application, as spark-submit does
+    #[command(after_help = RUN_EXAMPLES)]
+    Run(Box<RunArgs>),
     /// Run a job
     #[command(after_help = SUBMIT_EXAMPLES)]
     Submit(Remote<SubmitArgs>),
@@ -203,6 +218,106 @@ pub(super) struct CreateContextArgs {
     pub(super) idempotency_key: Option<String>,
 }
 
+/// The options of `spark-submit`.
+#[derive(Debug, Args)]
+pub(crate) struct RunArgs {
+    /// A jar or a Python script: a path or a URI
+    pub(super) file: String,
+    /// The application's arguments; put -- before them if one begins with a dash
+    #[arg(value_name = "ARGS")]
+    pub(super) args: Vec<String>,
+    /// The class with main (default: the one in the jar's manifest)
+    #[arg(long, value_name = "CLASS")]
+    pub(super) class: Option<String>,
+    /// A running context to share (default: a context for this application alone)
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    pub(super) context: Option<String>,
+    /// A setting of Spark or of the context; may be repeated
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
+    pub(super) conf: Vec<(String, String)>,
+    /// Settings in the format of spark-defaults.conf, which the options override
+    #[arg(long, value_name = "FILE")]
+    pub(super) properties_file: Option<PathBuf>,
+    /// Jars for driver and executors, separated by commas
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pub(super) jars: Vec<String>,
+    /// Files (.py, .zip, .egg) for Python's path, separated by commas
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pub(super) py_files: Vec<String>,
+    /// Files for driver and executors, separated by commas; FILE#NAME renames one
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pub(super) files: Vec<String>,
+    /// Archives to unpack, separated by commas; FILE#NAME names the folder
+    #[arg(long, value_name = "FILES", value_delimiter = ',')]
+    pub(super) archives: Vec<String>,
+    #[command(flatten)]
+    pub(super) settings: SettingArgs,
+    /// Print the job's id and exit, instead of following the application
+    #[arg(long)]
+    pub(super) detach: bool,
+    /// Repeating the command with this key follows the same job (default: a random key)
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    pub(super) idempotency_key: Option<String>,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+/// The options that stand for one setting each.
+#[derive(Debug, Args)]
+pub(super) struct SettingArgs {
+    /// Maven coordinates of jars, separated by commas
+    #[arg(long, value_name = "COORDINATES")]
+    pub(super) packages: Option<String>,
+    /// Dependencies of --packages to leave out, as GROUP:ARTIFACT
+    #[arg(long, value_name = "COORDINATES")]
+    pub(super) exclude_packages: Option<String>,
+    /// More Maven repositories, separated by commas
+    #[arg(long, value_name = "URLS")]
+    pub(super) repositories: Option<String>,
+    /// The application's name in Spark
+    #[arg(long)]
+    pub(super) name: Option<String>,
+    /// Spark's master (default: the server's)
+    #[arg(long, value_name = "URL")]
+    pub(super) master: Option<String>,
+    /// Where the driver runs: on a server's host, or in the cluster (default: the server's choice)
+    #[arg(long, value_name = "MODE", value_parser = ["client", "cluster"])]
+    pub(super) deploy_mode: Option<String>,
+    /// The driver's memory, such as 2g
+    #[arg(long, value_name = "SIZE")]
+    pub(super) driver_memory: Option<String>,
+    /// The driver's cores, in cluster mode
+    #[arg(long, value_name = "N")]
+    pub(super) driver_cores: Option<u32>,
+    /// More options for the driver's JVM
+    #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true)]
+    pub(super) driver_java_options: Option<String>,
+    /// More entries for the driver's class path, on its host
+    #[arg(long, value_name = "PATH")]
+    pub(super) driver_class_path: Option<String>,
+    /// More entries for the driver's library path, on its host
+    #[arg(long, value_name = "PATH")]
+    pub(super) driver_library_path: Option<String>,
+    /// Each executor's memory, such as 4g
+    #[arg(long, value_name = "SIZE")]
+    pub(super) executor_memory: Option<String>,
+    /// Each executor's cores
+    #[arg(long, value_name = "N")]
+    pub(super) executor_cores: Option<u32>,
+    /// The number of executors, on YARN and Kubernetes
+    #[arg(long, value_name = "N")]
+    pub(super) num_executors: Option<u32>,
+    /// The cores of all executors, on a standalone cluster
+    #[arg(long, value_name = "N")]
+    pub(super) total_executor_cores: Option<u32>,
+    /// The YARN queue
+    #[arg(long, value_name = "NAME")]
+    pub(super) queue: Option<String>,
+    /// The user that Spark acts as
+    #[arg(long, value_name = "NAME")]
+    pub(super) proxy_user: Option<String>,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct SubmitArgs {
     /// The class path: names of uploaded binaries or URIs, separated by commas
@@ -297,6 +412,12 @@ pub(super) fn name(text: &str) -> Result<String, String> {
         "" | "." | ".." => Err("expected a name that is not empty, `.` or `..`".to_owned()),
         _ => Ok(text.to_owned()),
     }
+}
+
+fn setting(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    let (key, value) = pair.ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 fn idempotency_key(text: &str) -> Result<String, String> {

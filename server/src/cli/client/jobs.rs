@@ -127,7 +127,8 @@ fn ago(age: Duration) -> Option<String> {
 /// The name of an ad-hoc context, `<uuid>-<class>`, would take up most of a row.
 fn context(job: &Value) -> String {
     let name = cell(&job["context"]);
-    let id = name.strip_suffix(&format!("-{}", cell(&job["classPath"])));
+    let class = cell(&job["classPath"]);
+    let id = name.strip_suffix(&format!("-{}", class.trim_start_matches("main:")));
     match id.map(uuid::Uuid::try_parse) {
         Some(Ok(_)) => "(ad-hoc)".to_owned(),
         _ => name,
@@ -160,6 +161,8 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         ("attempt", cell(&fields["attempt"])),
         ("class", cell(&fields["classPath"])),
         ("context", cell(&fields["context"])),
+        ("application", cell(&fields["application"]["applicationId"])),
+        ("Spark UI", cell(&fields["application"]["url"])),
         ("user", cell(&fields["user"])),
         ("started", time(&fields["startTime"])),
         ("duration", duration(&fields)),

@@ -6,6 +6,7 @@ mod contexts;
 mod jobs;
 mod logs;
 pub(super) mod output;
+mod run;
 mod settings;
 mod submit;
 
@@ -31,6 +32,14 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
             let verb = args.verb.as_ref().unwrap_or(&ContextsVerb::List);
             contexts::run(client, verb, json).await
         }),
+        ClientVerb::Run(args) => {
+            let mut code = 0;
+            let done = with_client(&args.connection, RETRY_FOR, async |client| {
+                code = run::run(client, args).await?;
+                Ok(())
+            });
+            done.map_or_else(|error| exit_code(Err(error)), |()| code.into())
+        }
         ClientVerb::Submit(remote) => command(remote, submit::submit),
         ClientVerb::Wait(remote) => command(remote, submit::wait),
         ClientVerb::Jobs(remote) => command(remote, jobs::list_or_show),

@@ -18,7 +18,7 @@ use crate::engine::managers::manager::{
 use crate::engine::settings::Settings;
 use crate::engine::spark::secrets::Split;
 use crate::engine::spark::site_files;
-use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python};
+use crate::engine::spark::{Installation, JvmFolders, JvmPart, admits_python, is_for_application};
 use crate::support::task_runner::run_task;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
@@ -36,6 +36,9 @@ use tokio::sync::mpsc;
 
 /// What Spark allows beyond the heap in the pods of a Python application. Ours is a jar to it.
 const PYTHON_OVERHEAD: (&str, &str) = ("spark.kubernetes.memoryOverheadFactor", "0.4");
+
+/// YARN's application master otherwise fails an application that starts Spark after 100 s.
+const YARN_WAIT: (&str, &str) = ("spark.yarn.am.waitTime", "365d");
 
 /// See the module.
 pub(super) struct Launch {
@@ -242,6 +245,10 @@ impl Launch {
                 .submitted
                 .entry(key.into())
                 .or_insert_with(|| factor.into());
+        }
+        if target.master == "yarn" && is_for_application(&self.settings) {
+            let (key, time) = YARN_WAIT;
+            split.submitted.insert(key.into(), time.into());
         }
         let name = split.submitted.entry("spark.app.name".into());
         name.or_insert_with(|| self.name.clone());

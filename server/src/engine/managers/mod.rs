@@ -3,7 +3,7 @@
 pub(crate) mod executors;
 mod kubernetes;
 pub(super) mod manager;
-mod spark_submit;
+pub(super) mod spark_submit;
 mod standalone;
 mod yarn;
 

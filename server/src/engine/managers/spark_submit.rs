@@ -102,7 +102,7 @@ pub(super) fn private_file(text: &str) -> io::Result<tempfile::NamedTempFile> {
 }
 
 /// The format of `java.util.Properties`, which Spark reads as UTF-8.
-fn properties_text(properties: &BTreeMap<String, String>) -> String {
+pub(in crate::engine) fn properties_text(properties: &BTreeMap<String, String>) -> String {
     let escaped = |text: &str| {
         let mut escaped = String::new();
         for c in text.chars() {

@@ -7,6 +7,7 @@
 //!                     └─ one process a Python job, with a gateway of its own to the JVM
 //! ```
 
+mod application;
 mod conf;
 mod context_config;
 mod host;
@@ -21,9 +22,11 @@ pub(crate) mod statement;
 mod submit;
 mod succession;
 
+pub(super) use application::Submitter;
 pub(crate) use installation::Installation;
 pub(crate) use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
+use super::application::{ENGINE, is_application};
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::driver_setup::ResultStore;
@@ -31,6 +34,7 @@ use super::job::{JobControl, JobEnd, JobFiles, unless_over};
 use super::settings::Settings;
 use crate::config::spark_settings::{DEFAULTED, masked};
 use crate::storage::logs::status::Inspection;
+use application::OwnContext;
 use conf::SparkConf;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::orphans::settings_object;
@@ -77,6 +81,8 @@ pub(super) struct SparkEngine {
     sessions: Sessions,
     /// Whether a cluster manager has placed the JVM.
     is_placed: bool,
+    /// `Some` if the JVM was placed for one application, which starts Spark itself.
+    own: Option<OwnContext>,
 }
 
 /// The copies of a job's binaries, each with the binary's name.
@@ -105,6 +111,8 @@ impl SparkEngine {
             conf.add_site_files(&spark.home, &base.environment);
             conf.warnings.extend(succession::clear(base, &spark).await);
         }
+        let own =
+            is_for_application(settings).then(|| OwnContext::new(base, &spark, &conf, &python));
         let submission = Submission {
             base,
             spark: &spark,
@@ -123,16 +131,19 @@ impl SparkEngine {
         let host = Arc::new(host);
         let python = PythonJobs::new(base, python, &spark, &ready, Arc::clone(&host));
         let factory = settings.text("context-factory");
-        if factory.is_some_and(|factory| factory.starts_with(PYTHON_FACTORIES)) {
-            python.warm_up().await?;
+        if own.is_none() {
+            if factory.is_some_and(|factory| factory.starts_with(PYTHON_FACTORIES)) {
+                python.warm_up().await?;
+            }
+            publish(base, &spark, &conf, &ready).await;
         }
-        publish(base, &spark, &conf, &ready).await;
         Ok(Self {
             sessions: Sessions::new(base, Arc::clone(&host), Arc::clone(&python)),
             python: ready.admits_python.then_some(python),
             application_id: ready.application_id,
             url: ready.url,
             is_placed: placed.is_some(),
+            own,
             host,
         })
     }
@@ -178,6 +189,9 @@ impl SparkEngine {
         control: JobControl,
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
+        if self.own.is_some() || is_application(job) {
+            return application::run(self, base, job, files, control, running).await;
+        }
         if job.main_class == statement::MAIN_CLASS {
             return self.sessions.run(job, files, control, running).await;
         }
@@ -236,6 +250,11 @@ impl ClassPath {
     }
 }
 
+/// Whether a context is made for one application, which starts Spark itself.
+pub(crate) fn is_for_application(settings: &Settings) -> bool {
+    settings.text("doyen.engine").as_deref() == Some(ENGINE)
+}
+
 /// Whether a context is made for Python jobs: it chooses no factory, or one for Python.
 pub(crate) fn admits_python(settings: &Settings) -> bool {
     let factory = settings.text("context-factory");
@@ -291,8 +310,7 @@ async fn connect(
     Host::connect(rendezvous, jvm, start, &base.folder).await
 }
 
-/// Stores what Spark really got, for `GET /contexts/<name>/config` at any server. A context does
-/// not need the binary store to start, so this goes on in the background if that is unavailable.
+/// Stores what Spark really got, for `GET /contexts/<name>/config` at any server.
 async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, ready: &Ready) {
     let warnings = [
         spark.warnings(),
@@ -309,6 +327,12 @@ async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, read
         "sparkConf": masked("", &json!(ready.conf)),
         "warnings": warnings,
     });
+    store_report(base, report).await;
+}
+
+/// A context does not need the binary store to start, so this goes on in the background if that is
+/// unavailable.
+async fn store_report(base: &EngineBase, report: Value) {
     let (store, name) = (
         Arc::clone(&base.setup.results),
         settings_object(&base.context.id),

@@ -92,7 +92,7 @@ fn folder(spark_home: &Path, environment: &Properties) -> PathBuf {
 }
 
 /// Java's properties format, as far as Spark's settings use it.
-fn parse_defaults(text: &str) -> Properties {
+pub(crate) fn parse_defaults(text: &str) -> Properties {
     let mut properties = Properties::new();
     let mut lines = text.lines().map(str::trim);
     while let Some(first) = lines.next() {

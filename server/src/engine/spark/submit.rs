@@ -6,7 +6,7 @@ use super::jvm_part::JvmPart;
 use super::python::Python;
 use super::secrets::{REDACTION, check_in_client_mode, is_late};
 use super::site_files::SiteDefaults;
-use super::{JAR, context_config, failed};
+use super::{JAR, context_config, failed, is_for_application};
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The master of a context for which neither Doyen's nor Spark's files name one.
-const DEFAULT_MASTER: &str = "local[4]";
+pub(super) const DEFAULT_MASTER: &str = "local[4]";
 const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";
 /// The package of the factories whose contexts run Python jobs only.
 pub(super) const PYTHON_FACTORIES: &str = "spark.jobserver.python.";
@@ -98,13 +98,17 @@ impl Submission<'_> {
             .filter(|(key, explicit)| is_late(key, &explicit.value))
             .map(|(key, explicit)| (key, &explicit.value))
             .collect();
-        let mut class_path: Vec<String> = self.part.libraries.iter().map(|l| text_of(l)).collect();
+        let is_application = is_for_application(settings);
+        // The job API's libraries would hide an application's own versions.
+        let libraries = self.part.libraries.iter().filter(|_| !is_application);
+        let mut class_path: Vec<String> = libraries.map(|l| text_of(l)).collect();
         class_path.extend(self.class_path().await?);
         let hive = "spark.session.hive.enabled";
         let missing = "Scala and Java jobs need the job API, which is not installed on this host \
                        for this Spark: run `doyen jvm install` there, then create the context again";
         Ok(json!({
             "name": base.context.name,
+            "application": is_application,
             "tag": base.succession.map(|succession| succession.tag.to_string()),
             "settings": base.context.settings,
             "context_config": context_config::of(&base.context, settings),
@@ -126,7 +130,7 @@ impl Submission<'_> {
         }))
     }
 
-    fn defaults(&self) -> BTreeMap<String, String> {
+    pub(super) fn defaults(&self) -> BTreeMap<String, String> {
         let temporary = text_of(&self.base.folder.temporary());
         let factory = self.base.settings.text("context-factory");
         let runs_python = factory.is_none_or(|factory| factory.starts_with(PYTHON_FACTORIES));
@@ -136,10 +140,13 @@ impl Submission<'_> {
             ("spark.ui.port", "0"),
             ("spark.redaction.regex", REDACTION),
             ("spark.local.dir", temporary.as_str()),
-            // Else the tasks of Spark 4's SQL do not get the jars and files of jobs.
-            ("spark.sql.artifact.isolation.enabled", "false"),
         ];
-        if runs_python && has_pyspark {
+        let is_shared = !is_for_application(&self.base.settings);
+        if is_shared {
+            // Else the tasks of Spark 4's SQL do not get the jars and files of jobs.
+            defaults.push(("spark.sql.artifact.isolation.enabled", "false"));
+        }
+        if is_shared && runs_python && has_pyspark {
             // As for an application that PySpark starts.
             defaults.extend([
                 ("spark.yarn.isPython", "true"),
@@ -184,7 +191,7 @@ impl Submission<'_> {
 
     /// The context's class path, which the server fixed when the context was created: URIs as they
     /// are, and copies of uploaded jars.
-    async fn class_path(&self) -> Result<Vec<String>, JobError> {
+    pub(super) async fn class_path(&self) -> Result<Vec<String>, JobError> {
         let Some(Value::Array(entries)) = self.base.settings.get("doyen.class-path") else {
             return Ok(Vec::new());
         };

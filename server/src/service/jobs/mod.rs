@@ -1,5 +1,6 @@
 //! One job: its state, configuration, result and kill.
 
+pub(crate) mod application;
 mod callback;
 pub(crate) mod list;
 mod locate;

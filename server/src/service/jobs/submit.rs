@@ -11,7 +11,7 @@ use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::callback::CallbackRecord;
-use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
+use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal, Payload};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -31,6 +31,22 @@ pub(crate) struct Submission<'a> {
     pub(crate) timeout: Option<Duration>,
     pub(crate) key: Option<RequestKey>,
     pub(crate) callback: Option<Callback>,
+}
+
+/// A submission that its caller may make, with its class path and its context resolved.
+pub(super) struct Checked<'a> {
+    pub(super) main_class: &'a str,
+    pub(super) class_path: Vec<ClassPathEntry>,
+    pub(super) config: String,
+    pub(super) memory: Option<OwnedSemaphorePermit>,
+    pub(super) user: &'a str,
+    pub(super) context_name: String,
+    pub(super) pin: Option<ContextId>,
+    pub(super) adhoc: Option<NewAdhoc>,
+    pub(super) sync: bool,
+    pub(super) timeout: Option<Duration>,
+    pub(super) key: Option<RequestKey>,
+    pub(super) callback: Option<Callback>,
 }
 
 /// A URL that this server may call when a job has ended.
@@ -71,8 +87,6 @@ pub(crate) async fn submit(
 ) -> Result<Submitted, Error> {
     caller.require(Permission::JobsStart)?;
     class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
-    let wait = timeout(service, &job);
-    let callback = job.callback.map(|callback| callback.0);
     service.check_ready()?;
     let key = job.key.as_ref();
     // Both read the store, and so they share one read.
@@ -82,6 +96,28 @@ pub(crate) async fn submit(
     );
     let class_path = idempotency::unless_known(service, key, class_path).await?;
     let (context_name, pin, adhoc) = context?;
+    let checked = Checked {
+        main_class: job.main_class,
+        class_path,
+        config: job.config,
+        memory: job.memory,
+        user: caller.owner(),
+        context_name,
+        pin,
+        adhoc,
+        sync: job.sync,
+        timeout: job.timeout,
+        key: job.key,
+        callback: job.callback,
+    };
+    send(service, checked).await
+}
+
+/// Stores a job's configuration and callback, and hands the job to core.
+pub(super) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
+    let wait = timeout(service, &job);
+    let callback = job.callback.map(|callback| callback.0);
+    let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
     let request = Request {
         main_class: job.main_class,
         context_name: &context_name,
@@ -97,10 +133,10 @@ pub(crate) async fn submit(
         context_name: context_name.clone(),
         adhoc,
         main_class: job.main_class.to_owned(),
-        class_path,
+        class_path: job.class_path,
         config: config.clone(),
         sync: job.sync,
-        user: caller.owner().to_owned(),
+        user: job.user.to_owned(),
         key: job.key,
         wait,
     };
@@ -118,7 +154,7 @@ pub(crate) async fn submit(
     })
 }
 
-fn timeout(service: &Service, job: &Submission<'_>) -> Duration {
+fn timeout(service: &Service, job: &Checked<'_>) -> Duration {
     // A job is accepted at once, unless its driver is unreachable: then a longer wait may succeed.
     let default = match job.sync {
         true => service.settings.sync_timeout,
@@ -145,16 +181,32 @@ async fn context(
             return Ok((named.name, pin, None));
         }
     };
-    let chosen = settings.proxy_user.map(|user| format!("{user}~"));
-    let prefix = caller.context_prefix().or(chosen).unwrap_or_default();
-    let mut name = format!("{prefix}{}-{main_class}", uuid::Uuid::new_v4());
+    let prefix = context_prefix(caller, settings.proxy_user.as_deref());
+    let (name, adhoc) = adhoc(service, &prefix, main_class, settings.text);
+    Ok((name, None, Some(adhoc)))
+}
+
+/// How the name of an ad-hoc context begins.
+pub(super) fn context_prefix(caller: &Caller, proxy_user: Option<&str>) -> String {
+    let chosen = proxy_user.map(|user| format!("{user}~"));
+    caller.context_prefix().or(chosen).unwrap_or_default()
+}
+
+/// A new ad-hoc context, with its name.
+pub(super) fn adhoc(
+    service: &Service,
+    prefix: &str,
+    label: &str,
+    settings: String,
+) -> (String, NewAdhoc) {
+    let mut name = format!("{prefix}{}-{label}", uuid::Uuid::new_v4());
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
     let adhoc = NewAdhoc {
         call: CallId::new(uuid::Uuid::now_v7().to_string()),
-        settings: settings.text,
+        settings,
         wait: service.settings.context_creation_timeout,
     };
-    Ok((name, None, Some(adhoc)))
+    (name, adhoc)
 }
 
 /// Removes the configuration and the callback of a job that was not taken, or not under this id. What

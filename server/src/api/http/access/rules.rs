@@ -23,6 +23,8 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::SubmitJob => Permission::JobsStart,
         Operation::KillJob => Permission::JobsDelete,
         Operation::GetJobLog => Permission::JobsLog,
+        Operation::SubmitApplication => Permission::JobsStart,
+        Operation::UploadApplicationFile => Permission::BinariesUpload,
         Operation::ListData | Operation::GetData => Permission::DataRead,
         Operation::ResetData => Permission::DataReset,
         Operation::UploadData => Permission::DataUpload,

@@ -9,6 +9,7 @@ use crate::api::App;
 use crate::api::http::reply::{self, Exception, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
+use crate::service::jobs::application::{is_application, spark_application};
 use crate::service::jobs::{self, Killed};
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -40,8 +41,17 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         JobState::Finished => jobs::result(&app.service, &job.record).await,
         _ => Ok(None),
     };
+    let spark = match is_application(&job.record) {
+        // The job's state must not depend on the binary store.
+        true => Some(
+            spark_application(&app.service, &job.record)
+                .await
+                .unwrap_or_default(),
+        ),
+        false => None,
+    };
     Ok(match result {
-        Ok(result) => with_result(&JobReport::in_full(&job, progress), result),
+        Ok(result) => with_result(&JobReport::in_full(&job, progress, spark), result),
         // A stale response would show the job as running.
         Err(error) => reply::of_error(error),
     })

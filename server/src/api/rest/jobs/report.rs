@@ -1,6 +1,7 @@
 //! A job as the API shows it.
 
 use crate::api::http::reply::{self, Exception};
+use crate::service::jobs::application::{SparkApplication, exit_code};
 use crate::service::jobs::{Job, JobResult};
 use crate::storage::logs::status::Progress;
 use crate::storage::records::error_of;
@@ -46,6 +47,22 @@ pub(crate) struct JobReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     progress: Option<Progress>,
+    /// Only for an application that is read by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    application: Option<ApplicationState>,
+}
+
+/// What is known of an application.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct ApplicationState {
+    #[serde(flatten)]
+    spark: SparkApplication,
+    /// Once it has ended by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    exit_code: Option<i32>,
 }
 
 impl<'a> JobReport<'a> {
@@ -65,12 +82,19 @@ impl<'a> JobReport<'a> {
             callback: None,
             result: error_of(job).map(Exception::from),
             progress: None,
+            application: None,
         }
     }
 
     /// The report of a job that is read by itself.
-    pub(super) fn in_full(job: &'a Job, progress: Option<Progress>) -> Self {
+    pub(super) fn in_full(
+        job: &'a Job,
+        progress: Option<Progress>,
+        spark: Option<SparkApplication>,
+    ) -> Self {
+        let exit_code = exit_code(&job.record);
         Self {
+            application: spark.map(|spark| ApplicationState { spark, exit_code }),
             callback: job.callback.clone().map(CallbackState::from),
             progress,
             ..Self::of(&job.record)
@@ -78,7 +102,7 @@ impl<'a> JobReport<'a> {
     }
 
     /// The report that acknowledges a job, whatever it has become since.
-    pub(super) fn accepted(job: &'a JobRecord) -> Self {
+    pub(in crate::api::rest) fn accepted(job: &'a JobRecord) -> Self {
         Self {
             duration: duration(job.started, None),
             status: JobStatus::Started,

@@ -62,6 +62,11 @@ impl Python {
         found.map_err(|error| error.to_string())
     }
 
+    /// The interpreter, and whether a setting names it.
+    pub(in crate::engine::spark) fn interpreter(&self) -> (String, bool) {
+        (self.driver.clone(), self.is_explicit)
+    }
+
     /// The workers of a `local` master inherit it.
     pub(in crate::engine::spark) fn environment_of_jvm(
         &self,

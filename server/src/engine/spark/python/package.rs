@@ -18,6 +18,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files![
     "__init__.py",
     "api.py",
+    "application.py",
     "attach.py",
     "cells.py",
     "config.py",

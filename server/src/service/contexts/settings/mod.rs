@@ -1,6 +1,7 @@
 //! Settings of a context: body block, then query parameters, then the server's defaults. The first
 //! that has a setting wins, in whichever spelling.
 
+mod application;
 mod class_path;
 mod isolation;
 
@@ -40,6 +41,8 @@ pub(crate) struct Layer {
     warnings: Vec<String>,
     /// The user that the context runs as, whatever any layer says.
     proxy_user: Option<String>,
+    /// Whether the context is for one application, which starts Spark itself.
+    is_for_application: bool,
 }
 
 /// A context's settings as its record holds them.
@@ -147,6 +150,12 @@ impl Layer {
     /// Makes this top layer enforce `use-as-proxy-user`.
     pub(crate) fn for_caller(mut self, caller: &Caller) -> Self {
         self.proxy_user = caller.proxy_user().map(str::to_owned);
+        self
+    }
+
+    /// Makes this top layer that of an application's own context.
+    pub(crate) const fn for_application(mut self) -> Self {
+        self.is_for_application = true;
         self
     }
 
@@ -258,7 +267,9 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     let mut settings = merged(&asked, &service.settings.context_defaults);
     context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
     let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
-    if let Some(policy) = policy {
+    if asked.is_for_application {
+        application::adapt(&asked, &mut settings).map_err(Error::Invalid)?;
+    } else if let Some(policy) = policy {
         let key = RestartPolicy::SETTING.to_owned();
         let value = (vec![key.clone()], serde_json::json!(policy));
         settings.values.insert(key, value);

@@ -1,0 +1,45 @@
+package doyen.host
+
+import java.io.File
+
+import scala.collection.JavaConverters._
+
+import com.fasterxml.jackson.databind.ObjectMapper
+import org.apache.spark.SparkConf
+import org.apache.spark.sql.doyen.{Internals, SubmitInternals}
+
+/** A Java agent in the `spark-submit` of an application. It changes no class. */
+object Agent {
+  def premain(options: String): Unit = for (file <- sys.props.remove("doyen.agent")) {
+    val task = new Message(new ObjectMapper().readTree(new File(file)))
+    task.texts("warnings").foreach(warning => System.err.println(s"doyen: $warning"))
+    // The application's builder may turn the UI on, so it cannot be turned off instead.
+    SparkSettings.confineUi(
+      new SparkConf(false).setMaster("local"),
+      { why =>
+        System.err.println(s"Error: $why")
+        sys.exit(1)
+      })
+    SparkWatch.start(new File(task.text("report")))
+  }
+}
+
+/** Tells the driver of the first `SparkContext`. A listener would be lost to a builder's setting. */
+private[doyen] object SparkWatch {
+  private val LookEveryMs = 50L
+
+  def start(report: File): Unit = Jobs.background("watch-spark") {
+    var found = SubmitInternals.activeContext
+    while (found.isEmpty) {
+      Thread.sleep(LookEveryMs)
+      found = SubmitInternals.activeContext
+    }
+    for (context <- found) {
+      val fields = Map[String, AnyRef](
+        "applicationId" -> context.applicationId,
+        "url" -> context.uiWebUrl.orNull,
+        "conf" -> Internals.redacted(context.getConf).asJava)
+      new ObjectMapper().writeValue(report, fields.asJava)
+    }
+  }
+}

@@ -1,0 +1,149 @@
+package doyen.host
+
+import java.io.File
+import java.nio.charset.StandardCharsets.ISO_8859_1
+import java.nio.file.{Files, Paths}
+import java.util.concurrent.CompletableFuture
+
+import scala.collection.mutable
+import scala.util.Try
+
+import com.fasterxml.jackson.databind.ObjectMapper
+import org.apache.spark.SparkConf
+import org.apache.spark.deploy.PythonRunner
+import org.apache.spark.sql.doyen.{Internals, SubmitInternals}
+import org.apache.spark.util.MutableURLClassLoader
+
+/**
+ * In cluster mode: runs one application in the JVM that the cluster manager has placed, before any
+ * `SparkContext` exists. The JVM stays until the driver has stored the end, since its container may
+ * end with it. So the application's exits are redirected.
+ */
+private[doyen] final class PlacedMain(channel: Channel, start: Message) {
+  private val ChunkBytes = 32 * 1024
+  private val SparkStopsWithinMs = 7000L
+  private val OutputEndsWithinMs = 2000L
+  private val Killed = Ending(143)
+
+  private val loader = getClass.getClassLoader.asInstanceOf[MutableURLClassLoader]
+  private val warnings = mutable.Buffer.empty[String]
+  private val conf: SparkConf = SparkSettings.complete(start, loader, warnings += _)
+
+  /** The first of its return, its exit and a kill. */
+  private val ending = new CompletableFuture[Ending]
+
+  /** Until the driver stops the context. Returns the exit code for the cluster manager. */
+  def serve(): Int = {
+    val none = Map.empty[String, String]
+    channel.send(
+      "ready",
+      "admits_python" -> false,
+      "conf" -> none,
+      "python_variables" -> none,
+      "warnings" -> Nil)
+    val commands = Iterator.continually(channel.receive()).takeWhile(_.isDefined).map(_.get)
+    for (command <- commands.takeWhile(_.text("command") != "stop")) command.text("command") match {
+      case "run" => Jobs.background("application")(run(command))
+      case "kill" => ending.complete(Killed)
+      case "inspect" =>
+        val named = Map[String, Any]("objects" -> Nil, "total" -> 0)
+        channel.send("inspected", "progress" -> none, "named" -> named)
+      case _ =>
+    }
+    ending.getNow(Killed).code
+  }
+
+  private def run(task: Message): Unit = {
+    val job = "job" -> task.text("job")
+    EngineLog.copy = (bytes, offset, length) =>
+      for (from <- 0 until length by ChunkBytes) {
+        val text = new String(bytes, offset + from, ChunkBytes.min(length - from), ISO_8859_1)
+        channel.send("output", job, "bytes" -> text)
+      }
+    for (warning <- task.texts("warnings") ++ warnings) System.err.println(s"doyen: $warning")
+    Redirects.onExit = { code =>
+      ending.complete(Ending(code))
+      while (true) Try(Thread.sleep(Long.MaxValue))
+    }
+    sys.addShutdownHook {
+      val text = "the application's JVM was told to exit, by its cluster manager or by code " +
+        "outside the application's jars; its exit code is not known"
+      if (!ending.isDone) channel.send("ended", "error" -> Errors.plain("doyen.EngineEnded", text))
+    }
+    SparkWatch.start(new File(task.text("report")))
+    channel.send("running", job)
+    Jobs.background("main")(ending.complete(outcome(task)))
+    val end = ending.get
+    val stopping = Jobs.background("stop-spark")(SubmitInternals.activeContext.foreach(_.stop()))
+    stopping.join(SparkStopsWithinMs)
+    if (end eq Killed) channel.send("killed", job, "interrupted" -> true)
+    else {
+      new ObjectMapper().writeValue(new File(task.text("result")), end.toJava)
+      channel.send("finished", job)
+    }
+  }
+
+  private def outcome(task: Message): Ending =
+    try {
+      Thread.currentThread.setContextClassLoader(loader)
+      Console.withOut(System.out)(Console.withErr(System.err)(launch(task)))
+      Ending(0)
+    } catch {
+      case refusal: Refusal => Ending(1, refusal.error)
+      case error: Throwable =>
+        SubmitInternals.exitCodeOf(error).map(Ending(_)).getOrElse {
+          error.printStackTrace()
+          Ending(1, Some(Errors.describe(error, !_.startsWith("org.apache.spark."))))
+        }
+    }
+
+  /** Does for the application's files what `spark-submit` does. */
+  private def launch(task: Message): Unit = {
+    for (link <- task.texts("links").map(Paths.get(_))) {
+      Try(Files.createSymbolicLink(link.getFileName, link))
+    }
+    val (uri, isPython) = (task.text("file"), task.flag("is_python"))
+    val file = download(uri).head
+    val jars = (if (isPython) Nil else List(file)) ++ task.texts("jars").flatMap(download)
+    for (jar <- jars) {
+      val copy = File.createTempFile("application-", ".jar")
+      copy.deleteOnExit()
+      loader.addURL(new Redirection(sharesSpark = false).apply(jar, copy).toURI.toURL)
+    }
+    append("spark.jars", (if (isPython) Nil else List(uri)) ++ task.texts("jars"))
+    append("spark.files", task.texts("files") ++ task.texts("py_files"))
+    append("spark.archives", task.texts("archives"))
+    if (isPython) runScript(task, file)
+    else {
+      val name = MainMethod.className(task, file)
+      ClassCheck.check(jars, name)
+      MainMethod.find(name, loader).run(task.texts("args"))
+    }
+  }
+
+  private def runScript(task: Message, script: File): Unit = {
+    val packages = task.texts("py_files").flatMap(download).map(_.getPath)
+    append("spark.submit.pyFiles", packages)
+    if (task.flag("python_is_chosen") || !sys.env.contains("PYSPARK_PYTHON")) {
+      sys.props.getOrElseUpdate("spark.pyspark.python", task.text("python"))
+    }
+    // A container of YARN has no Spark installed.
+    val pyspark = Option(new File(task.text("pyspark")).listFiles).toList.flatMap(_.toList)
+    val path = packages ++ pyspark.map(_.getPath).filter(_.endsWith(".zip"))
+    try PythonRunner.main((script.getPath :: path.mkString(",") :: task.texts("args")).toArray)
+    finally {
+      // It returns when the process has ended, and not when its output is copied.
+      Internals.threads.filter(_.getName == "redirect output").foreach(_.join(OutputEndsWithinMs))
+    }
+  }
+
+  private def download(uri: String): Seq[File] = {
+    val files = Internals.download(uri, conf).filter(_.isFile)
+    if (files.isEmpty) throw Refusal.loading(s"$uri does not exist where the driver runs")
+    files
+  }
+
+  private def append(key: String, more: Seq[String]): Unit = if (more.nonEmpty) {
+    sys.props(key) = (sys.props.get(key).filter(_.nonEmpty).toSeq ++ more).mkString(",")
+  }
+}

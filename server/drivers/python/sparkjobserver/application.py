@@ -1,0 +1,86 @@
+"""Runs a script as ``__main__`` in a shared context."""
+
+from __future__ import annotations
+
+import atexit
+import inspect
+import os
+import runpy
+import shutil
+import sys
+import tempfile
+import threading
+import traceback
+from typing import Any, Iterable, Mapping
+
+from pyspark import SparkContext
+from pyspark.sql import SparkSession
+
+from sparkjobserver import errors
+
+# The parameters of SparkContext that stand for a setting.
+_SETTINGS = {"master": "spark.master", "appName": "spark.app.name"}
+
+
+def share_spark(attachment: Any, guest: Any) -> None:
+    """``guest`` is the JVM's ``doyen.host.Guest``. This process runs no other job."""
+    context = attachment.context
+    session = SparkSession(context, guest.session())
+    SparkSession._instantiatedSession = SparkSession._activeSession = session
+
+    def configure(settings: Iterable[tuple[str, object]]) -> None:
+        texts = {key: str(value) for key, value in settings if value is not None}
+        for note in guest.configure(texts):
+            print(f"doyen: {note}", file=sys.stderr)
+
+    def get_session(builder: Any) -> Any:
+        configure(builder._options.items())
+        return session
+
+    def get_context(conf: Any = None) -> Any:
+        configure(conf.getAll() if conf is not None else [])
+        return context
+
+    signature = inspect.signature(SparkContext.__init__)
+
+    def start_context(*arguments: Any, **named: Any) -> None:
+        given = signature.bind(*arguments, **named).arguments
+        get_context(given.get("conf"))
+        configure((key, given.get(name)) for name, key in _SETTINGS.items())
+        context.environment.update(given.get("environment") or {})
+        for path in given.get("pyFiles") or []:
+            context.addPyFile(path)
+
+    SparkSession.Builder.getOrCreate = get_session
+    SparkContext.getOrCreate = staticmethod(get_context)
+    SparkContext.__new__ = staticmethod(lambda *_arguments, **_named: context)
+    SparkContext.__init__ = start_context
+
+
+def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
+    """Returns the exit code that Python would have, with the exception that caused it."""
+    folder = tempfile.mkdtemp(dir=temporary)
+    script = shutil.copyfile(task["script"]["path"], os.path.join(folder, task["script"]["name"]))
+    sys.argv = [script, *task["args"]]
+    sys.path.insert(0, folder)
+    # The fork server's handlers are not the script's.
+    atexit._clear()
+    outcome: dict[str, object] = {"exitCode": 0}
+    try:
+        runpy.run_path(script, run_name="__main__")
+    except SystemExit as exit:
+        outcome = _of_exit(exit.code)
+    except BaseException as error:
+        traceback.print_exc()
+        outcome = {"exitCode": 1, "error": errors.describe(error)}
+    # What an interpreter does at its end: it waits for threads, and then calls the handlers.
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    return outcome
+
+
+def _of_exit(code: object) -> dict[str, object]:
+    if code is None or isinstance(code, int):
+        return {"exitCode": (code or 0) % 256}
+    print(code, file=sys.stderr)
+    return {"exitCode": 1, "error": errors.describe(SystemExit(code))}

@@ -1,0 +1,173 @@
+//! `/applications`.
+
+use super::jobs::report::JobReport;
+use crate::api::App;
+use crate::api::description::common::name;
+use crate::api::description::{Description, JSON, binary, schema};
+use crate::api::http::access::Submitted;
+use crate::api::http::body::{self, Bounded};
+use crate::api::http::reply::{self, Outcome};
+use crate::api::http::request::ApiRequest;
+use crate::service::Error;
+use crate::service::jobs::application::{self, Application, Source};
+use crate::service::jobs::submit::Taken;
+use axum::body::Body;
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+const TAG: &str = "applications";
+/// Its arguments must fit on a command line, and its settings into a record.
+const BODY_BYTES_MAX: usize = 128 * 1024;
+
+/// What `spark-submit` takes. A file is a URI, an upload or the name of a binary.
+#[derive(Deserialize, ToSchema)]
+#[schema(as = Application, examples(json!({"file": "hdfs:///apps/pi.py", "args": ["10"]})))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Posted {
+    /// A jar, or a script whose name ends in `.py`.
+    file: String,
+    /// The class with `main`; by default the one in the jar's manifest.
+    class: Option<String>,
+    #[serde(default)]
+    args: Vec<String>,
+    #[serde(default)]
+    jars: Vec<String>,
+    #[serde(default)]
+    py_files: Vec<String>,
+    /// Each may end in `#alias`.
+    #[serde(default)]
+    files: Vec<String>,
+    /// Each may end in `#alias`.
+    #[serde(default)]
+    archives: Vec<String>,
+    /// Maven coordinates.
+    #[serde(default)]
+    packages: Vec<String>,
+    #[serde(default)]
+    repositories: Vec<String>,
+    /// Spark's settings, and those of a context.
+    #[serde(default)]
+    conf: BTreeMap<String, String>,
+    name: Option<String>,
+    queue: Option<String>,
+    driver_memory: Option<String>,
+    #[schema(maximum = 4_294_967_295_u32)]
+    driver_cores: Option<u32>,
+    executor_memory: Option<String>,
+    #[schema(maximum = 4_294_967_295_u32)]
+    executor_cores: Option<u32>,
+    #[schema(maximum = 4_294_967_295_u32)]
+    num_executors: Option<u32>,
+    proxy_user: Option<String>,
+    /// A running context to share; by default the application gets one of its own.
+    context: Option<String>,
+}
+
+/// A stored file.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Upload {
+    /// What names it in an application, for a day.
+    file: String,
+}
+
+impl From<Posted> for Application {
+    fn from(posted: Posted) -> Self {
+        let sources = |names: Vec<String>| names.into_iter().map(Source::Named).collect();
+        Self {
+            file: Source::Named(posted.file),
+            class: posted.class,
+            args: posted.args,
+            jars: sources(posted.jars),
+            py_files: sources(posted.py_files),
+            files: sources(posted.files),
+            archives: sources(posted.archives),
+            packages: posted.packages,
+            repositories: posted.repositories,
+            conf: posted.conf,
+            name: posted.name,
+            queue: posted.queue,
+            driver_memory: posted.driver_memory,
+            driver_cores: posted.driver_cores,
+            executor_memory: posted.executor_memory,
+            executor_cores: posted.executor_cores,
+            num_executors: posted.num_executors,
+            proxy_user: posted.proxy_user,
+            context: posted.context,
+        }
+    }
+}
+
+pub(super) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let (service, body) = (&app.service, body::text(app, &request.headers, body).await?);
+    if body.bytes.len() > BODY_BYTES_MAX {
+        let text =
+            format!("an application has at most {BODY_BYTES_MAX} bytes: pass data in a file");
+        return Ok(reply::error(StatusCode::PAYLOAD_TOO_LARGE, &text));
+    }
+    let key = request.key("POST /applications", &body.bytes)?;
+    let posted: Posted = serde_json::from_slice(&body.bytes)
+        .map_err(|error| Error::Invalid(format!("the body is no application: {error}")))?;
+    drop(body);
+    let prepared = application::prepare(service, &request.caller, posted.into(), key.as_ref());
+    let submitted = application::submit(service, &prepared.await?, key, None).await?;
+    let mut response = match submitted.outcome {
+        Ok(Taken::Accepted(job) | Taken::Ended(job)) => {
+            reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job))
+        }
+        Err(error) => reply::of_error(error),
+    };
+    let (job, context) = (submitted.job, submitted.context);
+    response.extensions_mut().insert(Submitted { job, context });
+    Ok(response)
+}
+
+pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let name = request.segment(2);
+    let file = application::upload(&app.service, &request.caller, name, content).await?;
+    Ok(reply::json(StatusCode::CREATED, &Upload { file }))
+}
+
+pub(super) fn describe_submit() -> Description {
+    let others = ["getJob", "getJobLog", "killJob"];
+    Description::new(TAG, "Run a Spark application")
+        .details("It is a job: a class with `main`, or a Python script, as under `spark-submit`.")
+        .idempotency_key()
+        .body(&[(JSON, schema("Application"))], true, "What to run.")
+        .json(202, &schema("Job"), "The job is stored.")
+        .links(202, &others, "id", "$response.body#/jobId")
+        .error(
+            400,
+            "A field is unknown or invalid, or a file cannot be loaded.",
+        )
+        .error(404, "The binary or context does not exist.")
+        .error(409, "The context is stopping.")
+        .error(
+            410,
+            "The job of this `Idempotency-Key` has run, and is no longer kept.",
+        )
+        .error(
+            500,
+            "The job is not accepted yet, or its context did not start.",
+        )
+        .error(
+            503,
+            "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.",
+        )
+}
+
+pub(super) fn describe_upload() -> Description {
+    Description::new(TAG, "Upload a file for an application")
+        .details("It replaces nothing, and is deleted after a day unless a job still uses it.")
+        .path("name", &name(), "The base name that the application sees.")
+        .body(
+            &[("application/octet-stream", binary())],
+            false,
+            "The file.",
+        )
+        .json(201, &schema("Upload"), "It is stored.")
+        .error(400, "The name is too long, or has a slash, a comma or `#`.")
+        .error(500, "The binary store has failed.")
+}

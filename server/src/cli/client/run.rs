@@ -1,0 +1,280 @@
+//! `doyen run`: uploads an application, submits it, follows its output and exits as it did.
+
+use super::args::{LogsArgs, RunArgs};
+use super::jobs::Job;
+use super::logs;
+use crate::client::connection::{ConnectionArgs, read_bounded};
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::{Body, Request};
+use crate::engine::spark::site_files::parse_defaults;
+use crate::support::{exit, text};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+const PROPERTIES_BYTES_MAX: u64 = 1024 * 1024;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The code of a command that Ctrl-C has ended.
+const INTERRUPTED: u8 = 130;
+
+/// Returns the exit code.
+pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
+    let body = application(client, args).await?;
+    let request = Request::new(Method::POST, &["applications"])
+        .idempotent(args.idempotency_key.as_deref())
+        .body(Body::Text(body.to_string().into()));
+    let mut interrupts = Interrupts::listen()?;
+    client.progress.show("submitting the application");
+    let key = request.idempotency_key.as_deref().unwrap_or_default();
+    let remedy = format!("to find it without running it twice, use --idempotency-key {key}");
+    let mut submitted = pin!(client.call(&request));
+    let mut is_interrupted = false;
+    let response = loop {
+        tokio::select! {
+            biased;
+            response = &mut submitted => break response,
+            () = interrupts.next() => {
+                if std::mem::replace(&mut is_interrupted, true) {
+                    client.progress.note(&format!("the application may run; {remedy}"));
+                    return Ok(INTERRUPTED);
+                }
+                client.progress.note("the application will be killed once it is accepted");
+            }
+        }
+    };
+    let response = response.map_err(|error| match error {
+        Error::Unavailable(why) => Error::Unavailable(format!("{why}\ndoyen: {remedy}")),
+        other => other,
+    })?;
+    let id = response.json::<Job>()?.id;
+    client.progress.clear();
+    if args.detach && !is_interrupted {
+        text::line(&id);
+        return Ok(exit::STOPPED);
+    }
+    client.progress.note(&format!("submitted job {id}"));
+    let mut followed = pin!(follow(client, &id));
+    if !is_interrupted {
+        tokio::select! {
+            biased;
+            code = &mut followed => return code,
+            () = interrupts.next() => {}
+        }
+    }
+    client.progress.note(&format!("killing job {id}"));
+    let killed = async {
+        // The answer is 404 if it has ended meanwhile.
+        let response = client
+            .send(&Request::new(Method::DELETE, &["jobs", &id]))
+            .await?;
+        if response.status != reqwest::StatusCode::NOT_FOUND {
+            response.success()?;
+        }
+        followed.await
+    };
+    tokio::select! {
+        biased;
+        ended = killed => match ended {
+            Err(Error::JobFailed(why)) => client.progress.note(&why),
+            other => return other,
+        },
+        () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
+    }
+    Ok(INTERRUPTED)
+}
+
+/// Prints the job's log to its end, and returns the application's exit code.
+async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
+    let log = LogsArgs {
+        job: Some(id.to_owned()),
+        context: None,
+        follow: true,
+        connection: ConnectionArgs::default(),
+    };
+    let goes_on =
+        |why| format!("{why}\ndoyen: job {id} goes on; use `doyen logs -f` or `doyen wait`");
+    match logs::print(client, &log).await {
+        Ok(()) => {}
+        Err(Error::Unavailable(why)) => return Err(Error::Unavailable(goes_on(why))),
+        // The outcome counts even for a user who may not read logs.
+        Err(error) => client
+            .progress
+            .note(&format!("the output cannot be shown: {error}")),
+    }
+    loop {
+        let response = client.call(&Request::get(&["jobs", id])).await?;
+        let job: Job = response.json()?;
+        if job.has_ended() {
+            let report: Value = response.json()?;
+            let Some(code) = report["application"]["exitCode"]
+                .as_i64()
+                .filter(|c| *c != 0)
+            else {
+                return job.check().map(|()| exit::STOPPED);
+            };
+            // The log has shown its trace.
+            let message = report["result"]["message"].as_str().unwrap_or_default();
+            client.progress.note(&format!("job {id} failed: {message}"));
+            return Ok(u8::try_from(code.rem_euclid(256))
+                .unwrap_or(0)
+                .max(exit::FAILED));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Uploads the files, and returns the body of `POST /applications`.
+async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
+    let mut conf = settings(args)?;
+    let mut lists = Vec::new();
+    for (field, key, given) in [
+        ("jars", "spark.jars", &args.jars),
+        ("pyFiles", "spark.submit.pyFiles", &args.py_files),
+        ("files", "spark.files", &args.files),
+        ("archives", "spark.archives", &args.archives),
+    ] {
+        // As in `spark-submit`, the setting names this host's files too, and the option wins.
+        let of_setting = conf.remove(key).unwrap_or_default();
+        let texts: Vec<&str> = match given.as_slice() {
+            [] => of_setting.split(',').collect(),
+            given => given.iter().map(String::as_str).collect(),
+        };
+        let texts = texts
+            .into_iter()
+            .map(str::trim)
+            .filter(|text| !text.is_empty());
+        lists.push((
+            field,
+            texts.map(File::parse).collect::<Result<Vec<_>, _>>()?,
+        ));
+    }
+    let file = File::parse(&args.file)?.name_at_server(client).await?;
+    let mut body = json!({
+        "file": file, "class": args.class, "args": args.args, "conf": conf, "context": args.context,
+    });
+    for (field, files) in lists {
+        let mut names = Vec::new();
+        for file in files {
+            names.push(file.name_at_server(client).await?);
+        }
+        body[field] = names.into();
+    }
+    Ok(body)
+}
+
+/// The file's settings, then `--conf`, then the options.
+fn settings(args: &RunArgs) -> Result<BTreeMap<String, String>, Error> {
+    let mut conf = match &args.properties_file {
+        None => BTreeMap::new(),
+        Some(path) => {
+            let file = std::fs::File::open(path);
+            parse_defaults(&read_bounded(file, path, PROPERTIES_BYTES_MAX)?.replace("\r\n", "\n"))
+        }
+    };
+    conf.extend(args.conf.iter().cloned());
+    let given = &args.settings;
+    let number = |count: Option<u32>| count.map(|count| count.to_string());
+    for (key, value) in [
+        ("jars.packages", given.packages.clone()),
+        ("jars.excludes", given.exclude_packages.clone()),
+        ("jars.repositories", given.repositories.clone()),
+        ("app.name", given.name.clone()),
+        ("master", given.master.clone()),
+        ("submit.deployMode", given.deploy_mode.clone()),
+        ("driver.memory", given.driver_memory.clone()),
+        ("driver.cores", number(given.driver_cores)),
+        ("driver.extraJavaOptions", given.driver_java_options.clone()),
+        ("driver.extraClassPath", given.driver_class_path.clone()),
+        ("driver.extraLibraryPath", given.driver_library_path.clone()),
+        ("executor.memory", given.executor_memory.clone()),
+        ("executor.cores", number(given.executor_cores)),
+        ("executor.instances", number(given.num_executors)),
+        ("cores.max", number(given.total_executor_cores)),
+        ("yarn.queue", given.queue.clone()),
+        ("proxy.user", given.proxy_user.clone()),
+    ] {
+        conf.extend(value.map(|value| (format!("spark.{key}"), value)));
+    }
+    Ok(conf)
+}
+
+/// A file as the user named it.
+enum File {
+    /// The server or Spark reads it.
+    Uri(String),
+    Here {
+        path: PathBuf,
+        name: String,
+        /// With its `#`, or empty.
+        alias: String,
+    },
+}
+
+impl File {
+    /// As for `spark-submit`, `file:` is this host and `local:` that of the driver or executor.
+    fn parse(text: &str) -> Result<Self, Error> {
+        let (place, alias) = text.split_at(text.find('#').unwrap_or(text.len()));
+        let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("{place}: {why}"));
+        let path = match url::Url::parse(place) {
+            Ok(url) if url.scheme() == "file" => {
+                (url.to_file_path()).map_err(|()| unusable(&"expected file:///PATH"))?
+            }
+            Ok(_) if !Path::new(place).exists() => return Ok(Self::Uri(text.to_owned())),
+            _ => PathBuf::from(place),
+        };
+        let found = std::fs::metadata(&path).map_err(|error| unusable(&error))?;
+        let name = path.file_name().and_then(|name| name.to_str());
+        let name = name.filter(|_| found.is_file()).map(str::to_owned);
+        Ok(Self::Here {
+            name: name
+                .ok_or_else(|| unusable(&"expected a regular file; pack a folder as a zip"))?,
+            path,
+            alias: alias.to_owned(),
+        })
+    }
+
+    async fn name_at_server(self, client: &Client) -> Result<String, Error> {
+        let (path, name, alias) = match self {
+            Self::Uri(uri) => return Ok(uri),
+            Self::Here { path, name, alias } => (path, name, alias),
+        };
+        client.progress.show(&format!("uploading {name}"));
+        let content_type = "application/octet-stream";
+        let request = Request::new(Method::POST, &["applications", "files", &name]);
+        let request = request.body(Body::File { path, content_type });
+        let stored: Value = client.call(&request).await?.json()?;
+        Ok(format!(
+            "{}{alias}",
+            stored["file"].as_str().unwrap_or_default()
+        ))
+    }
+}
+
+/// Ctrl-C, and the signal with which schedulers cancel a command.
+struct Interrupts([Signal; 2]);
+
+impl Interrupts {
+    fn listen() -> Result<Self, Error> {
+        let listen = |kind| {
+            signal(kind).map_err(|error| Error::Failed(format!("cannot handle signals: {error}")))
+        };
+        Ok(Self([
+            listen(SignalKind::interrupt())?,
+            listen(SignalKind::terminate())?,
+        ]))
+    }
+
+    async fn next(&mut self) {
+        let [interrupt, terminate] = &mut self.0;
+        tokio::select! {
+            biased;
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    }
+}

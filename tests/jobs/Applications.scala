@@ -1,0 +1,43 @@
+package apps
+
+import org.apache.spark.{SparkConf, SparkContext}
+import org.apache.spark.api.java.JavaSparkContext
+import org.apache.spark.sql.SparkSession
+
+/** Exits with its argument. */
+object Sum {
+  def main(args: Array[String]): Unit = {
+    val spark = SparkSession
+      .builder()
+      .appName("sum")
+      .config("spark.sql.shuffle.partitions", "5")
+      .config("spark.task.maxFailures", "9")
+      .getOrCreate()
+    val sum = spark.sparkContext.parallelize(1 to 10, 2).map(_ * 2).reduce(_ + _)
+    println(s"sum $sum with ${spark.conf.get("spark.sql.shuffle.partitions")} partitions")
+    println(s"failures ${spark.sparkContext.getConf.get("spark.task.maxFailures", "unset")}")
+    spark.stop()
+    System.exit(args(0).toInt)
+    println("after the exit")
+  }
+}
+
+/** Starts and stops Spark as applications did before there were sessions. */
+object Contexts {
+  def main(args: Array[String]): Unit = {
+    val context = new SparkContext(new SparkConf().setAppName("old").set("spark.locality.wait", "0"))
+    println(s"scala ${context.parallelize(1 to 3).count()}")
+    context.stop()
+    val java = new JavaSparkContext("local[7]", "older")
+    println(s"java ${java.sc.parallelize(1 to 4).count()}")
+    java.close()
+    try sys.exit()
+    catch { case _: Throwable => sys.exit(9) }
+  }
+}
+
+object Throws {
+  def main(args: Array[String]): Unit = throw new IllegalStateException("no input")
+}
+
+class NoMain

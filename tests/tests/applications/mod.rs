@@ -1,0 +1,248 @@
+//! Applications in client mode, on real Spark, and `doyen run`.
+
+mod command;
+mod refusals;
+
+use doyen_tests::api::Api;
+use doyen_tests::applications::{SOON, check_class, check_script, end, run, submit};
+use doyen_tests::applications::{upload, upload_jar};
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{create_spark_context, stop_clean};
+use doyen_tests::http::Call;
+use doyen_tests::jvm::JobApi;
+use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
+use doyen_tests::wait;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+const SHARED: Option<&str> = Some("shared");
+
+struct Site {
+    cluster: Cluster,
+    api: Api,
+    job_api: JobApi,
+}
+
+impl Site {
+    async fn start(python: &Path, servers: usize, settings: &str) -> Self {
+        let job_api = JobApi::install(find_doyen(), python).unwrap();
+        let mut options = Options::new(find_doyen(), servers);
+        options.python = Some(python.to_owned());
+        options.extra = format!(
+            "spark.context-settings {{\n  context-init-timeout = {}s\n  \
+             spark.sql.shuffle.partitions = 2\n  {settings}\n  \
+             spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"\n}}\n",
+            SOON.as_secs()
+        );
+        let cluster = Cluster::start(options).await.unwrap();
+        Self {
+            api: cluster.api(0),
+            cluster,
+            job_api,
+        }
+    }
+
+    /// One of the examples that ship with PySpark.
+    fn example(&self, name: &str) -> PathBuf {
+        let examples = self.job_api.spark_home.join("examples/src/main/python");
+        examples.join(name)
+    }
+
+    async fn upload_example(&self, name: &str) -> String {
+        let source = std::fs::read(self.example(name)).unwrap();
+        let name = name.rsplit('/').next().unwrap();
+        upload(&self.api, name, source).await.unwrap()
+    }
+
+    /// Ad-hoc contexts end by themselves.
+    async fn stop(self, contexts: &[&str]) {
+        let ended = wait::until("the ad-hoc contexts end", SOON, async || {
+            let live = self.api.get("/contexts").await.map_err(|e| e.to_string())?;
+            (live.json() == json!(contexts))
+                .then_some(())
+                .ok_or(live.text())
+        });
+        ended.await.unwrap();
+        stop_clean(self.cluster, contexts).await;
+    }
+}
+
+/// Each way to fail before Spark has started.
+async fn failures_have_code_and_cause(api: &Api, jar: &str) {
+    for (class, code, cause) in [
+        ("apps.NoMain", 1, "apps.NoMain has no method main"),
+        ("apps.Missing", 101, "Check the class's name"),
+        (
+            "apps.Throws",
+            1,
+            "exit code 1: java.lang.IllegalStateException: no input",
+        ),
+    ] {
+        let application = json!({"file": jar, "class": class});
+        run(api, &application).await.unwrap().has(code, &[cause]);
+    }
+    for (script, code, text) in [
+        ("print('no Spark')", 0, "no Spark"),
+        ("raise KeyError('k')", 1, "exit code 1: KeyError: 'k'"),
+        ("def (", 1, "exit code 1: SyntaxError"),
+    ] {
+        let file = upload(api, "main.py", script).await.unwrap();
+        let ended = run(api, &json!({"file": file})).await.unwrap();
+        ended.has(code, &[text]);
+        assert!(ended.report["application"]["applicationId"].is_null());
+    }
+}
+
+async fn in_contexts_of_their_own(site: &Site) {
+    let (api, jar) = (
+        &site.api,
+        upload_jar(&site.api, &site.job_api).await.unwrap(),
+    );
+    let ended = check_class(api, &jar, None).await.unwrap();
+    ended.has(7, &["failures 9"]);
+    check_script(api, None).await.unwrap();
+    failures_have_code_and_cause(api, &jar).await;
+}
+
+async fn classes_in_a_shared_context(site: &Site) {
+    let (api, jar) = (
+        &site.api,
+        upload_jar(&site.api, &site.job_api).await.unwrap(),
+    );
+    let ended = check_class(api, &jar, SHARED).await.unwrap();
+    let late = "the setting spark.task.maxFailures has no effect";
+    ended.has(7, &["failures unset", late, "stop() has no effect"]);
+    let of_class = |class: &str| json!({"file": jar, "class": class, "context": SHARED});
+    let mut old = of_class("apps.Contexts");
+    old["driverMemory"] = json!("7g");
+    let late = ["spark.locality.wait", "spark.master", "spark.driver.memory"];
+    let late = late.map(|key| format!("the setting {key} has no effect"));
+    let texts = ["scala 3", "java 4", &late[0], &late[1], &late[2]];
+    run(api, &old).await.unwrap().has(0, &texts);
+    let thrown = run(api, &of_class("apps.Throws")).await.unwrap();
+    thrown.has(
+        1,
+        &["exit code 1: java.lang.IllegalStateException: no input"],
+    );
+    let refusal = submit(api, &of_class("apps.NoMain")).await.unwrap_err();
+    assert!(
+        refusal.to_string().contains("has no method main"),
+        "{refusal}"
+    );
+}
+
+async fn scripts_in_a_shared_context(site: &Site) {
+    let api = &site.api;
+    check_script(api, SHARED).await.unwrap();
+    // Two of one name at the same time: each waits until the other runs.
+    let mut jobs = Vec::new();
+    for (own, other) in [("left", "right"), ("right", "left")] {
+        let script = format!(
+            "import os, time\nimport helper\nfrom pyspark import SparkContext, SparkConf\n\
+             from pyspark.sql import SparkSession\n\
+             sc = SparkContext(conf=SparkConf().set('spark.executor.memory', '9g'))\n\
+             open('{own}', 'w')\nwhile not os.path.exists('{other}'): time.sleep(0.05)\n\
+             print('{own}', sc.parallelize([0], 1).map(lambda _: helper.WORD).first(),\n\
+             SparkSession.builder.getOrCreate().conf.get('spark.sql.shuffle.partitions'))"
+        );
+        let application = json!({
+            "file": upload(api, "main.py", script).await.unwrap(),
+            "pyFiles": [upload(api, "helper.py", format!("WORD = '{own}'")).await.unwrap()],
+            "context": SHARED,
+        });
+        jobs.push((own, submit(api, &application).await.unwrap()));
+    }
+    for (own, job) in jobs {
+        // The settings of the earlier applications have not leaked.
+        let texts = [
+            &format!("{own} {own} 2\n"),
+            "spark.executor.memory has no effect",
+        ];
+        end(api, &job).await.unwrap().has(0, &texts);
+    }
+    let file = upload(api, "main.py", "raise KeyError('k')").await.unwrap();
+    let mut application = json!({"file": file, "context": SHARED});
+    let raised = run(api, &application).await.unwrap();
+    raised.has(1, &["exit code 1: KeyError: 'k'", "Traceback"]);
+    application["files"] = json!([upload(api, "renamed.txt", "other").await.unwrap()]);
+    let refusal = submit(api, &application).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains("renamed.txt with other content"),
+        "{refusal}"
+    );
+}
+
+async fn in_a_shared_context(site: &Site) {
+    let created = create_spark_context(&site.api, "shared", &[], SOON);
+    created.await.unwrap();
+    classes_in_a_shared_context(site).await;
+    scripts_in_a_shared_context(site).await;
+    let pi = json!({"file": site.upload_example("pi.py").await, "context": SHARED});
+    run(&site.api, &pi)
+        .await
+        .unwrap()
+        .has(0, &["Pi is roughly 3.1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applications_run_alone_and_in_a_shared_context() {
+    needs!(Spark);
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let user = command::User::of(&site.cluster, &[0]);
+    let pi = site.example("pi.py").display().to_string();
+    let (code, output) = user.run(&[&pi, "--name", "pi", "--", "2"]).await;
+    assert!(
+        code == 0 && output.contains("Pi is roughly 3.1"),
+        "{output}"
+    );
+    in_a_shared_context(&site).await;
+    site.stop(&["shared"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_application_starts_spark_itself_and_its_exit_code_decides() {
+    needs!(Heavy, Spark);
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    in_contexts_of_their_own(&site).await;
+    site.stop(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applications_run_on_spark_4() {
+    needs!(Spark4);
+    let site = Site::start(&Need::Spark4.python(), 1, "").await;
+    in_contexts_of_their_own(&site).await;
+    in_a_shared_context(&site).await;
+    site.stop(&["shared"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_examples_of_pyspark_run_unchanged_in_a_shared_context() {
+    needs!(Heavy, Spark);
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let api = &site.api;
+    create_spark_context(api, "shared", &[], SOON)
+        .await
+        .unwrap();
+    let numbers = upload(api, "numbers.txt", "3 1\n1 2\n2 3\n").await.unwrap();
+    for (example, arguments, output) in [
+        ("wordcount.py", &["numbers.txt"][..], "3: 2"),
+        ("sort.py", &["numbers.txt"], "1\n1\n2\n2\n3\n3\n"),
+        ("pagerank.py", &["numbers.txt", "2"], "1 has rank: 1.0"),
+    ] {
+        let application = json!({
+            "file": site.upload_example(example).await,
+            "args": arguments, "files": [numbers], "context": SHARED,
+        });
+        run(api, &application).await.unwrap().has(0, &[output]);
+    }
+    let endless = "import time\nprint('begun')\ntime.sleep(3600)";
+    let endless = json!({"file": upload(api, "a.py", endless).await.unwrap(), "context": SHARED});
+    let job = submit(api, &endless).await.unwrap();
+    api.call(Call::delete(format!("/jobs/{job}")))
+        .await
+        .unwrap();
+    assert_eq!(end(api, &job).await.unwrap().report["status"], "KILLED");
+    site.stop(&["shared"]).await;
+}

@@ -1,0 +1,79 @@
+//! What is refused before Spark is needed.
+
+use super::command::User;
+use doyen_tests::applications::upload;
+use doyen_tests::fixtures::{cluster, stop_clean};
+use doyen_tests::http::Call;
+use serde_json::{Value, json};
+
+/// Each with its status and words. `script` and `other` are different uploads of one name.
+#[rustfmt::skip]
+fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)> {
+    let conf = |key: &str, value: &str| json!({"file": script, "conf": {key: value}});
+    vec![
+        (json!({"file": script, "className": "C"}), 400, "unknown field `className`"),
+        (json!({}), 400, "missing field `file`"),
+        (json!({"file": "/etc/a.py"}), 400, "names no file"),
+        (json!({"file": "--help"}), 404, "binary --help not found"),
+        (json!({"file": "upload:../a.py"}), 400, "not what an upload returns"),
+        (json!({"file": "hdfs:///a.txt"}), 400, "must end in .jar or .py"),
+        (json!({"file": script, "class": "C"}), 400, "has no class"),
+        (json!({"file": script, "pyFiles": [other]}), 400, "two different files"),
+        (json!({"file": script, "files": ["file:///x#../y"]}), 400, "no slash"),
+        (json!({"file": script, "jars": ["file:///x.jar#y"]}), 400, "has a #alias"),
+        (json!({"file": script, "args": ["\0"]}), 400, "NUL"),
+        (json!({"file": script, "args": ["x".repeat(200_000)]}), 413, "pass data in a file"),
+        (conf("spark.driver.supervise", "true"), 400, "never runs twice"),
+        (conf("doyen.engine", "process"), 400, "leave out the setting doyen.engine"),
+        (json!({"file": script, "context": "none"}), 404, "context none not found"),
+        (json!({"file": script, "context": "plain"}), 400, "needs Spark"),
+        (json!({"file": script, "context": "plain", "proxyUser": "u"}), 400, "proxy user"),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bad_application_is_refused_with_a_remedy_and_leaves_nothing() {
+    let cluster = cluster(1).await;
+    let api = cluster.api(0);
+    api.create_process_context("plain").await.unwrap();
+    let script = upload(&api, "a.py", "1").await.unwrap();
+    let other = upload(&api, "a.py", "2").await.unwrap();
+    for (body, status, words) in bad_applications(&script, &other) {
+        let reply = api
+            .call(Call::post("/applications", body.to_string()))
+            .await
+            .unwrap();
+        assert!(
+            reply.status == status && reply.text().contains(words),
+            "{words}: {}",
+            reply.brief()
+        );
+    }
+    let engine = [("doyen.engine", "application")];
+    assert_eq!(api.create_context("c", &engine).await.unwrap().status, 400);
+
+    let user = User::of(&cluster, &[0]);
+    user.write("a.py", "");
+    for (line, expected, words) in [
+        ("missing.py", 2, "missing.py: No such file"),
+        ("a.py --files .", 2, "expected a regular file"),
+        ("a.py --conf nothing", 2, "expected KEY=VALUE"),
+        ("a.py --deploy-mode local", 2, "client, cluster"),
+        ("a.py --input x", 2, "-- --input"),
+        ("a.py --class C", 1, "has no class"),
+    ] {
+        let (code, output) = user.run(&line.split(' ').collect::<Vec<_>>()).await;
+        assert!(
+            code == expected && output.contains(words),
+            "{line}: {code} {output}"
+        );
+    }
+    for (path, left) in [
+        ("/binaries", json!({})),
+        ("/jobs", json!([])),
+        ("/contexts", json!(["plain"])),
+    ] {
+        assert_eq!(api.get(path).await.unwrap().json(), left);
+    }
+    stop_clean(cluster, &["plain"]).await;
+}

@@ -1,0 +1,29 @@
+"""An application through doyen_client, against the server in DOYEN_URL."""
+
+import unittest
+from pathlib import Path
+
+from doyen_client import Client, JobFailedError
+
+
+class Application(unittest.TestCase):
+    def test_files_arguments_and_exit_code(self) -> None:
+        client = Client()
+        Path("main.py").write_text("import sys\nprint(open('b').read(), sys.argv[1:])\nsys.exit(5)")
+        Path("a").write_text("content")
+        conf = {"spark.ui.enabled": False, "spark.executor.cores": 1}
+        first, second = (
+            client.submit_application(
+                Path("main.py"), ["-x"], files=["a#b"], conf=conf, idempotency_key="once"
+            )
+            for _ in range(2)
+        )
+        self.assertEqual(first, second)
+        self.assertRaisesRegex(JobFailedError, "exit code 5", client.wait, first)
+        self.assertEqual(client.job(first).exit_code, 5)
+        self.assertIn("content ['-x']", "".join(client.job_log(first)))
+        self.assertRaises(FileNotFoundError, client.submit_application, "missing.py")
+        self.assertRaises(TypeError, client.submit_application, "main.py", "10")
+
+
+unittest.main()

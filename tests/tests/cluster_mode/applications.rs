@@ -1,0 +1,59 @@
+//! Applications in the JVM that a worker has started.
+
+use super::support::{SOON, Site};
+use doyen_tests::applications::{check_class, check_script, end, run, submit, upload, upload_jar};
+use doyen_tests::http::Call;
+use doyen_tests::jvm::JobApi;
+use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
+use doyen_tests::wait;
+use serde_json::json;
+use std::path::Path;
+
+async fn applications_run(python: &Path) {
+    let job_api = JobApi::install(find_doyen(), python).unwrap();
+    let site = Site::start(python, 1, "").await;
+    let api = site.api();
+    let jar = upload_jar(&api, &job_api).await.unwrap();
+    let ended = check_class(&api, &jar, None).await.unwrap();
+    ended.has(7, &["failures 9"]);
+    check_script(&api, None).await.unwrap();
+    let no_main = run(&api, &json!({"file": jar, "class": "apps.NoMain"})).await;
+    no_main.unwrap().has(1, &["has no method main"]);
+    let no_spark = json!({"file": upload(&api, "a.py", "print('no Spark')").await.unwrap()});
+    run(&api, &no_spark).await.unwrap().has(0, &["no Spark"]);
+
+    let endless = "import time, pyspark\nsc = pyspark.SparkContext()\n\
+        print('counted', sc.range(3).count())\ntime.sleep(3600)";
+    let endless = json!({"file": upload(&api, "a.py", endless).await.unwrap()});
+    let job = submit(&api, &endless).await.unwrap();
+    let counted = wait::until("the script counts", SOON, async || {
+        let log = api.get(format!("/jobs/{job}/log")).await;
+        let log = log.map_err(|error| error.to_string())?.text();
+        log.contains("counted 3").then_some(()).ok_or(log)
+    });
+    counted.await.unwrap();
+    api.call(Call::delete(format!("/jobs/{job}")))
+        .await
+        .unwrap();
+    assert_eq!(end(&api, &job).await.unwrap().report["status"], "KILLED");
+
+    let drivers = site.no_driver_is_left().await;
+    let finished = drivers
+        .iter()
+        .filter(|driver| driver["state"] == "FINISHED");
+    assert_eq!((drivers.len(), finished.count()), (5, 1), "{drivers:?}");
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_application_starts_spark_on_a_worker_and_its_exit_code_decides() {
+    needs!(Heavy, Spark);
+    applications_run(&Need::Spark.python()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_application_starts_spark_4_on_a_worker() {
+    needs!(Spark4);
+    applications_run(&Need::Spark4.python()).await;
+}
