@@ -5,4 +5,5 @@ mod failover;
 mod logins;
 mod openapi;
 mod python;
+mod sql;
 mod support;

@@ -373,3 +373,38 @@ async fn a_spark_job_shows_its_progress_and_its_context_links_to_the_spark_ui() 
     visitor.browser.close().await.unwrap();
     stop_clean(cluster, &["etl"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_is_run_paged_and_downloaded() {
+    needs!(Heavy, Browser, Spark);
+    let cluster = cluster_with(1, "spark.context-settings.context-init-timeout = 300s").await;
+    let visitor = Visitor::of(cluster.api(0)).await;
+    let created = fixtures::create_spark_context(&visitor.api, "etl", &[], SOON * 3);
+    created.await.unwrap();
+    visitor.open("/console/sql").await;
+    visitor.fill("[name=sql]", "select 1 +").await;
+    visitor.click("#query button").await;
+    visitor.sees("#outcome", "statement 1 of 1, line 1").await;
+
+    visitor.open("/console/sql").await;
+    let sql = "select :big + id as id, if(id = 1, null, :text) as text, '=1' as f from range(150)";
+    let parameters = json!({"big": 9_007_199_254_740_993_u64, "text": HOSTILE});
+    visitor.fill("[name=sql]", sql).await;
+    let parameters = parameters.to_string();
+    visitor.fill("[name=parameters]", &parameters).await;
+    visitor.click("#query button").await;
+    for text in ["Rows 1 to 100 of 150", "9007199254740993", HOSTILE, "NULL"] {
+        visitor.sees("#rows", text).await;
+    }
+    visitor.inspect("sql").await;
+    visitor.click("[rel=next]").await;
+    visitor.sees("#rows", "Rows 101 to 150 of 150").await;
+    visitor.wait_for_rows(50).await;
+    let link = "document.querySelector('#rows h2 a').getAttribute('href')";
+    let link = visitor.browser.eval(link).await.unwrap();
+    let download = visitor.api.get(link.as_str().unwrap()).await.unwrap();
+    assert_eq!(download.text().matches(",'=1\r\n").count(), 150);
+    visitor.assert_no_errors().await;
+    visitor.browser.close().await.unwrap();
+    stop_clean(cluster, &["etl"]).await;
+}

@@ -22,6 +22,8 @@ mod placement;
 pub mod reports;
 pub mod restart;
 pub mod restore;
+#[doc(hidden)]
+pub mod rows;
 pub mod singleton;
 
 #[doc(hidden)]

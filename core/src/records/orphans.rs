@@ -10,12 +10,14 @@
 //! |---|---|
 //! | the hash of a binary | versions of binaries, class paths of jobs and contexts that are not final |
 //! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job: while it is not final in any case, then by its record |
+//! | `rows-<job>_<run>_<piece>` | the job: while it is not final in any case, then by its result |
 //! | `settings-<context>` | the context's record, final or not |
 //! | anything else | is none of ours and never a suspect |
 
 use crate::identity::{ContextId, JobId};
 use crate::records::job::{BinaryRecord, JobRecord, Payload};
 use crate::records::layout::Layout;
+use crate::records::rows::{self, row_objects};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 use crate::store::{RecordError, decode};
@@ -56,7 +58,7 @@ impl Suspects {
             let job = ["config-", "result-"]
                 .iter()
                 .find_map(|prefix| what.strip_prefix(prefix));
-            if let Some(job) = job.map(JobId::new) {
+            if let Some(job) = job.or_else(|| rows::job_of(&name)).map(JobId::new) {
                 suspects.payloads.entry(job).or_default().insert(name);
             } else if let Some(context) = name.strip_prefix(SETTINGS) {
                 suspects.settings.insert(ContextId::new(context));
@@ -105,7 +107,7 @@ impl Suspects {
                 match decode::<JobRecord>(&key, "a final job", stored) {
                     Ok(job) => {
                         for name in payloads(&job.value) {
-                            names.remove(name);
+                            names.remove(&name);
                         }
                     }
                     Err(damaged) => error = Some(damaged),
@@ -180,12 +182,13 @@ fn is_hash(name: &str) -> bool {
 }
 
 /// The objects that a job's record names.
-pub(crate) fn payloads(job: &JobRecord) -> impl Iterator<Item = &String> {
+pub(crate) fn payloads(job: &JobRecord) -> impl Iterator<Item = String> {
     let both = [Some(&job.config), job.result.as_ref()];
-    both.into_iter().flatten().filter_map(|one| match one {
+    let spilled = both.into_iter().flatten().filter_map(|one| match one {
         Payload::Inline(_) => None,
-        Payload::Object(name) => Some(name),
-    })
+        Payload::Object(name) => Some(name.clone()),
+    });
+    spilled.chain(row_objects(job))
 }
 
 #[cfg(test)]
@@ -333,6 +336,38 @@ mod tests {
         }
         let [lost_config, lost_result] = names(3);
         assert_eq!(left(suspects), [config, lost_config, lost_result]);
+    }
+
+    #[test]
+    fn rows_are_named_by_their_query_while_it_runs_and_then_by_its_result() {
+        let finished = |n, class: &str| JobRecord {
+            main_class: class.into(),
+            result: Some(Payload::Inline(
+                r#"{"rowCount":1,"storage":{"objects":{"run":7,"pieces":2}}}"#.into(),
+            )),
+            ..job(n, JobState::Finished)
+        };
+        let failed = JobRecord {
+            result: None,
+            ..finished(3, rows::QUERY_CLASS)
+        };
+        let place = JobContextRecord {
+            context: ContextId::new("c"),
+        };
+        let done = [finished(1, rows::QUERY_CLASS), failed, finished(4, "Main")];
+        let done = done.map(|job| (layout().done(&job.id), encode(&job)));
+        let running = (layout().job_context(&job_id(2)), encode(&place));
+        let store = store(done.into_iter().chain([running]));
+        let name = |(n, end): (u8, &str)| format!("rows-{}_{end}", job_id(n));
+        let kept = [(1, "7_index"), (1, "7_0"), (1, "7_1"), (2, "9_0")].map(name);
+        // Of an earlier run, beyond the last piece, of a failed query, of no query, of no job.
+        let swept = [(1, "6_0"), (1, "7_2"), (3, "7_0"), (4, "7_0"), (5, "7_0")].map(name);
+        let mut suspects = Suspects::of(kept.into_iter().chain(swept.clone()));
+        for query in suspects.jobs(&layout()) {
+            let found = store.read(&query, Stamp(1));
+            suspects.see_jobs(&layout(), &found).unwrap();
+        }
+        assert_eq!(left(suspects), swept);
     }
 
     #[test]

@@ -173,7 +173,7 @@ fn share_folders(folder: &DriverFolder) -> io::Result<()> {
         .try_for_each(|path| share(path, Access::Create))
 }
 
-fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     fs::File::options()

@@ -10,6 +10,7 @@ use super::job::{JobChild, JobControl, JobEnd, JobFiles, Step, unless_over};
 use super::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit};
 use super::result::{RESULT_BYTES_MAX, too_large};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
+use doyen_core::records::rows::QUERY_CLASS;
 use std::io::Read;
 use std::path::Path;
 
@@ -26,6 +27,11 @@ pub(super) async fn run(
     control: JobControl,
     running: impl AsyncFnOnce(),
 ) -> JobEnd {
+    if job.main_class == QUERY_CLASS {
+        return JobEnd::loading_failed(
+            "a query needs a Spark context, and this one has doyen.engine = process",
+        );
+    }
     let program = match unless_over(&control, fetch(base, job)).await {
         Ok(program) => program,
         Err(end) => return end,

@@ -18,7 +18,7 @@ pub(super) const RESULT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How deep a job's result may be nested.
 const RESULT_DEPTH_MAX: usize = 100;
 /// The pauses between two attempts to store a result.
-const STORE_RETRY: RetryPolicy =
+pub(super) const STORE_RETRY: RetryPolicy =
     RetryPolicy::backoff(Duration::from_millis(250), Duration::from_secs(5));
 
 /// Keeps the result in a file: in the record when small, else in the binary store, tried until it is there

@@ -28,6 +28,9 @@ pub(crate) enum Error {
     /// A job that has not ended uses the binary.
     #[error("{0}")]
     InUse(String),
+    /// The query has not finished, or has failed.
+    #[error("{0}")]
+    NoRows(String),
     /// There is no room for another data file.
     #[error("{0}")]
     Full(String),

@@ -7,3 +7,5 @@ pub(crate) mod logs;
 pub mod metadata;
 #[cfg(feature = "server")]
 pub(crate) mod records;
+#[cfg(feature = "server")]
+pub(crate) mod rows;

@@ -2,6 +2,7 @@
 
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, example_wheel, stop_clean};
+use doyen_tests::http::Call;
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -114,7 +115,7 @@ async fn a_job_of_another_account_is_killed() {
             .map_err(|error| error.to_string())
     });
     let pid = pid.await.unwrap();
-    api.call(doyen_tests::http::Call::delete(format!("/jobs/{job}")))
+    api.call(Call::delete(format!("/jobs/{job}")))
         .await
         .unwrap();
     api.wait_job(&job, "KILLED", SOON).await.unwrap();
@@ -170,5 +171,11 @@ async fn scala_and_python_jobs_run_under_the_account() {
         let counts = api.run_job("c", binary, class, &input).await.unwrap();
         assert_eq!(counts, json!({"a": 2, "b": 1}), "{class}");
     }
+    let query = Call::post("/contexts/c/sql", "select repeat('x', 20000)");
+    let job = api.call(query).await.unwrap().json();
+    let job = job["jobId"].as_str().unwrap();
+    api.wait_job(job, "FINISHED", SOON).await.unwrap();
+    let rows = api.get(format!("/jobs/{job}/rows")).await.unwrap().json();
+    assert!(rows["rows"] == json!([["x".repeat(20_000)]]));
     stop_clean(cluster, &["c"]).await;
 }

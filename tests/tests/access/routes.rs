@@ -49,6 +49,8 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /jobs/{id}", "jobs:read", Missing(404), 200),
     ("GET /jobs/{id}/config", "jobs:read", Missing(404), 200),
     ("GET /jobs/{id}/log", "jobs:log", Missing(404), 200),
+    ("GET /jobs/{id}/rows", "jobs:read", Missing(404), 404),
+    ("POST /contexts/{name}/sql", "jobs:start", Missing(404), 400),
     ("DELETE /jobs/{id}", "jobs:delete", Missing(404), 200),
     ("GET /contexts", "contexts:read", Filtered, 200),
     ("GET /contexts/{name}", "contexts:read", Missing(404), 200),
@@ -100,7 +102,7 @@ impl Objects {
         if route == "POST /binaries/{name}" {
             call = call.header("content-type", "application/x-executable");
             call.body = executable("quick_job").unwrap().into();
-        } else if route == "POST /data/{name}" {
+        } else if route == "POST /data/{name}" || route.ends_with("/sql") {
             call.body = "x".into();
         } else if route == "POST /applications" {
             call.body = r#"{"file": "hdfs:///a.py", "context": "private"}"#.into();

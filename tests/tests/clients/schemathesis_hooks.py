@@ -43,6 +43,9 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
     if case.operation.label == "POST /jobs":
         _prepare_job(query)
         case.query = query
+    elif case.operation.label == "POST /contexts/{name}/sql":
+        _allow_time(query)
+        case.query = query
     if case.path.startswith("/binaries/"):
         if case.method.upper() != "GET" and (case.path_parameters or {}).get("name") == JOB:
             case.path_parameters["name"] = "other"
@@ -50,11 +53,15 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
         case.body = {}
 
 
-def _prepare_job(query: dict[str, Any]) -> None:
+def _allow_time(query: dict[str, Any]) -> None:
     # An expired `timeout` is a 500, as in spark-jobserver.
     seconds = str(query.get("timeout", 0))
     if re.fullmatch(r"[-+]?\d{1,10}", seconds, re.ASCII) and -(2**31) <= int(seconds) < 60:
         query["timeout"] = 60
+
+
+def _prepare_job(query: dict[str, Any]) -> None:
+    _allow_time(query)
     # Most requests should get as far as running a job.
     if _digest(query) % 4:
         query.setdefault("cp", JOB)

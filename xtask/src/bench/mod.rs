@@ -16,6 +16,7 @@ mod secure;
 mod shared;
 pub(crate) mod spark;
 mod spin;
+pub(crate) mod sql;
 mod stats;
 pub(crate) mod store;
 pub(crate) mod upload;

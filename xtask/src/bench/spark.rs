@@ -27,7 +27,7 @@ const CONTEXT: &str = "bench";
 /// The least that a job costs.
 const FLOOR: Job = (fixtures::CONTEXT, "quick", "quick");
 /// The first start of Spark on a machine reads a third of a gigabyte.
-const START_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const START_WITHIN: Duration = Duration::from_secs(120);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ContextOptions {
@@ -150,7 +150,10 @@ async fn repeat(api: &Api, job: Job, pause: Duration, length: Duration) -> Outco
 }
 
 /// One server, with the PySpark of this Python and the job API; and then the Scala examples.
-async fn start(common: &BenchCommon, python: Option<&Path>) -> Outcome<(Cluster, Vec<u8>)> {
+pub(super) async fn start(
+    common: &BenchCommon,
+    python: Option<&Path>,
+) -> Outcome<(Cluster, Vec<u8>)> {
     let step = Step::begin("build doyen");
     let program = build_doyen(common.profile.into())?;
     step.done("");
@@ -163,7 +166,7 @@ async fn start(common: &BenchCommon, python: Option<&Path>) -> Outcome<(Cluster,
     Ok((cluster, jar))
 }
 
-async fn end(
+pub(super) async fn end(
     cluster: Cluster,
     machine: Machine,
     common: &BenchCommon,
@@ -175,7 +178,7 @@ async fn end(
     Ok(Verdict::Good)
 }
 
-async fn delete(api: &Api, context: &str) -> Outcome<()> {
+pub(super) async fn delete(api: &Api, context: &str) -> Outcome<()> {
     let deleted = api.delete_context(context).await?;
     deleted.expect(&[200, 202]).map(drop)
 }

@@ -11,6 +11,7 @@ from .errors import (
     WaitTimeoutError,
 )
 from .models import Binary, Context, ErrorInfo, Job
+from .rows import Rows
 
 __all__ = [
     "AccessDeniedError",
@@ -23,6 +24,7 @@ __all__ = [
     "JobFailedError",
     "NotFoundError",
     "RequestError",
+    "Rows",
     "UnavailableError",
     "WaitTimeoutError",
 ]

@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 from . import applications, connection, logs
-from .errors import JobFailedError, NotFoundError, WaitTimeoutError
+from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
 from .models import Binary, Context, Job
+from .rows import Rows, parameter
 from .transport import Request, Transport, log
 
 if TYPE_CHECKING:
@@ -238,6 +239,45 @@ class Client:
             binaries, main_class, config, context=context, idempotency_key=idempotency_key
         )
         return self.wait(job_id, timeout=timeout).result
+
+    def submit_sql(
+        self,
+        sql: str,
+        parameters: Mapping[str, object] | None = None,
+        *,
+        context: str,
+        callback_url: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> str:
+        """Starts a query and returns its job's id. `parameters` are the values of `:name`."""
+        values = {name: parameter(name, value) for name, value in (parameters or {}).items()}
+        body = _body({"sql": sql, "parameters": values})
+        segments, query = ["contexts", context, "sql"], {"callbackUrl": callback_url}
+        request = Request("POST", segments, query, body, "application/json", _key(idempotency_key))
+        return str(self._transport.call(request).json()["jobId"])
+
+    def rows(self, job_id: str, *, timeout: float | None = None) -> Rows:
+        """Waits for a query as `wait` does, and returns the rows of its last statement."""
+        result = self.wait(job_id, timeout=timeout).result
+        if not (isinstance(result, dict) and "rowCount" in result):
+            raise DoyenError(f"job {job_id} is no query")
+        warnings = result.get("warnings", [])
+        for warning in warnings:
+            log.warning("job %s: %s", job_id, warning)
+        return Rows(self._transport, job_id, result["rowCount"], warnings)
+
+    def sql(
+        self,
+        sql: str,
+        parameters: Mapping[str, object] | None = None,
+        *,
+        context: str,
+        timeout: float | None = None,
+        idempotency_key: str | None = None,
+    ) -> Rows:
+        """`submit_sql`, then `rows`."""
+        job_id = self.submit_sql(sql, parameters, context=context, idempotency_key=idempotency_key)
+        return self.rows(job_id, timeout=timeout)
 
     def job(self, job_id: str) -> Job:
         """A job, with its result if it has finished."""

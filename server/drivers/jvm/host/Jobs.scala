@@ -1,7 +1,7 @@
 package doyen.host
 
 import java.util.{Collections, UUID, WeakHashMap}
-import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.{ConcurrentHashMap, Semaphore}
 import java.util.concurrent.atomic.AtomicLong
 
 import scala.collection.JavaConverters._
@@ -35,6 +35,9 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
 
   /** The resources of which its log says that their reader's job is in doubt. */
   val doubts: java.util.Set[String] = ConcurrentHashMap.newKeySet[String]
+
+  /** A permit for each piece of a query's rows that the driver has asked for. */
+  val pieceRequests = new Semaphore(0)
 
   private val streams = new ConcurrentHashMap[AnyRef, (Owner, () => Option[() => Unit])]
 

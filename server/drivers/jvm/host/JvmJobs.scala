@@ -101,7 +101,10 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       shared.join(job.id)
       job.report = output.note(job.id, _)
       shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
-      val work = if (request.flag("application")) prepareApplication() else prepareJob()
+      val work =
+        if (request.flag("application")) prepareApplication()
+        else if (mainClass == SqlQuery.MainClass) SqlQuery.prepare(shared, job, request)
+        else prepareJob()
       if (isKilled.get) throw new InterruptedException
       shared.channel.send("running", "job" -> job.id)
       work

@@ -125,6 +125,7 @@ private final class Host(channel: Channel, start: Message) {
     case "open" => pythonJobs.open(command.number("process"))
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
+    case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())
     case "inspect" => inspection.answer(command)
     case "cancel" =>
       val job = command.text("job")

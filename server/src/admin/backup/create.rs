@@ -18,6 +18,7 @@ use doyen_core::records::data::DataRecord;
 use doyen_core::records::job::{BinaryRecord, JobRecord, Payload};
 use doyen_core::records::layout::{Layout, cluster_key};
 use doyen_core::records::restore::{READ_FIRST, SavedRecord, last_written};
+use doyen_core::records::rows::row_objects;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Stored;
 use doyen_core::time::Stamp;
@@ -273,12 +274,13 @@ fn objects_of(record: &SavedRecord) -> Vec<String> {
         ("context", _) => value.read().map(|context| class_path_objects(&context)),
         ("data", _) => value.read::<DataRecord>().map(|file| vec![file.object]),
         ("job" | "done", _) => value.read::<JobRecord>().map(|job| {
+            let rows: Vec<String> = row_objects(&job).collect();
             let payloads = [Some(job.config), job.result].into_iter().flatten();
             let names = payloads.filter_map(|payload| match payload {
                 Payload::Object(name) => Some(name),
                 Payload::Inline(_) => None,
             });
-            names.collect()
+            names.chain(rows).collect()
         }),
         (_, Some(owner)) => value.read::<LogRecord>().map(|log| {
             let segments = log.segments.iter();

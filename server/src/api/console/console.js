@@ -231,18 +231,32 @@ onSubmit("upload", async (form) => {
 
 // The key outlives a submission whose outcome is unknown, so a second click cannot run the job twice.
 let idempotencyKey = null;
-byId("submit")?.addEventListener("input", () => (idempotencyKey = null));
+for (const id of ["submit", "query"]) byId(id)?.addEventListener("input", () => (idempotencyKey = null));
 
-onSubmit("submit", async (form) => {
+// Submits a job, and opens the page whose URL ends with the job's id.
+async function submit(path, body, page) {
   idempotencyKey ??= crypto.getRandomValues(new Uint32Array(4)).join("-");
-  const fields = [form.appName, form.classPath, form.context].filter((field) => field.value);
-  const query = new URLSearchParams(fields.map((field) => [field.name, field.value]));
-  const request = { body: form.config.value, headers: { "Idempotency-Key": idempotencyKey } };
-  const report = await call("POST", `/jobs?${query}`, request).catch((error) => {
+  const report = await call("POST", path, { body, headers: { "Idempotency-Key": idempotencyKey } }).catch((error) => {
     if (error.status < 500) idempotencyKey = null;
     throw error;
   });
   idempotencyKey = null;
-  location.assign(`/console/jobs/${encodeURIComponent(JSON.parse(report).jobId)}`);
+  location.assign(page + encodeURIComponent(JSON.parse(report).jobId));
   return "Submitted.";
+}
+
+onSubmit("submit", (form) => {
+  const fields = [form.appName, form.classPath, form.context].filter((field) => field.value);
+  const query = new URLSearchParams(fields.map((field) => [field.name, field.value]));
+  return submit(`/jobs?${query}`, form.config.value, "/console/jobs/");
+});
+
+onSubmit("query", (form) => {
+  // The parameters are sent as they were typed: parsing would round their numbers.
+  const body = `{"parameters":${form.parameters.value.trim() || "{}"},"sql":${JSON.stringify(form.sql.value)}}`;
+  return submit(`/contexts/${encodeURIComponent(form.context.value)}/sql`, body, "/console/sql?job=");
+});
+
+byId("query")?.addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) byId("query").querySelector("button").click();
 });

@@ -23,11 +23,12 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
     %3Crect width='32' height='32' rx='8' fill='%234f5bd5'/%3E\
     %3Cpath d='M11 9h4a7 7 0 0 1 0 14h-4z' fill='none' stroke='white' stroke-width='3.5'/%3E%3C/svg%3E";
 
-const SECTIONS: [(Page, &str, &str); 5] = [
+const SECTIONS: [(Page, &str, &str); 6] = [
     (Page::Overview, "Overview", "/"),
     (Page::Cluster, "Cluster", "/console/cluster"),
     (Page::Contexts, "Contexts", "/console/contexts"),
     (Page::Jobs, "Jobs", "/console/jobs"),
+    (Page::Query, "SQL", "/console/sql"),
     (Page::Binaries, "Binaries", "/console/binaries"),
 ];
 

@@ -9,6 +9,7 @@ use crate::auth::caller::Caller;
 use crate::service::{Error, jobs};
 use crate::storage::records::error_of;
 use doyen_core::records::job::Payload;
+use doyen_core::records::rows::QUERY_CLASS;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -61,7 +62,13 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         }
         div id="outcome" data-live {
             @if let Some(error) = error_of(&job) { (widgets::error("Error", &error)) }
-            @if let Some(result) = &job.result { (card("Result", &json(result, &path))) }
+            @if let Some(result) = &job.result {
+                @if job.main_class == QUERY_CLASS && caller.has(Permission::JobsStart) {
+                    (card("Result", &html! { p { a href=(url("/console/sql?job=", id)) { "Show the rows" } } }))
+                } @else {
+                    (card("Result", &json(result, &path)))
+                }
+            }
         }
         @if caller.has(Permission::JobsLog) { (widgets::log(&path, id)) }
         // As in the API, the configuration of a synchronous job is not shown.

@@ -12,6 +12,7 @@ mod job;
 mod jobs;
 mod journal;
 mod overview;
+mod query;
 mod widgets;
 
 pub(crate) use journal::Journal;
@@ -43,6 +44,7 @@ pub(super) enum Page {
     Jobs,
     Job,
     Binaries,
+    Query,
 }
 
 impl Page {
@@ -57,6 +59,7 @@ impl Page {
             ["console", "jobs"] => Self::Jobs,
             ["console", "jobs", _] => Self::Job,
             ["console", "binaries"] => Self::Binaries,
+            ["console", "sql"] => Self::Query,
             _ => return None,
         };
         (request.method == Method::GET).then_some(page)
@@ -70,6 +73,7 @@ impl Page {
             Self::Jobs => Operation::ListJobs,
             Self::Job => Operation::GetJob,
             Self::Binaries => Operation::ListBinaries,
+            Self::Query => Operation::SubmitQuery,
         }
     }
 }
@@ -112,5 +116,6 @@ async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, 
         Page::Jobs => jobs::page(app, request).await?,
         Page::Job => job::page(app, caller, name).await?,
         Page::Binaries => binaries::page(app, caller).await?,
+        Page::Query => query::page(app, request).await?,
     })
 }

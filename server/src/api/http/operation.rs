@@ -26,6 +26,8 @@ pub(crate) enum Operation {
     GetJobLog,
     SubmitApplication,
     UploadApplicationFile,
+    SubmitQuery,
+    GetJobRows,
     ListData,
     ResetData,
     GetData,
@@ -67,6 +69,8 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::GetJobLog, Method::GET, "/jobs/{id}/log"),
     (Operation::SubmitApplication, Method::POST, "/applications"),
     (Operation::UploadApplicationFile, Method::POST, "/applications/files/{name}"),
+    (Operation::SubmitQuery, Method::POST, "/contexts/{name}/sql"),
+    (Operation::GetJobRows, Method::GET, "/jobs/{id}/rows"),
     (Operation::ListData, Method::GET, "/data"),
     (Operation::ResetData, Method::PUT, "/data"),
     (Operation::GetData, Method::GET, "/data/{name}"),
@@ -129,6 +133,7 @@ impl Operation {
             self,
             Self::GetContextLog
                 | Self::GetJobLog
+                | Self::GetJobRows
                 | Self::GetData
                 | Self::Events
                 | Self::Metrics

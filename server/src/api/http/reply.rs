@@ -62,6 +62,7 @@ pub(crate) fn of_error(failure: Error) -> Response {
         Error::KeyMismatch => error(StatusCode::UNPROCESSABLE_ENTITY, &text),
         Error::Expired(_) => error(StatusCode::GONE, &text),
         Error::InUse(_) => error(StatusCode::FORBIDDEN, &text),
+        Error::NoRows(_) => error(StatusCode::CONFLICT, &text),
         Error::Full(_) => error(StatusCode::INSUFFICIENT_STORAGE, &text),
         Error::CallbackScheme => thrown("ERROR", "java.lang.IllegalArgumentException"),
         Error::ContextStopping => error(StatusCode::CONFLICT, &text),

@@ -77,6 +77,16 @@ impl Params {
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
+    /// Refuses any other parameter, so that a misspelt one is not ignored.
+    pub(crate) fn allow_only(&self, known: &[&str]) -> Result<(), Failure> {
+        let is_known = |name: &str| name == "_method" || known.contains(&name);
+        let Some((name, _)) = self.iter().find(|(name, _)| !is_known(name)) else {
+            return Ok(());
+        };
+        let reason = format!("it is unknown; expected one of {}", known.join(", "));
+        Err(reply::bad_parameter(name, &reason).into())
+    }
+
     /// The filters `status`, `context` and `user`.
     pub(crate) fn criteria(&self) -> Criteria {
         let statuses = |list: &str| list.split(',').map(str::to_uppercase).collect();

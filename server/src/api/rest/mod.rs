@@ -56,6 +56,8 @@ pub(super) async fn perform(
         Operation::GetJobLog => logs::of_job(app, request).await,
         Operation::SubmitApplication => applications::submit(app, request, body).await,
         Operation::UploadApplicationFile => applications::upload(app, request, body).await,
+        Operation::SubmitQuery => jobs::query::submit(app, request, body).await,
+        Operation::GetJobRows => jobs::rows::get(app, request).await,
         Operation::ListData => read!(data::list),
         Operation::ResetData => data::reset(app, request).await,
         Operation::GetData => data::get(app, request).await,

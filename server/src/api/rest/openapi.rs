@@ -93,6 +93,8 @@ fn describe(operation: Operation) -> Description {
         Operation::GetJobLog => jobs::openapi::log(),
         Operation::SubmitApplication => applications::describe_submit(),
         Operation::UploadApplicationFile => applications::describe_upload(),
+        Operation::SubmitQuery => jobs::openapi::query(),
+        Operation::GetJobRows => jobs::openapi::rows(),
         Operation::ListData => data::describe_list(),
         Operation::ResetData => data::describe_reset(),
         Operation::GetData => data::describe_get(),

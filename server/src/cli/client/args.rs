@@ -3,6 +3,7 @@
 use super::settings::Setting;
 use crate::client::connection::{ConnectionArgs, duration};
 use clap::{Args, Subcommand, ValueEnum};
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -49,6 +50,21 @@ Prints the job's id; with --wait, its result as JSON. The job runs once, even
 if a server fails meanwhile. Interrupting the command does not kill the job.
 
 Exit codes: 0 success, 1 refused, 2 invalid usage, 3 the job failed or was
+killed, 4 --timeout expired, 69 no server available, 77 login refused.";
+
+const SQL_EXAMPLES: &str = "\
+Examples:
+  doyen sql --context etl 'select count(*) from events'
+  doyen sql --context etl -f report.sql --format csv > report.csv
+  doyen sql --context etl 'select * from events where day = :day limit :n' \\
+    --param day:date=2026-01-31 --param n:int=10
+  doyen sql --job JOB --format json
+
+Prints the rows of the last statement. If a server fails, the query runs once
+and the output continues from another server. Interrupting the command does not
+kill the query.
+
+Exit codes: 0 success, 1 refused, 2 invalid usage, 3 the query failed or was
 killed, 4 --timeout expired, 69 no server available, 77 login refused.";
 
 const WAIT_EXAMPLES: &str = "\
@@ -98,6 +114,9 @@ pub(crate) enum ClientVerb {
     /// Run a job
     #[command(after_help = SUBMIT_EXAMPLES)]
     Submit(Remote<SubmitArgs>),
+    /// Run SQL in a context and print the rows
+    #[command(after_help = SQL_EXAMPLES)]
+    Sql(Remote<SqlArgs>),
     /// Wait for a job and print its result
     #[command(after_help = WAIT_EXAMPLES)]
     Wait(Remote<WaitArgs>),
@@ -348,6 +367,49 @@ pub(crate) struct SubmitArgs {
     /// Repeating the command with this key returns the same job (default: a random key)
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub(super) idempotency_key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SqlArgs {
+    /// Statements, separated by semicolons
+    #[arg(required_unless_present_any = ["file", "job"], conflicts_with = "file")]
+    pub(super) sql: Option<String>,
+    /// Read the statements from this file; - is standard input
+    #[arg(long, short)]
+    pub(super) file: Option<PathBuf>,
+    /// The context to run in
+    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "job")]
+    pub(super) context: Option<String>,
+    /// The value of :NAME; may be repeated. TYPE is string (the default), boolean, int, bigint,
+    /// double, decimal, date, timestamp, timestamp_ntz, binary or null
+    #[arg(long = "param", short, value_name = "NAME[:TYPE]=VALUE", value_parser = parameter)]
+    pub(super) parameters: Vec<(String, Value)>,
+    /// How to print the rows; spreadsheet is CSV in which no text is a formula
+    #[arg(long, default_value = "table", conflicts_with = "json")]
+    #[arg(value_parser = ["table", "csv", "json", "spreadsheet", "arrow"])]
+    pub(super) format: String,
+    /// Print the rows of an earlier query, and wait for it if it still runs
+    #[arg(long, value_parser = name)]
+    #[arg(conflicts_with_all = ["sql", "file", "context", "parameters", "idempotency_key"])]
+    pub(super) job: Option<String>,
+    /// Stop waiting after this long; the query continues
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) timeout: Option<Duration>,
+    /// Repeating the command with this key does not run the query again (default: a random key)
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
+    pub(super) idempotency_key: Option<String>,
+}
+
+fn parameter(text: &str) -> Result<(String, Value), String> {
+    let expected = "expected NAME=VALUE or NAME:TYPE=VALUE, e.g. day:date=2026-01-31";
+    let (name, value) = text.split_once('=').ok_or(expected)?;
+    let (name, kind) = name.split_once(':').unwrap_or((name, "string"));
+    match (name, kind, value) {
+        ("", ..) => Err(expected.to_owned()),
+        (_, "null", "") => Ok((name.to_owned(), Value::Null)),
+        (_, "null", _) => Err(format!("a null has no value: write {name}:null=")),
+        _ => Ok((name.to_owned(), json!({"type": kind, "value": value}))),
+    }
 }
 
 #[derive(Debug, Args)]

@@ -53,7 +53,10 @@ pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error>
 }
 
 /// The failure to retry; an error if the refusal is final.
-async fn refusal(client: &Client, response: reqwest::Response) -> Result<Failure, Error> {
+pub(super) async fn refusal(
+    client: &Client,
+    response: reqwest::Response,
+) -> Result<Failure, Error> {
     let response = match client.read(response).await? {
         Ok(response) => response,
         Err(failure) => return Ok(failure),

@@ -8,6 +8,7 @@ mod logs;
 pub(super) mod output;
 mod run;
 mod settings;
+mod sql;
 mod submit;
 
 pub(super) use args::ClientVerb;
@@ -41,6 +42,7 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
             done.map_or_else(|error| exit_code(Err(error)), |()| code.into())
         }
         ClientVerb::Submit(remote) => command(remote, submit::submit),
+        ClientVerb::Sql(remote) => command(remote, sql::run),
         ClientVerb::Wait(remote) => command(remote, submit::wait),
         ClientVerb::Jobs(remote) => command(remote, jobs::list_or_show),
         ClientVerb::Logs(args) => {

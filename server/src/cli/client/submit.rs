@@ -5,7 +5,7 @@ use super::jobs::{Job, progress};
 use super::{output, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
-use crate::client::message::Request;
+use crate::client::message::{Request, Response};
 use crate::support::text;
 use reqwest::Method;
 use std::time::{Duration, Instant};
@@ -28,22 +28,7 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
         None => "starting an ad-hoc context",
     });
     let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
-    let key = request.idempotency_key.as_deref().unwrap_or_default();
-    let remedy = format!("to try again without running the job twice, use --idempotency-key {key}");
-    let response = match tokio::time::timeout(timeout, client.call(&request)).await {
-        Ok(Err(Error::Unavailable(why))) => {
-            Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
-        }
-        Ok(answered) => answered,
-        Err(_) => Err(Error::TimedOut(format!(
-            "the job is not accepted yet; {remedy}"
-        ))),
-    }?;
-    if let Some(warning) = response.header("warning") {
-        let warning = warning.split('"').nth(1).unwrap_or(warning);
-        client.progress.note(&format!("warning: {warning}"));
-    }
-    let job: Job = response.json()?;
+    let (job, response) = accept(client, &request, timeout).await?;
     if args.wait {
         client.progress.note(&format!("submitted job {}", job.id));
         let left = timeout.saturating_sub(start.elapsed());
@@ -58,6 +43,30 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
     job.check()
 }
 
+/// Sends a submission until a server has taken it.
+pub(super) async fn accept(
+    client: &Client,
+    request: &Request,
+    timeout: Duration,
+) -> Result<(Job, Response), Error> {
+    let key = request.idempotency_key.as_deref().unwrap_or_default();
+    let remedy = format!("to try again without running the job twice, use --idempotency-key {key}");
+    let response = match tokio::time::timeout(timeout, client.call(request)).await {
+        Ok(Err(Error::Unavailable(why))) => {
+            Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
+        }
+        Ok(answered) => answered,
+        Err(_) => Err(Error::TimedOut(format!(
+            "the job is not accepted yet; {remedy}"
+        ))),
+    }?;
+    if let Some(warning) = response.header("warning") {
+        let warning = warning.split('"').nth(1).unwrap_or(warning);
+        client.progress.note(&format!("warning: {warning}"));
+    }
+    Ok((response.json()?, response))
+}
+
 pub(super) async fn wait(client: &Client, args: &WaitArgs, json: bool) -> Result<(), Error> {
     let timeout = args.timeout.unwrap_or(Duration::MAX);
     finish(client, &args.job, timeout, json).await
@@ -65,6 +74,23 @@ pub(super) async fn wait(client: &Client, args: &WaitArgs, json: bool) -> Result
 
 /// Waits for a job to end, and prints its result or, for programs, the whole job.
 async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Result<(), Error> {
+    let (job, response) = ended(client, id, timeout).await?;
+    client.progress.clear();
+    if json {
+        output::json(&response.body)?;
+    } else if job.status == "FINISHED" {
+        let result = job.result.as_ref().map_or("null", |result| result.get());
+        output::json(result.as_bytes())?;
+    }
+    job.check()
+}
+
+/// Polls a job until it has ended.
+pub(super) async fn ended(
+    client: &Client,
+    id: &str,
+    timeout: Duration,
+) -> Result<(Job, Response), Error> {
     let request = Request::get(&["jobs", id]);
     let ended = async {
         let mut interval = POLL_INTERVAL_MIN;
@@ -81,17 +107,9 @@ async fn finish(client: &Client, id: &str, timeout: Duration, json: bool) -> Res
         }
     };
     let ended = tokio::time::timeout(timeout, ended).await;
-    let (job, response) = ended.map_err(|_| {
+    ended.map_err(|_| {
         Error::TimedOut(format!(
             "job {id} has not ended yet; use `doyen wait` to keep waiting, or `doyen kill`"
         ))
-    })??;
-    client.progress.clear();
-    if json {
-        output::json(&response.body)?;
-    } else if job.status == "FINISHED" {
-        let result = job.result.as_ref().map_or("null", |result| result.get());
-        output::json(result.as_bytes())?;
-    }
-    job.check()
+    })?
 }

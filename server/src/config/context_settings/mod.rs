@@ -4,6 +4,7 @@
 
 pub(super) mod file;
 pub(crate) mod restart;
+pub(crate) mod result_limit;
 
 use super::features::lifecycle::PLACEMENTS;
 use super::keys;
@@ -56,6 +57,7 @@ const NAME_CHARS_MAX: usize = 100;
 /// # Errors
 /// Which setting is invalid, and what it may be.
 pub(crate) fn check(settings: &Flat<'_>) -> Result<(), String> {
+    result_limit::of(settings.get(result_limit::SETTING).copied())?;
     for (&name, &value) in settings {
         let is_among = |words: &[&str]| words.iter().any(|word| value == word);
         let expected = match name {
@@ -112,7 +114,9 @@ pub(crate) fn warning(name: &str, value: &Value) -> Option<String> {
 
 fn known() -> impl Iterator<Item = &'static str> {
     let lists = OTHERS.into_iter().chain(FLAGS).chain(LIMITS);
-    lists.chain(restart::SETTINGS)
+    lists
+        .chain(restart::SETTINGS)
+        .chain([result_limit::SETTING])
 }
 
 /// The known setting that is at most `distance_max` edits away, or has `doyen.` in front of this.

@@ -64,6 +64,15 @@ pub(super) struct Gateway {
     pub(super) secret: String,
 }
 
+/// The JVM has written a piece of a query's rows to its file.
+#[derive(Deserialize)]
+pub(super) struct WrittenPiece {
+    job: JobId,
+    pub(super) rows: u32,
+    pub(super) is_last: bool,
+    pub(super) warnings: Vec<String>,
+}
+
 /// What is reported of a job, by the host or by a Python process.
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
@@ -94,6 +103,7 @@ enum HostEvent {
     },
     Opened(Gateway),
     Inspected(Inspection),
+    Piece(WrittenPiece),
     Cancelled {
         job: JobId,
         active: bool,
@@ -113,6 +123,7 @@ struct Waiting {
     opened: BTreeMap<u64, oneshot::Sender<Gateway>>,
     cancelled: Vec<(JobId, oneshot::Sender<bool>)>,
     inspected: VecDeque<oneshot::Sender<Inspection>>,
+    pieces: BTreeMap<JobId, oneshot::Sender<WrittenPiece>>,
 }
 
 /// Where the JVM finds the driver. It listens until the JVM has shown the secret.
@@ -251,6 +262,16 @@ impl Host {
         answered.await.ok()
     }
 
+    /// Lets a query write its next piece, and waits for it. `None` if the host ends.
+    pub(super) async fn next_piece(&self, job: &JobId) -> Option<WrittenPiece> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(json!({"command": "piece", "job": job}), |waiting| {
+            waiting.pieces.retain(|_, answer| !answer.is_closed());
+            waiting.pieces.insert(job.clone(), answer);
+        });
+        answered.await.ok()
+    }
+
     /// A command without an answer. A host that is gone needs none.
     pub(super) fn send(&self, command: Value) {
         let _ = self.commands.send(command);
@@ -304,6 +325,9 @@ impl Follower {
             }
             HostEvent::Inspected(inspection) => {
                 let _ = waiting.inspected.pop_front()?.send(inspection);
+            }
+            HostEvent::Piece(piece) => {
+                let _ = waiting.pieces.remove(&piece.job)?.send(piece);
             }
             HostEvent::Cancelled { job, active } => {
                 let at = waiting.cancelled.iter().position(|(id, _)| *id == job)?;

@@ -16,6 +16,7 @@ mod jvm_job;
 mod jvm_part;
 pub(crate) mod placed;
 mod python;
+mod query;
 pub(crate) mod secrets;
 pub(crate) mod site_files;
 pub(crate) mod statement;
@@ -38,6 +39,7 @@ use application::OwnContext;
 use conf::SparkConf;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::orphans::settings_object;
+use doyen_core::records::rows::QUERY_CLASS;
 use host::{Host, Ready, Rendezvous};
 use placed::Placed;
 use python::{Python, PythonJobs};
@@ -194,6 +196,9 @@ impl SparkEngine {
         }
         if job.main_class == statement::MAIN_CLASS {
             return self.sessions.run(job, files, control, running).await;
+        }
+        if job.main_class == QUERY_CLASS {
+            return query::run(&self.host, base, job, files, control, running).await;
         }
         let class_path = match unless_over(&control, ClassPath::fetch(base, job)).await {
             Ok(class_path) => class_path,

@@ -310,8 +310,10 @@ fn job_key(layout: &Layout, job: &JobRecord) -> Option<(Key, KeyObject)> {
     Some((layout.idempotency(digest), object))
 }
 
+/// The sweep deletes the rest of a very large result.
 fn objects(job: &JobRecord) -> Vec<String> {
-    payloads(job).cloned().collect()
+    const OBJECTS_MAX: usize = 8_192;
+    payloads(job).take(OBJECTS_MAX).collect()
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::ListJobs | Operation::GetJob | Operation::GetJobConfig => Permission::JobsRead,
         Operation::SubmitJob => Permission::JobsStart,
         Operation::KillJob => Permission::JobsDelete,
+        Operation::SubmitQuery => Permission::JobsStart,
+        Operation::GetJobRows => Permission::JobsRead,
         Operation::GetJobLog => Permission::JobsLog,
         Operation::SubmitApplication => Permission::JobsStart,
         Operation::UploadApplicationFile => Permission::BinariesUpload,

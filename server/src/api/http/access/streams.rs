@@ -1,4 +1,4 @@
-//! Ends a followed log or an event stream once its login is revoked or has expired.
+//! Ends a followed log, an event stream or a stream of rows once its login is revoked or has expired.
 
 use super::Connection;
 use crate::api::App;
@@ -23,7 +23,7 @@ pub(crate) fn while_logged_in(
 ) -> Response {
     let may_be_endless = matches!(
         operation,
-        Operation::Events | Operation::GetJobLog | Operation::GetContextLog
+        Operation::Events | Operation::GetJobLog | Operation::GetContextLog | Operation::GetJobRows
     );
     let identity = request.caller.identity.as_ref().filter(|_| may_be_endless);
     let (Some(identity), None) = (identity, response.body().size_hint().exact()) else {

@@ -2,7 +2,9 @@
 
 pub(crate) mod list;
 pub(super) mod openapi;
+pub(super) mod query;
 pub(super) mod report;
+pub(super) mod rows;
 pub(super) mod submit;
 
 use crate::api::App;

@@ -1,7 +1,7 @@
 //! The description of `/jobs`.
 
 use crate::api::description::common::name;
-use crate::api::description::{Description, JSON, array, boolean, schema, string};
+use crate::api::description::{Description, JSON, TEXT, array, binary, boolean, schema, string};
 use serde_json::json;
 
 const TAG: &str = "jobs";
@@ -121,4 +121,103 @@ pub(crate) fn config() -> Description {
 
 pub(crate) fn log() -> Description {
     of_existing("Read or follow a job's log").log()
+}
+
+pub(crate) fn query() -> Description {
+    let seconds = json!({"type": "integer", "format": "int32"});
+    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
+    let scalar = json!({"type": ["string", "number", "boolean", "null"]});
+    let types = "string boolean int bigint double decimal date timestamp timestamp_ntz binary";
+    let typed = json!({
+        "type": "object", "required": ["type", "value"], "additionalProperties": false,
+        "properties": {"type": {"enum": types.split(' ').collect::<Vec<_>>()}, "value": scalar},
+    });
+    let body = json!({
+        "type": "object", "required": ["sql"], "additionalProperties": false,
+        "properties": {
+            "sql": {"type": "string", "description": "Statements, separated by semicolons."},
+            "parameters": {"type": "object", "additionalProperties": {"oneOf": [scalar, typed]}},
+        },
+        "examples": [{"sql": "select * from range(:n)", "parameters": {"n": 3}}],
+    });
+    Description::new(TAG, "Run a query")
+        .details("The query is a job. When it has finished, `getJobRows` has its rows.")
+        .path("name", &name(), "The name of a running Spark context.")
+        .query("sync", &boolean(false), "Wait until the query has ended.")
+        .query(
+            "timeout",
+            &seconds,
+            "Seconds to wait for the end (10) or for acceptance (30).",
+        )
+        .query(
+            "callbackUrl",
+            &url,
+            "Receives a POST when the query has ended.",
+        )
+        .idempotency_key()
+        .body(
+            &[(JSON, body), (TEXT, string())],
+            true,
+            "JSON, or SQL without parameters.",
+        )
+        .json(
+            200,
+            &schema("JobOutcome"),
+            "It has ended; `result` has `rowCount` and `warnings`.",
+        )
+        .json(
+            202,
+            &schema("Job"),
+            "The job is stored, and is validated or queued.",
+        )
+        .error(
+            400,
+            "The body or a parameter is invalid, or the context has no Spark.",
+        )
+        .error(404, "The context does not exist.")
+        .error(409, "The context is stopping.")
+        .error(
+            410,
+            "The query of this `Idempotency-Key` has run, and is no longer kept.",
+        )
+        .error(500, "`timeout` has expired and the query continues.")
+        .error(
+            503,
+            "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.",
+        )
+}
+
+pub(crate) fn rows() -> Description {
+    let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
+    let format = json!({"enum": ["json", "csv", "spreadsheet", "arrow"], "default": "json"});
+    let column = json!({
+        "type": "object", "required": ["name", "type"],
+        "properties": {"name": string(), "type": string()},
+    });
+    let rows = json!({
+        "type": "object", "required": ["columns", "rowCount", "rows"],
+        "properties": {"columns": array(&column), "rowCount": count, "rows": array(&array(&json!({})))},
+    });
+    of_existing("Read the rows of a query")
+        .details("Offsets are the same at every server. After a failure the response is aborted.")
+        .query(
+            "format",
+            &format,
+            "`spreadsheet` is CSV in which no text is a formula.",
+        )
+        .query("offset", &count, "The first row, counted from 0.")
+        .query("limit", &count, "The most rows to return; all by default.")
+        .json(200, &rows, "The rows.")
+        .content(200, "text/csv", &string(), "The rows.")
+        .content(200, super::rows::ARROW, &binary(), "The rows.")
+        .header(
+            200,
+            "Doyen-Row-Count",
+            &count,
+            "The rows of the whole result.",
+        )
+        .header(200, "Doyen-Next-Offset", &count, "Absent on the last page.")
+        .error(404, "It is no query.")
+        .error(409, "The query has not finished, or has failed.")
+        .error(500, "The stored rows are damaged.")
 }

@@ -73,6 +73,15 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     };
     drop(parsed);
     let submitted = submit::submit(&app.service, &request.caller, submission).await?;
+    let mut response = respond(app, submitted).await;
+    if ignores_settings {
+        response.headers_mut().insert(WARNING, SETTINGS_IGNORED);
+    }
+    Ok(response)
+}
+
+/// The response to a submission of any kind of job.
+pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response {
     let mut response = match submitted.outcome {
         Ok(Taken::Accepted(job)) => reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job)),
         Ok(Taken::Ended(job)) => ended(app, &job).await,
@@ -80,10 +89,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     };
     let (job, context) = (submitted.job, submitted.context);
     response.extensions_mut().insert(Submitted { job, context });
-    if ignores_settings {
-        response.headers_mut().insert(WARNING, SETTINGS_IGNORED);
-    }
-    Ok(response)
+    response
 }
 
 async fn ended(app: &App, job: &JobRecord) -> Response {

@@ -1,0 +1,150 @@
+package doyen.host
+
+import java.io.{File, FileOutputStream}
+
+import scala.collection.mutable
+import scala.util.Try
+import scala.util.control.NonFatal
+
+import com.fasterxml.jackson.databind.ObjectMapper
+import org.apache.spark.sql.{AnalysisException, SparkSession}
+import org.apache.spark.sql.catalyst.parser.ParseException
+import org.apache.spark.sql.doyen.{ArrowPieces, QueryRows}
+import org.apache.spark.sql.execution.command.SetCommand
+
+/**
+ * A job that runs SQL statements. The rows of the last one go to the driver, a piece at a time:
+ * the driver asks for a piece, and this writes it to a file and says so.
+ *
+ * The constructor checks the job's configuration, and throws `Refusal`.
+ */
+private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) {
+  import SqlQuery._
+
+  private val config = Json.readTree(new File(request.text("config"))).path("doyen")
+  if (!config.path("sql").isTextual) {
+    throw Refusal.invalid("the job has no query: send it to POST /contexts/<name>/sql")
+  }
+  private val statements = SqlScript.split(config.path("sql").asText).toVector
+  private val parameters = SqlParameters.read(config.path("parameters"))
+  private val warnings = mutable.Buffer.empty[String]
+
+  def run(): Unit = {
+    for (name <- parameters.keys if !statements.exists(_.uses(name))) {
+      warn(s"no statement uses the parameter $name")
+    }
+    if (statements.size > 1) parseAll()
+    // What a query sets, uses or creates for a session must not reach other jobs.
+    val changesSession = !statements.forall(statement => QueryKeywords(statement.keyword))
+    val session = if (changesSession) QueryRows.copy(shared.session) else shared.session
+    for (index <- statements.indices) {
+      if (Thread.interrupted() || job.isCancelled) throw new InterruptedException
+      try QueryRows.within(session)(execute(session, index))
+      catch {
+        case error @ (NonFatal(_) | _: StackOverflowError) => throw failed(index, index, error)
+      }
+    }
+  }
+
+  /** Finds syntax errors before anything has run. A `SET` may change how later statements parse. */
+  private def parseAll(): Unit = {
+    val session = QueryRows.copy(shared.session)
+    val parser = session.sessionState.sqlParser
+    for ((statement, index) <- statements.zipWithIndex) {
+      try QueryRows.within(session)(parser.parsePlan(statement.text)) match {
+        case SetCommand(Some((key, Some(value)))) => Try(session.conf.set(key, value))
+        case _ =>
+      } catch {
+        // Spark 4.1 has statements that it accepts only with their parameters.
+        case error: ParseException
+            if parameters.keys.exists(statement.uses) &&
+              !error.getMessage.contains("PARSE_SYNTAX_ERROR") =>
+        case NonFatal(error) => throw failed(index, 0, error)
+      }
+    }
+  }
+
+  private def execute(session: SparkSession, index: Int): Unit = {
+    val statement = statements(index)
+    val used = parameters.filter { case (name, _) => statement.uses(name) }
+    val execution = session.sql(statement.text, used).queryExecution
+    if (index == statements.size - 1) {
+      val columns = execution.analyzed.schema
+      val pieces = new ArrowPieces(columns, request.number("piece_bytes_max"), send)
+      try {
+        val limit = QueryRows.Limit(request.number("bytes_max"), request.text("too_large"))
+        QueryRows.foreach(shared.context, execution, limit)(pieces.add)
+        pieces.finish()
+      } finally pieces.close()
+    } else if (execution.analyzed.output.nonEmpty && statement.keyword != "SET") {
+      val count = QueryRows.count(execution)
+      if (count > 0) {
+        warn(
+          s"statement ${index + 1} (line ${statement.line}) returned $count " +
+            s"${if (count == 1) "row" else "rows"}; only the rows of the last statement are kept")
+      }
+    }
+  }
+
+  private def send(piece: ArrowPieces.Piece): Unit = {
+    job.pieceRequests.acquire()
+    val file = new FileOutputStream(request.text("piece"))
+    try piece.bytes.writeTo(file)
+    finally file.close()
+    val (shown, more) = warnings.toList.splitAt(WarningsMax)
+    shared.channel.send(
+      "piece",
+      "job" -> job.id,
+      "rows" -> piece.rows,
+      "is_last" -> piece.isLast,
+      "warnings" -> (if (more.isEmpty) shown else shown :+ s"the job's log has ${more.size} more"))
+  }
+
+  private def warn(text: String): Unit = {
+    warnings += text
+    job.report(text)
+  }
+
+  /** @param ran how many statements have run to their end */
+  private def failed(index: Int, ran: Int, error: Throwable): Throwable = {
+    val line = statements(index).line + (error match {
+      case analysis: AnalysisException => analysis.line.fold(0)(_ - 1)
+      case _ => 0
+    })
+    val place = s"statement ${index + 1} of ${statements.size}, line $line"
+    val before = ran match {
+      case _ if statements.size == 1 => ""
+      case 0 => "; no statement ran before it"
+      case 1 => "; statement 1 has run"
+      case _ => s"; statements 1 to $ran have run"
+    }
+    val reason = error match {
+      case _: StackOverflowError => "it is nested too deeply"
+      // Without the plan, and without the line within the statement.
+      case analysis: AnalysisException if !analysis.isInstanceOf[ParseException] =>
+        analysis.getSimpleMessage.replaceFirst(";( line \\d+)?( pos \\d+)?$", "")
+      case _ => Errors.describe(error, _ => false)("message")
+    }
+    new doyen.QueryFailed(s"$place$before: ${reason.trim}", error)
+  }
+}
+
+private[doyen] object SqlQuery {
+  val MainClass = "doyen:sql"
+
+  private val Json = new ObjectMapper
+  private val WarningsMax = 9
+
+  /** How statements begin that leave their session as it is. */
+  private val QueryKeywords = Set("SELECT", "WITH", "VALUES", "TABLE", "FROM", "(")
+
+  /** The driver makes the job's result. */
+  def prepare(shared: Shared, job: Job, request: Message): () => Any = {
+    val query = new SqlQuery(shared, job, request)
+    shared.jobJars.enter(job)
+    () => {
+      query.run()
+      None
+    }
+  }
+}

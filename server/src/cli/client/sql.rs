@@ -1,0 +1,205 @@
+//! `doyen sql`. It reads Arrow and writes the format itself, so that it always knows at which row
+//! to resume, at any server.
+
+use super::args::SqlArgs;
+use super::{logs, output, submit};
+use crate::client::connection::read_bounded;
+use crate::client::error::Error;
+use crate::client::failover::{Failure, Retries};
+use crate::client::http::Client;
+use crate::client::message::{Body, Request};
+use crate::storage::rows::encoder::{Encoder, Format};
+use crate::storage::rows::{QueryResult, values};
+use crate::support::text;
+use arrow_array::RecordBatch;
+use arrow_buffer::Buffer;
+use arrow_ipc::reader::StreamDecoder;
+use comfy_table::ContentArrangement;
+use reqwest::Method;
+use serde_json::{Map, Value, json};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A server takes less, and says so.
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// A table is laid out in memory, so a long one is printed as several.
+const TABLE_ROWS: usize = 1_000;
+
+pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(), Error> {
+    let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
+    let id = match &args.job {
+        Some(id) => id.clone(),
+        None => {
+            let request = request(args)?;
+            client.progress.show("submitting the query");
+            submit::accept(client, &request, timeout).await?.0.id
+        }
+    };
+    let left = timeout.saturating_sub(start.elapsed());
+    let (job, _) = submit::ended(client, &id, left).await.map_err(|error| match error {
+        Error::TimedOut(_) => Error::TimedOut(format!(
+            "job {id} has not ended yet; use `doyen sql --job {id}` to keep waiting, or `doyen kill`"
+        )),
+        other => other,
+    })?;
+    client.progress.clear();
+    let result = job.result.as_ref().map_or("null", |result| result.get());
+    if job.status == "ERROR" {
+        // The stack is Spark's, and says nothing about the query.
+        let error: Value = serde_json::from_str(result).unwrap_or_default();
+        let message = output::cell(&error["message"]);
+        return Err(Error::JobFailed(format!("job {id} failed: {message}")));
+    }
+    job.check()?;
+    let result: QueryResult = serde_json::from_str(result)
+        .map_err(|_| Error::Failed(format!("job {id} is no query; use `doyen wait`")))?;
+    for warning in &result.warnings {
+        client.progress.note(&format!("warning: {warning}"));
+    }
+    let printer = Printer {
+        format: if json { "json" } else { &args.format }.parse().ok(),
+        encoder: None,
+        row_count: result.row_count,
+        printed: 0,
+    };
+    print(client, &id, printer).await
+}
+
+fn request(args: &SqlArgs) -> Result<Request, Error> {
+    let read = |path: &Path| match path == Path::new("-") {
+        true => read_bounded(Ok(io::stdin()), path, FILE_BYTES_MAX),
+        false => read_bounded(File::open(path), path, FILE_BYTES_MAX),
+    };
+    let sql = match &args.file {
+        Some(path) => read(path)?.replace("\r\n", "\n").replace('\r', "\n"),
+        None => args.sql.clone().unwrap_or_default(),
+    };
+    let mut parameters = Map::new();
+    for (name, value) in &args.parameters {
+        if parameters.insert(name.clone(), value.clone()).is_some() {
+            return Err(Error::Usage(format!("--param {name} is given twice")));
+        }
+    }
+    let body = json!({"sql": sql, "parameters": parameters}).to_string();
+    let context = args.context.as_deref().unwrap_or_default();
+    Ok(Request::new(Method::POST, &["contexts", context, "sql"])
+        .idempotent(args.idempotency_key.as_deref())
+        .body(Body::Text(body.into())))
+}
+
+async fn print(client: &Client, id: &str, mut printer: Printer) -> Result<(), Error> {
+    let mut retries = Retries::new(client);
+    loop {
+        let before = printer.printed;
+        let request = Request::get(&["jobs", id, "rows"])
+            .query("format", Some("arrow"))
+            .query("offset", Some(before));
+        let failure = match client.open(&request).await? {
+            Err(failure) => failure,
+            Ok(response) if response.status().is_success() => {
+                match copy(client, response, &mut printer).await? {
+                    None => return Ok(()),
+                    Some(failure) => failure,
+                }
+            }
+            Ok(response) => logs::refusal(client, response).await?,
+        };
+        if printer.printed > before {
+            retries.reset();
+        }
+        retries.after(failure).await?;
+    }
+}
+
+/// Prints the rows of one response. `None` if all are printed, or nobody reads them any more.
+async fn copy(
+    client: &Client,
+    mut response: reqwest::Response,
+    printer: &mut Printer,
+) -> Result<Option<Failure>, Error> {
+    let mut decoder = StreamDecoder::new();
+    loop {
+        let mut buffer = match client.watched(response.chunk()).await {
+            Ok(Some(chunk)) => Buffer::from_vec(chunk.to_vec()),
+            Ok(None) => return Ok(Some(Failure::new("the rows ended too early".to_owned()))),
+            Err(failure) => return Ok(Some(failure)),
+        };
+        while !buffer.is_empty() {
+            let batch = decoder.decode(&mut buffer).map_err(|error| {
+                let url = response.url();
+                Error::Failed(format!("{url} does not answer with Arrow: {error}"))
+            })?;
+            if let Some(batch) = batch
+                && !printer.print(&batch)?
+            {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+struct Printer {
+    /// `None` for a table.
+    format: Option<Format>,
+    encoder: Option<Encoder>,
+    row_count: u64,
+    printed: u64,
+}
+
+impl Printer {
+    /// Returns whether more is to be printed. A result without rows has one empty batch.
+    fn print(&mut self, batch: &RecordBatch) -> Result<bool, Error> {
+        self.printed += batch.num_rows() as u64;
+        let has_more = self.printed < self.row_count;
+        let text = match self.format {
+            Some(format) => self.encode(format, batch, has_more),
+            None => tables(batch),
+        };
+        let text = text.map_err(|error| Error::Failed(format!("cannot print a row: {error}")))?;
+        Ok(output::bytes(&text)? && has_more)
+    }
+
+    fn encode(
+        &mut self,
+        format: Format,
+        batch: &RecordBatch,
+        has_more: bool,
+    ) -> io::Result<Vec<u8>> {
+        let mut encoder = match self.encoder.take() {
+            Some(encoder) => encoder,
+            None => Encoder::begin(format, &batch.schema(), self.row_count)?,
+        };
+        let (mut text, mut left) = (Vec::new(), Some(batch.clone()));
+        while let Some(batch) = left {
+            left = encoder.write(&batch)?;
+            if left.is_none() && !has_more {
+                encoder.end()?;
+            }
+            text.append(&mut encoder.take());
+        }
+        self.encoder = Some(encoder);
+        Ok(text)
+    }
+}
+
+/// No value is cut or wrapped. Most commands have no columns, and print nothing.
+fn tables(batch: &RecordBatch) -> io::Result<Vec<u8>> {
+    let (schema, rows) = (batch.schema(), batch.num_rows());
+    let names: Vec<&str> = schema.fields().iter().map(|f| f.name().as_str()).collect();
+    let mut text = String::new();
+    for first in (0..rows.max(1))
+        .step_by(TABLE_ROWS)
+        .filter(|_| !names.is_empty())
+    {
+        let mut table = text::table(&names, u16::MAX);
+        table.set_content_arrangement(ContentArrangement::Disabled);
+        for row in first..rows.min(first + TABLE_ROWS) {
+            let cells = values::cells(batch, row, usize::MAX)?.into_iter();
+            table.add_row(cells.map(|cell| cell.unwrap_or_else(|| "NULL".to_owned())));
+        }
+        text.extend([&text::rendered(&table), "\n"]);
+    }
+    Ok(text.into_bytes())
+}
