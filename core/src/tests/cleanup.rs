@@ -178,6 +178,21 @@ fn final_records_go_after_dao_cleanup_after_with_what_they_own() {
 }
 
 #[test]
+fn a_query_takes_its_rows_along() {
+    let mut world = holder();
+    let done = final_job(&mut world, 1, |job| {
+        let result = r#"{"rowCount":9,"storage":{"objects":{"run":7,"pieces":2}}}"#;
+        job.main_class = "doyen:sql".into();
+        job.result = Some(Payload::Inline(result.into()));
+    });
+    later(&mut world, 71);
+    assert_eq!(objects(&world), [""; 0]);
+    later(&mut world, 2);
+    let names = ["index", "0", "1"].map(|end| format!("rows-{}_7_{end}", done.name()));
+    assert_eq!(objects(&world), names);
+}
+
+#[test]
 fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
     let mut world = holder();
     let (name, ended) = (JobId::new(id(&world, 1)), world.stamp());

@@ -27,7 +27,8 @@ pub(super) async fn run(
     control: JobControl,
     running: impl AsyncFnOnce(),
 ) -> JobEnd {
-    if job.main_class == QUERY_CLASS {
+    // An executable may have any argument.
+    if job.main_class == QUERY_CLASS && job.class_path.is_empty() {
         return JobEnd::loading_failed(
             "a query needs a Spark context, and this one has doyen.engine = process",
         );

@@ -26,8 +26,8 @@ async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
     );
     let settings = [("spark.driver.maxResultSize", "16m")];
     let site = Site::start(Need::Spark.python(), 1, &times, &settings).await;
-    // One partition of 640 MB.
-    let sql = "select id, repeat('x', 40) as text from range(0, 10000000, 1, 1)";
+    // One partition of 640 MB, since Spark takes 8 bytes for each value.
+    let sql = "select id, 1Y, 2Y, 3Y, 4Y, 5Y, 6Y from range(0, 10000000, 1, 1)";
     let id = site.run(sql).await;
     let server = site.cluster.server(0).pid().unwrap();
     let before = procfs::resident_bytes(server).unwrap();

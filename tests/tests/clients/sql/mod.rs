@@ -3,10 +3,12 @@
 mod checks;
 mod large;
 
-use super::support::{Started, User, url};
+use super::support::{ECHO, Started, User, url};
 use doyen_tests::api::{Api, Query};
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{cluster, create_spark_context, prepare_process_context, stop_clean};
+use doyen_tests::fixtures::{
+    SOON, cluster, create_spark_context, prepare_process_context, stop_clean,
+};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -184,6 +186,20 @@ async fn what_is_no_query_is_refused_with_its_cause() {
     ] {
         let reply = api.get(format!("/jobs/{job}/rows?{query}")).await;
         refused(&reply.unwrap(), status, words);
+    }
+    // Whoever runs code in a context can forge a result.
+    api.upload_executable("echo", ECHO).await.unwrap();
+    let objects = json!({"objects": {"run": 1, "pieces": u32::MAX}});
+    for (storage, words) in [
+        (json!({"inline": "/////////38="}), "is not Arrow"),
+        (objects, "no object"),
+    ] {
+        let forged = json!({"rowCount": u64::MAX, "storage": storage});
+        let job = api.start_job("work", "echo", "doyen:sql", &forged).await;
+        let job = job.unwrap();
+        api.wait_job(&job, "FINISHED", SOON).await.unwrap();
+        let reply = api.get(format!("/jobs/{job}/rows")).await;
+        refused(&reply.unwrap(), 500, words);
     }
     let setting = [("doyen.sql.max-result-size", "much")];
     let created = api.create_context("other", &setting).await.unwrap();
