@@ -430,6 +430,26 @@ mod catalogue {
         UnknownIsChanged "unknown-is-changed" ["atomic_uploads", "no_lost_object"],
         /// A binary is deleted while a job uses it.
         DeletesBinaryInUse "deletes-binary-in-use" ["atomic_uploads"],
+
+        // Livy's batches and sessions
+        /// The number of the newest batch or session is free again once that is removed (L1).
+        ReusesNumber "reuses-number" ["unique_livy_ids"],
+        /// A batch or session with an unknown outcome is created a second time (L1).
+        CreatesBatchAgain "creates-batch-again" ["unique_livy_ids"],
+        /// A statement with an unknown outcome is added a second time (L4).
+        PostsStatementAgain "posts-statement-again" ["unique_livy_ids"],
+        /// A waiting statement is submitted while the one before it runs (L4).
+        StatementsOverlap "statements-overlap" ["ordered_livy_runs"],
+        /// The cancellation of a waiting statement is not stored (L4).
+        RunsCancelled "runs-cancelled" ["ordered_livy_runs"],
+        /// An object is released while the creation of its context is undecided (L5).
+        ReleasesRequested "releases-requested" ["clean_livy_ends"],
+        /// An attached session is released while its statement runs (L5).
+        LeavesStatement "leaves-statement" ["clean_livy_ends"],
+        /// A session reaches its idle timeout while a statement runs (L7).
+        ExpiresBusySession "expires-busy-session" ["clean_livy_ends"],
+        /// A server that starts does not list the batches and sessions that exist (L8).
+        ListsNoObjects "lists-no-objects" ["ordered_livy_runs", "clean_livy_ends"],
     }
 
     thread_local! {

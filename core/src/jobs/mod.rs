@@ -13,6 +13,8 @@ mod contacts;
 pub mod driver;
 mod gateway;
 #[doc(hidden)]
+pub mod livy;
+#[doc(hidden)]
 pub mod proof;
 mod purpose;
 #[doc(hidden)]

@@ -15,6 +15,8 @@ pub mod given_up;
 pub mod imported;
 pub mod job;
 pub mod layout;
+#[doc(hidden)]
+pub mod livy;
 pub mod long_lived;
 pub mod orphans;
 mod placement;

@@ -13,8 +13,10 @@
 //! | owners and driver statuses, processes that were declared lost | left out |
 //! | a call that is not settled | left out, with its idempotency key |
 //! | a pending callback | `FAILED`, unless [`Callbacks::Send`] |
+//! | Livy's batches; its sessions | kept, and never launched; left out |
 //! | everything else, known or not | kept |
 
+mod livy;
 mod restoration;
 mod survey;
 #[cfg(test)]

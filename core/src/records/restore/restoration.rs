@@ -1,6 +1,7 @@
 //! The second pass over the records of a backup: the records of the new site.
 
 use super::SavedRecord;
+use super::livy::is_of_livy;
 use super::survey::{Survey, id_of};
 use crate::identity::{Address, ClusterId, ContextId, Identity, Incarnation, JobId};
 use crate::records::Rest;
@@ -101,6 +102,7 @@ impl Restoration {
             | "context-name" | "context-last" | "job-context" => return Vec::new(),
             "job" => return self.unfinished_job(key, record),
             "context" => return self.live_context(record),
+            _ if is_of_livy(record) => return self.survey.livy.place(&self.layout, record),
             "key" | "callback" | "long-lived" if self.is_void(record) => return Vec::new(),
             "done" => self.with_cancelled_callback(record),
             "ended" => without_processes(record),
@@ -145,6 +147,7 @@ impl Restoration {
             (layout.challenge(), encode(&ChallengeRecord::default())),
             (layout.split(), encode(&SplitRecord::default())),
         ];
+        let counters = self.survey.livy.counters(&layout);
         let mut last = self.survey.last_ended;
         let ended = self.ended.into_iter();
         last.extend(ended.map(|(name, id)| (name, (self.taken, id))));
@@ -153,7 +156,7 @@ impl Restoration {
             let record = NameRecord { context, rest };
             (layout.last_context(&name), encode(&record))
         });
-        names.chain(own)
+        names.chain(counters).chain(own)
     }
 
     /// Whether a record that points to another one has nothing to point to, or is made again here.
@@ -244,7 +247,8 @@ impl Restoration {
             StartContexts::Supervised => context.restart_policy().is_some(),
             StartContexts::All => true,
         };
-        is_wanted && runs && context.ending.is_none() && !context.adhoc
+        let is_single_use = context.adhoc || self.survey.livy.is_of_session(&context.id);
+        is_wanted && runs && context.ending.is_none() && !is_single_use
     }
 
     /// A context that waits for its launch (E12). Folders and locks on a host are named by a

@@ -1,6 +1,7 @@
 //! The first pass over the records of a backup: what cannot be told from one record alone.
 
 use super::SavedRecord;
+use super::livy::LivySurvey;
 use crate::identity::{ContextId, JobId};
 use crate::records::Rest;
 use crate::records::call::{CallOperation, CallRecord, CallState, KeyObject, KeyRecord};
@@ -48,6 +49,7 @@ pub struct Survey {
     pub(super) last_ended: BTreeMap<String, (Stamp, ContextId)>,
     /// By name, what a newer release added to the record that points to that context.
     pub(super) name_fields: BTreeMap<String, Rest>,
+    pub(super) livy: LivySurvey,
     unreadable: Vec<String>,
     /// The folder that is being read, and its records so far.
     folder: (String, usize),
@@ -93,7 +95,7 @@ impl Survey {
                 let rest = rest.ok().filter(|rest| !rest.is_empty());
                 self.name_fields.extend(unescape(record.name()).zip(rest));
             }
-            _ => {}
+            _ => self.livy.see(record),
         }
     }
 

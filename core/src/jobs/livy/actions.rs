@@ -1,0 +1,216 @@
+//! The requests about an object that exists.
+
+use super::lifecycle::{self, DELETIONS_MAX, Next, heartbeat_slack};
+use super::operation::{Decide, Decision, OperationError, check_size};
+use super::report::{Report, State, Statement, StatementState};
+use super::scene::{JobStatus, Reader, Reading, Scene};
+use super::writer::Writer;
+use crate::planted::planted;
+use crate::records::layout::Layout;
+use crate::records::livy::{End, Kind, NUMBER_MAX, ObjectId, ObjectRecord, Outcome, PlannedJob};
+use crate::store::encode;
+use crate::store::transaction::{Query, Snapshot};
+use std::ops::Range;
+use std::time::Duration;
+
+/// What a client asks of an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Reads it for a list: this is no heartbeat.
+    Look,
+    /// Reads it with these statements, at most [`Self::STATEMENTS_MAX`]. This is a heartbeat.
+    Get(Range<u32>),
+    /// Adds a statement to a session. An idle session submits its job in the same transaction.
+    Post(PlannedJob),
+    /// Cancels a statement, without waiting for its job's end. One that has ended or does not exist stays so.
+    Cancel(u32),
+    /// Ends it, and waits until nothing of it runs.
+    Stop,
+    /// The same, and removes it.
+    Delete,
+}
+
+impl Action {
+    /// Statements that one request reads: with their jobs they fit into a response of the store.
+    pub const STATEMENTS_MAX: u32 = 16;
+}
+
+#[derive(Debug)]
+pub(super) struct Acting {
+    action: Action,
+    reader: Reader,
+    /// The number of the statement that it tried to add last.
+    last: Option<u32>,
+    /// The same of the tries whose outcome is unknown. At most one of them commits.
+    in_doubt: Option<u32>,
+    /// The object as a stop or deletion saw it last.
+    seen: Option<Box<Report>>,
+}
+
+type Decided = Result<Decision, OperationError>;
+
+impl Acting {
+    pub(super) fn new(id: ObjectId, known: Option<ObjectRecord>, action: Action) -> Self {
+        let mut reader = Reader::new(id, known);
+        if let Action::Get(Range { start, end }) = action {
+            reader.statements = start..end.min(start.saturating_add(Action::STATEMENTS_MAX));
+        }
+        Self {
+            action,
+            reader,
+            last: None,
+            in_doubt: None,
+            seen: None,
+        }
+    }
+
+    fn post(
+        &mut self,
+        scene: &Scene,
+        writer: &mut Writer,
+        mut report: Box<Report>,
+        job: PlannedJob,
+    ) -> Decided {
+        let (policy, number) = (writer.policy, report.object.statements.next);
+        if self.in_doubt.is_some_and(|tried| tried < number) {
+            match report.statements.first() {
+                Some(found) if found.planned.id == job.id => return Ok(Decision::Done(report)),
+                Some(_) => self.in_doubt = None,
+                None => return Err(OperationError::Unknown),
+            }
+        }
+        if !matches!(report.state, State::Idle | State::Busy) {
+            return Err(OperationError::NotReady(report.state));
+        }
+        let attempt = scene.attempt().filter(|_| report.state == State::Idle);
+        let (record, max) = (&mut report.object, policy.statements_waiting_max);
+        let statements = &mut record.statements;
+        if number > NUMBER_MAX || (attempt.is_none() && number - statements.submitted >= max) {
+            let limit = format!("{max} statements are waiting in this session");
+            return Err(OperationError::Full(limit));
+        }
+        // The last one that was submitted may still run.
+        let kept_from = (statements.submitted).saturating_sub(policy.statements_kept.max(1));
+        let old = statements.first..kept_from.min(statements.first + DELETIONS_MAX);
+        statements.first = old.start.max(old.end);
+        statements.cancelled.retain(|other| *other >= old.end);
+        statements.next = number + 1;
+        if attempt.is_some() {
+            (statements.submitted, record.job) = (number + 1, Some(job.id.clone()));
+        }
+        (record.active, record.heartbeat) = (scene.now(), scene.now());
+        let key = writer.layout.livy_statement(record.id.number, number);
+        let transaction = writer.replace(scene, record).create(key, encode(&job));
+        let mut transaction = writer.delete_statements(transaction, record.id.number, old);
+        if let Some(attempt) = attempt {
+            transaction = writer.submit(transaction, scene, attempt, job.clone());
+        }
+        check_size(&transaction)?;
+        self.last = Some(number);
+        report.state = State::Busy;
+        report.statements = vec![Statement {
+            number,
+            planned: job,
+            state: StatementState::Waiting,
+            job: None,
+        }];
+        Ok(Decision::Commit(transaction, Some(report)))
+    }
+
+    fn end(&mut self, scene: &Scene, writer: &mut Writer, report: Box<Report>) -> Decided {
+        let mut record = report.object.clone();
+        let deletes = self.action == Action::Delete;
+        if !deletes && record.released.is_some() {
+            return Ok(Decision::Done(report));
+        }
+        self.seen = Some(report);
+        if !self.is_in_progress() {
+            let cause = if deletes {
+                "it was deleted"
+            } else {
+                "it was stopped"
+            };
+            record.end = lifecycle::end(scene).or(Some(End::new(Outcome::Stopped, cause)));
+            record.deleted |= deletes;
+            return Ok(Decision::Commit(writer.replace(scene, &record), None));
+        }
+        Ok(match lifecycle::next(scene, writer, Duration::ZERO)? {
+            Next::Commit(transaction) => Decision::Commit(transaction, None),
+            Next::Wait | Next::Run(_) | Next::Rest(_) => Decision::Pause,
+        })
+    }
+}
+
+/// Stores a heartbeat, unless a recent one is there (L7).
+fn get(scene: &Scene, writer: &mut Writer, mut report: Box<Report>) -> Decision {
+    let record = &mut report.object;
+    let age = scene.now().0.abs_diff(record.heartbeat.0);
+    let is_due = (record.timeouts.heartbeat_ms).is_some_and(|ms| age > heartbeat_slack(ms));
+    if !is_due || record.end.is_some() {
+        return Decision::Done(report);
+    }
+    record.heartbeat = scene.now();
+    Decision::Commit(writer.replace(scene, record), Some(report))
+}
+
+fn cancel(scene: &Scene, writer: &mut Writer, mut report: Box<Report>, number: u32) -> Decision {
+    let record = &mut report.object;
+    let statements = &mut record.statements;
+    let is_waiting = (statements.submitted..statements.next).contains(&number);
+    planted!(RunsCancelled => let is_waiting = false);
+    if is_waiting && statements.cancelled.insert(number) {
+        (record.active, record.heartbeat) = (scene.now(), scene.now());
+        return Decision::Commit(writer.replace(scene, record), Some(report));
+    }
+    let is_last = number.checked_add(1) == Some(statements.submitted);
+    match &scene.job {
+        JobStatus::Live(job) if is_last && !job.value.kill => {
+            Decision::Commit(writer.kill(job), Some(report))
+        }
+        _ => get(scene, writer, report),
+    }
+}
+
+impl Decide for Acting {
+    fn query(&self, layout: &Layout) -> Query {
+        self.reader.query(layout)
+    }
+
+    fn decide(&mut self, found: &Snapshot, writer: &mut Writer) -> Decided {
+        let scene = match self.reader.see(&writer.layout, found)? {
+            Reading::Complete(scene) => scene,
+            Reading::Incomplete => return Ok(Decision::ReadMore),
+            Reading::Absent if self.in_doubt.is_some() => return Err(OperationError::Unknown),
+            Reading::Absent => {
+                let seen = self.seen.take().map(Decision::Done);
+                return seen.ok_or(OperationError::NotFound);
+            }
+        };
+        let statements = self.reader.kept(&scene.object.value);
+        let report = Box::new(Report::of(&scene, &writer.layout, statements)?);
+        match self.action.clone() {
+            Action::Look => Ok(Decision::Done(report)),
+            Action::Get(_) => Ok(get(&scene, writer, report)),
+            Action::Post(_) if self.reader.id.kind != Kind::Session => {
+                Err(OperationError::NotFound)
+            }
+            Action::Post(job) => self.post(&scene, writer, report, job),
+            Action::Cancel(number) => Ok(cancel(&scene, writer, report, number)),
+            Action::Stop | Action::Delete => self.end(&scene, writer, report),
+        }
+    }
+
+    fn doubt(&mut self) {
+        planted!(PostsStatementAgain => return);
+        if let Some(number) = self.last {
+            (self.in_doubt, self.reader.statements) = (Some(number), number..number + 1);
+        }
+    }
+
+    fn is_in_progress(&self) -> bool {
+        self.seen.as_ref().is_some_and(|report| {
+            report.object.end.is_some() && (report.object.deleted || self.action == Action::Stop)
+        })
+    }
+}

@@ -1,0 +1,347 @@
+//! The next step of an object. Pure: every server comes to the same one.
+
+use super::Policy;
+use super::scene::{ContextStatus, JobStatus, Scene};
+use super::writer::Writer;
+use crate::identity::{CallId, ContextId, JobId};
+use crate::planted::planted;
+use crate::records::call::{CallOperation, CallOutcome, CallState};
+use crate::records::context::{ContextRecord, ContextState};
+use crate::records::job::{JobError, JobRecord, JobState};
+use crate::records::livy::{End, Kind, ObjectRecord, Outcome, PlannedJob};
+use crate::store::RecordError;
+use crate::store::transaction::{Transaction, Version};
+use crate::time::Stamp;
+use std::time::Duration;
+
+/// Statements that one transaction deletes, below the limit of its operations (W6).
+pub(super) const DELETIONS_MAX: u32 = 100;
+/// How often a batch gets another context for one that stopped without its job.
+const IDLE_CONTEXTS_MAX: u32 = 3;
+/// The pause before a stop that was refused is requested again.
+const STOP_RETRY_MS: u64 = 1_000;
+
+pub(super) enum Next {
+    Commit(Transaction),
+    /// For its context or its job to get further.
+    Wait,
+    /// It runs, and nothing waits for its job. It may expire after this time.
+    Run(Option<Duration>),
+    /// It is released, and nothing is due before this time.
+    Rest(Stamp),
+}
+
+/// `observed`: for how long this server has been reaching the store.
+pub(super) fn next(
+    scene: &Scene,
+    writer: &mut Writer,
+    observed: Duration,
+) -> Result<Next, RecordError> {
+    let mut record = scene.object.value.clone();
+    if record.released.is_some() {
+        return retire(scene, writer, record);
+    }
+    if record.end.is_some() {
+        return stop(scene, writer, record);
+    }
+    let expiry = expiry(scene, observed);
+    let expired = expiry.filter(|(left, _)| left.is_zero());
+    record.end = end(scene).or(expired.map(|(_, cause)| End::new(Outcome::Expired, cause)));
+    if record.end.is_some() {
+        record.planned = record.planned.filter(|_| !record.owns_context);
+        return Ok(Next::Commit(writer.replace(scene, &record)));
+    }
+    if record.driver.is_none() {
+        return launch(scene, writer, record);
+    }
+    let Some(number) = record.statements.upcoming() else {
+        return Ok(Next::Run(expiry.map(|(left, _)| left)));
+    };
+    let is_running = matches!(scene.job, JobStatus::Live(_));
+    planted!(StatementsOverlap => let is_running = false);
+    let Some(attempt) = scene.attempt().filter(|_| !is_running) else {
+        return Ok(Next::Wait);
+    };
+    let key = writer.layout.livy_statement(record.id.number, number);
+    let job = scene.require::<PlannedJob>(&key, "a statement")?.value;
+    (record.statements.submitted, record.job) = (number + 1, Some(job.id.clone()));
+    let transaction = writer.replace(scene, &record);
+    Ok(Next::Commit(writer.submit(
+        transaction,
+        scene,
+        attempt,
+        job,
+    )))
+}
+
+/// The end that is recorded, or that follows from its job or context. Neither ever changes.
+pub(super) fn end(scene: &Scene) -> Option<End> {
+    let record = &scene.object.value;
+    if record.end.is_some() {
+        return record.end.clone();
+    }
+    if record.driver.is_none() {
+        return start_failure(scene).map(|cause| End::new(Outcome::StartFailure, cause));
+    }
+    match (record.id.kind, &scene.job) {
+        (Kind::Session, _) => loss(scene).map(|cause| End::new(Outcome::Failure, cause)),
+        (Kind::Batch, JobStatus::Ended(job)) => Some(end_of_job(job)),
+        (Kind::Batch, JobStatus::Gone) => Some(End::new(
+            Outcome::Failure,
+            "the outcome is unknown: its job is no longer in the history",
+        )),
+        (Kind::Batch, JobStatus::Live(_) | JobStatus::NotSubmitted) => None,
+    }
+}
+
+fn end_of_job(job: &JobRecord) -> End {
+    let error = job.error.as_ref().map(describe).unwrap_or_default();
+    match &job.state {
+        JobState::Finished => End::new(Outcome::Success, ""),
+        JobState::Killed => End::new(Outcome::Killed, error),
+        JobState::Refused { refusal } => {
+            End::new(Outcome::Failure, describe(&job.refused(refusal)))
+        }
+        JobState::Error | JobState::Submitted | JobState::Running => {
+            End::new(Outcome::Failure, error)
+        }
+    }
+}
+
+fn describe(error: &JobError) -> String {
+    match error.error_class.as_str() {
+        "" => error.message.clone(),
+        class => format!("{class}: {}", error.message),
+    }
+}
+
+fn cause_of(context: &ContextRecord) -> String {
+    let name = &context.name;
+    match (&context.error, context.restarts().cause.as_str()) {
+        (Some(error), _) => format!("context {name} has ended: {}", describe(error)),
+        (None, "") => format!("context {name} was stopped"),
+        (None, cause) => format!("the driver of context {name} has ended: {cause}"),
+    }
+}
+
+/// Why a launched session no longer has its driver.
+fn loss(scene: &Scene) -> Option<String> {
+    match &scene.context {
+        // Its records are being removed: the next read has the cause.
+        ContextStatus::Live(_, None) => None,
+        ContextStatus::Live(context, Some(owner)) => {
+            let driver = owner.value.owner.as_ref().map(|owner| owner.driver);
+            let is_stopping = context.value.state == ContextState::Stopping;
+            (is_stopping || driver != scene.object.value.driver).then(|| cause_of(&context.value))
+        }
+        ContextStatus::Ended(context) => Some(cause_of(context)),
+        ContextStatus::Requested | ContextStatus::Refused | ContextStatus::Gone => {
+            Some("its context no longer exists".to_owned())
+        }
+    }
+}
+
+fn start_failure(scene: &Scene) -> Option<String> {
+    if settings_to_repeat(scene).is_some() {
+        return None;
+    }
+    match (&scene.context, creation_outcome(scene)) {
+        (ContextStatus::Requested | ContextStatus::Live(..), _) => None,
+        (ContextStatus::Ended(context), _) => Some(cause_of(context)),
+        (ContextStatus::Refused, Some(CallOutcome::TooMany { limit })) => {
+            Some(format!("no context was started: the limit is {limit}"))
+        }
+        (ContextStatus::Refused, _) => Some("the name of its context is taken".to_owned()),
+        (ContextStatus::Gone, _) => Some("its context no longer exists".to_owned()),
+    }
+}
+
+fn creation_outcome(scene: &Scene) -> Option<&CallOutcome> {
+    match &scene.creation.as_ref()?.progress {
+        CallState::Settled { outcome } => Some(outcome),
+        CallState::Open | CallState::Accepted { .. } => None,
+    }
+}
+
+/// The settings of a context that is requested again, because servers were missing (L3): none decided
+/// the request, or none submitted the job before the ad-hoc context stopped.
+fn settings_to_repeat(scene: &Scene) -> Option<&String> {
+    let CallOperation::CreateContext {
+        settings, adhoc, ..
+    } = &scene.creation.as_ref()?.operation
+    else {
+        return None;
+    };
+    let repeats = match (&scene.context, creation_outcome(scene)?) {
+        (ContextStatus::Refused, CallOutcome::Expired) => true,
+        (ContextStatus::Ended(context), CallOutcome::ContextCreated { .. }) => {
+            let may_repeat = scene.object.value.idle_contexts < IDLE_CONTEXTS_MAX;
+            *adhoc && context.state == ContextState::Finished && may_repeat
+        }
+        _ => false,
+    };
+    repeats.then_some(settings)
+}
+
+fn launch(
+    scene: &Scene,
+    writer: &mut Writer,
+    mut record: ObjectRecord,
+) -> Result<Next, RecordError> {
+    if let Some(settings) = settings_to_repeat(scene) {
+        record.idle_contexts += u32::from(matches!(scene.context, ContextStatus::Ended(_)));
+        record.context = ContextId::new(writer.fresh_id(scene.now()));
+        let transaction = writer.replace(scene, &record);
+        let transaction = writer.create_context(transaction, &record, settings.clone());
+        return Ok(Next::Commit(transaction));
+    }
+    let Some(attempt) = scene.attempt() else {
+        return Ok(Next::Wait);
+    };
+    (record.driver, record.active) = (Some(attempt.driver), scene.now());
+    let job = record.planned.take_if(|_| record.id.kind == Kind::Batch);
+    record.job = job.as_ref().map(|job| job.id.clone());
+    let transaction = writer.replace_started(scene, record)?;
+    Ok(Next::Commit(match job {
+        Some(job) => writer.submit(transaction, scene, attempt, job),
+        None => transaction,
+    }))
+}
+
+/// A heartbeat is stored only if the last one is older than this (L7).
+pub(super) const fn heartbeat_slack(timeout_ms: u64) -> u64 {
+    timeout_ms / 4
+}
+
+/// The time until a session reaches its first timeout, and the words for that one.
+fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)> {
+    let record = &scene.object.value;
+    let left = |since: Stamp, timeout: u64| {
+        Duration::from_millis(
+            since
+                .0
+                .saturating_add(timeout)
+                .saturating_sub(scene.now().0),
+        )
+    };
+    // While the store or all servers were unavailable, no heartbeat could be stored.
+    let heartbeat = record.timeouts.heartbeat_ms.map(|timeout| {
+        let unobserved = Duration::from_millis(timeout).saturating_sub(observed);
+        let timeout = timeout.saturating_add(heartbeat_slack(timeout));
+        let cause = "no request named it within its heartbeat timeout";
+        (left(record.heartbeat, timeout).max(unobserved), cause)
+    });
+    let is_busy = scene.is_busy() || record.driver.is_none();
+    planted!(ExpiresBusySession => let is_busy = record.driver.is_none());
+    let active = match &scene.job {
+        _ if is_busy => scene.now(),
+        JobStatus::Ended(job) => record.active.max(job.ended.unwrap_or_default()),
+        JobStatus::NotSubmitted | JobStatus::Live(_) | JobStatus::Gone => record.active,
+    };
+    let idle = (record.timeouts.idle_ms)
+        .map(|timeout| (left(active, timeout.max(1)), "it reached its idle timeout"));
+    let ttl = (record.timeouts.ttl_ms)
+        .map(|timeout| (left(record.created, timeout), "it reached its ttl"));
+    [heartbeat, idle, ttl].into_iter().flatten().min()
+}
+
+/// Ends what still runs of an object that has ended, and then releases it (L5).
+fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<Next, RecordError> {
+    let (context, job) = (&scene.context, &scene.job);
+    planted!(ReleasesRequested if matches!(context, ContextStatus::Requested) =>
+        let context = &ContextStatus::Gone);
+    planted!(LeavesStatement => let job = &JobStatus::Gone);
+    match (context, job) {
+        (ContextStatus::Requested, _) => return Ok(Next::Wait),
+        (ContextStatus::Live(context, _), _) if record.owns_context => {
+            return Ok(stop_context(scene, writer, record, &context.value));
+        }
+        (ContextStatus::Live(..), JobStatus::Live(job)) => {
+            return Ok(match job.value.kill {
+                true => Next::Wait,
+                false => Next::Commit(writer.kill(job)),
+            });
+        }
+        (ContextStatus::Ended(context), _) => {
+            record.application_id.clone_from(&context.application_id);
+        }
+        (ContextStatus::Live(..) | ContextStatus::Refused | ContextStatus::Gone, _) => {}
+    }
+    let is_closed = record.id.kind == Kind::Session && record.driver.is_some();
+    let closing = record.planned.take().filter(|_| is_closed);
+    record.released = Some(scene.now());
+    let transaction = writer.replace_started(scene, record)?;
+    Ok(Next::Commit(match closing.zip(scene.attempt()) {
+        Some((job, attempt)) => {
+            // An id carries the hour under which its job is kept.
+            let id = JobId::new(writer.fresh_id(scene.now()));
+            writer.submit(transaction, scene, attempt, PlannedJob { id, ..job })
+        }
+        None => transaction,
+    }))
+}
+
+fn stop_context(
+    scene: &Scene,
+    writer: &mut Writer,
+    mut record: ObjectRecord,
+    context: &ContextRecord,
+) -> Next {
+    // An ad-hoc context stops by itself after its job.
+    let is_done = context.adhoc && matches!(scene.job, JobStatus::Ended(_)) && !record.deleted;
+    let stops = context.state == ContextState::Stopping || context.ending.is_some();
+    let is_recent = scene.now().0.abs_diff(scene.object.modified.0) < STOP_RETRY_MS;
+    let is_requested = (record.stop_call.as_ref())
+        .is_some_and(|call| is_recent || scene.has(&writer.layout.call(call)));
+    if is_done || stops || is_requested {
+        return Next::Wait;
+    }
+    let call = CallId::new(writer.fresh_id(scene.now()));
+    record.stop_call = Some(call.clone());
+    let transaction = writer.replace(scene, &record);
+    Next::Commit(writer.stop_context(transaction, &record, call))
+}
+
+/// When a released object is removed, or gives up its name before that (L6).
+pub(super) fn due(record: &ObjectRecord, policy: &Policy) -> Option<Stamp> {
+    let has_expired = (record.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired);
+    let released = record.released?;
+    Some(match record.holds_name {
+        _ if record.deleted => Stamp(0),
+        true if has_expired => Stamp(0),
+        true => released.after(policy.name_retention.min(policy.retention)),
+        false => released.after(policy.retention),
+    })
+}
+
+fn retire(
+    scene: &Scene,
+    writer: &mut Writer,
+    mut record: ObjectRecord,
+) -> Result<Next, RecordError> {
+    if let Some(due) = due(&record, &writer.policy).filter(|due| scene.now() < *due) {
+        return Ok(Next::Rest(due));
+    }
+    let id = record.id;
+    if let Some(name) = record.name.clone().filter(|_| record.holds_name) {
+        record.holds_name = false;
+        let key = writer.layout.livy_name(id.kind, &name);
+        let transaction = writer.replace(scene, &record).delete(key, Version(0));
+        return Ok(Next::Commit(transaction));
+    }
+    let (first, next) = (record.statements.first, record.statements.next);
+    if first < next {
+        record.statements.first = next.min(first + DELETIONS_MAX);
+        let transaction = writer.replace(scene, &record);
+        let numbers = first..record.statements.first;
+        let transaction = writer.delete_statements(transaction, id.number, numbers);
+        return Ok(Next::Commit(transaction));
+    }
+    let key = writer.layout.livy_object(id);
+    let transaction = writer.transaction().delete(key, scene.object.version);
+    let transaction = writer.count_down(transaction, scene, |counter| {
+        counter.objects = counter.objects.saturating_sub(1);
+        planted!(ReusesNumber if counter.next == id.number + 1 => counter.next = id.number);
+    })?;
+    Ok(Next::Commit(transaction))
+}

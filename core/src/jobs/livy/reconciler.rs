@@ -1,0 +1,361 @@
+//! Moves all batches and sessions on, one step at a time (L8).
+//!
+//! Every server runs one, because the singleton holder may be of a release that has none. The holder
+//! acts at once, and the others a moment later, when they mostly find nothing left to do.
+//!
+//! It lists the objects once. From then on it learns of changes by notifications, and of what those
+//! missed from the counters and from reading each object that is not released now and then.
+
+use super::lifecycle::{self, Next};
+use super::scene::{Reader, Reading, Scene, context_keys, find};
+use super::writer::Writer;
+use crate::jobs::task::{Reply, Step, Task, found};
+use crate::planted::planted;
+use crate::records::livy::{CounterRecord, Kind, ObjectId, ObjectRecord};
+use crate::store::key::Key;
+use crate::store::transaction::{Change, CommitOutcome, FOLDER_RECORDS_MAX, Query, Snapshot};
+use crate::store::{RecordError, decode};
+use crate::time::{Stamp, Time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::mem::{replace, take};
+use std::time::Duration;
+
+const PAGE_RECORDS: usize = 200;
+/// The pause after a failure of the store.
+const FAILURE_PAUSE: Duration = Duration::from_millis(250);
+/// The pause after a commit that was refused.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(5);
+/// So many refusals in a row are no race: a record is missing or in the way.
+const CONFLICTS_MAX: u32 = 50;
+/// The pause after a damaged record.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(300);
+
+/// What a [`Reconciler`] asks of its host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReconcilerRequest {
+    /// The store's notifications since the last response. Wait so long for the first one.
+    Await(Duration),
+    /// Log this warning, and respond at once.
+    Warn(String),
+}
+
+/// The response to a [`ReconcilerRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notifications {
+    /// What has changed.
+    pub changes: Vec<Change>,
+    /// Whether this server holds the singleton.
+    pub is_holder: bool,
+}
+
+/// A task that never ends.
+#[derive(Debug)]
+pub struct Reconciler {
+    writer: Writer,
+    folders: [(Kind, Key); 2],
+    stage: Stage,
+    /// The pause before it acts: none at the holder.
+    delay: Duration,
+    /// The counters' next numbers; empty until all objects were listed.
+    numbers: BTreeMap<Kind, u32>,
+    poll_at: Time,
+    /// Since when every read has succeeded.
+    observed_since: Option<Time>,
+    followed: BTreeMap<ObjectId, Followed>,
+    due: BTreeSet<(Time, ObjectId)>,
+    watchers: BTreeMap<Key, BTreeSet<ObjectId>>,
+    /// Released objects, by the store's time of their next step.
+    resting: BTreeSet<(Stamp, ObjectId)>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Idle,
+    Polling,
+    /// With the counters that were read before.
+    Listing(Query, BTreeMap<Kind, u32>),
+    Following(ObjectId),
+}
+
+/// An object that is not resting.
+#[derive(Debug)]
+struct Followed {
+    reader: Reader,
+    due: Option<Time>,
+    watches: Vec<Key>,
+    conflicts: u32,
+}
+
+type Action = Step<ReconcilerRequest, Infallible>;
+
+impl Reconciler {
+    /// One that knows no object yet.
+    #[must_use]
+    pub fn new(writer: Writer) -> Self {
+        Self {
+            folders: Kind::ALL.map(|kind| (kind, writer.layout.livy_objects(kind))),
+            stage: Stage::Idle,
+            delay: writer.policy.standby_delay,
+            numbers: BTreeMap::new(),
+            poll_at: Time::ZERO,
+            observed_since: None,
+            followed: BTreeMap::new(),
+            due: BTreeSet::new(),
+            watchers: BTreeMap::new(),
+            resting: BTreeSet::new(),
+            writer,
+        }
+    }
+
+    /// Reads an object at this time at the latest.
+    fn plan(&mut self, id: ObjectId, at: Time) {
+        let followed = self.followed.entry(id).or_insert_with(|| Followed {
+            reader: Reader::new(id, None),
+            due: None,
+            watches: Vec::new(),
+            conflicts: 0,
+        });
+        if followed.due.is_none_or(|due| at < due) {
+            if let Some(later) = followed.due.replace(at) {
+                self.due.remove(&(later, id));
+            }
+            self.due.insert((at, id));
+        }
+    }
+
+    fn watch(&mut self, id: ObjectId, keys: Vec<Key>) {
+        let Some(followed) = self.followed.get_mut(&id) else {
+            return;
+        };
+        for key in replace(&mut followed.watches, keys.clone()) {
+            let watchers = self.watchers.entry(key.clone()).or_default();
+            watchers.remove(&id);
+            if watchers.is_empty() {
+                self.watchers.remove(&key);
+            }
+        }
+        for key in keys {
+            self.watchers.entry(key).or_default().insert(id);
+        }
+    }
+
+    fn forget(&mut self, id: ObjectId) {
+        self.watch(id, Vec::new());
+        self.followed.remove(&id);
+    }
+
+    fn id_of(&self, key: &Key) -> Option<ObjectId> {
+        let (kind, _) = self.folders.iter().find(|(_, folder)| key.is_in(folder))?;
+        Some(kind.id(key.name().parse().ok()?))
+    }
+
+    fn notified(&mut self, now: Time, notifications: Notifications) {
+        self.delay = match notifications.is_holder {
+            true => Duration::ZERO,
+            false => self.writer.policy.standby_delay,
+        };
+        for change in notifications.changes {
+            let ids: Vec<ObjectId> = match &change {
+                Change::Everything => {
+                    self.poll_at = now;
+                    self.followed.keys().copied().collect()
+                }
+                Change::Record(key) => {
+                    let watchers = self.watchers.get(key).into_iter().flatten().copied();
+                    watchers.chain(self.id_of(key)).collect()
+                }
+            };
+            for id in ids {
+                self.plan(id, now.after(self.delay));
+            }
+        }
+    }
+
+    /// Begins what is due.
+    fn begin(&mut self, now: Time) -> Action {
+        if now >= self.poll_at {
+            self.stage = Stage::Polling;
+            let counters = Kind::ALL.map(|kind| self.writer.layout.livy_counter(kind));
+            return Step::Read(Query::keys(counters));
+        }
+        match self.due.first().copied().filter(|(at, _)| *at <= now) {
+            Some((at, id)) => {
+                self.due.remove(&(at, id));
+                self.read(id)
+            }
+            None => self.idle(now),
+        }
+    }
+
+    fn idle(&self, now: Time) -> Action {
+        let next = (self.due.first()).map_or(self.poll_at, |(at, _)| self.poll_at.min(*at));
+        Step::Request(ReconcilerRequest::Await(next.since(now)))
+    }
+
+    fn read(&mut self, id: ObjectId) -> Action {
+        let Some(followed) = self.followed.get_mut(&id) else {
+            return Step::Wait(Duration::ZERO);
+        };
+        (followed.due, self.stage) = (None, Stage::Following(id));
+        Step::Read(followed.reader.query(&self.writer.layout))
+    }
+
+    fn polled(&mut self, now: Time, found: &Snapshot) -> Result<Action, RecordError> {
+        self.poll_at = now.after(self.writer.policy.poll_interval);
+        while let Some((_, id)) =
+            (self.resting.first().copied()).filter(|(at, _)| *at <= found.stamp)
+        {
+            self.resting.pop_first();
+            self.plan(id, now.after(self.delay));
+        }
+        let (mut numbers, mut listing) = (BTreeMap::new(), Query::default());
+        for (kind, folder) in self.folders.clone() {
+            let key = self.writer.layout.livy_counter(kind);
+            let counter = find::<CounterRecord>(found, &key, "a counter")?;
+            let next = counter.map_or(0, |counter| counter.value.next);
+            numbers.insert(kind, next);
+            let new = self.numbers.get(&kind).map(|known| *known..next);
+            planted!(ListsNoObjects => let new = new.or(Some(0..0)));
+            match new.filter(|new| new.len() <= FOLDER_RECORDS_MAX) {
+                Some(new) => {
+                    new.for_each(|number| self.plan(kind.id(number), now.after(self.delay)))
+                }
+                None if next > 0 => listing = listing.with_page(folder, PAGE_RECORDS),
+                None => {}
+            }
+        }
+        let listing = Some(listing).filter(|listing| !listing.pages.is_empty());
+        Ok(self.list(now, listing, numbers))
+    }
+
+    fn list(&mut self, now: Time, pages: Option<Query>, numbers: BTreeMap<Kind, u32>) -> Action {
+        let Some(query) = pages else {
+            self.numbers = numbers;
+            return self.idle(now);
+        };
+        self.stage = Stage::Listing(query.clone(), numbers);
+        Step::Read(query)
+    }
+
+    fn listed(&mut self, now: Time, found: &Snapshot) {
+        for (key, stored) in found.records.iter() {
+            let Some(id) = self.id_of(key) else {
+                continue;
+            };
+            // A damaged record is reported when it is followed.
+            let record = decode::<ObjectRecord>(key, "a batch or session", stored).ok();
+            match record.and_then(|record| lifecycle::due(&record.value, &self.writer.policy)) {
+                Some(due) => _ = self.resting.insert((due, id)),
+                None => self.plan(id, now.after(self.delay)),
+            }
+        }
+    }
+
+    fn follow(&mut self, now: Time, id: ObjectId, found: &Snapshot) -> Result<Action, RecordError> {
+        let Some(followed) = self.followed.get_mut(&id) else {
+            return Ok(self.idle(now));
+        };
+        let scene = match followed.reader.see(&self.writer.layout, found)? {
+            Reading::Complete(scene) => scene,
+            // Behind the others that are due, in case it never stands still.
+            Reading::Incomplete => {
+                self.plan(id, now);
+                return Ok(self.idle(now));
+            }
+            Reading::Absent => {
+                self.forget(id);
+                return Ok(self.idle(now));
+            }
+        };
+        let observed = now.since(self.observed_since.unwrap_or(now));
+        let policy = self.writer.policy;
+        match lifecycle::next(&scene, &mut self.writer, observed)? {
+            Next::Commit(transaction) => {
+                self.stage = Stage::Following(id);
+                return Ok(Step::Commit(transaction));
+            }
+            Next::Wait => self.wait(now, &scene, true, policy.waiting_interval),
+            Next::Run(expiry) => {
+                let wait = expiry.unwrap_or(Duration::MAX).min(policy.running_interval);
+                self.wait(now, &scene, id.kind == Kind::Batch, wait);
+            }
+            Next::Rest(due) => {
+                self.forget(id);
+                self.resting.insert((due, id));
+            }
+        }
+        Ok(self.idle(now))
+    }
+
+    fn wait(&mut self, now: Time, scene: &Scene, awaits_job: bool, wait: Duration) {
+        let (layout, record) = (&self.writer.layout, &scene.object.value);
+        let mut keys = context_keys(layout, record);
+        let job = record.job.as_ref().filter(|_| awaits_job);
+        keys.extend(job.map(|job| layout.done(job)));
+        self.watch(record.id, keys);
+        self.plan(record.id, now.after(wait).after(self.delay));
+    }
+
+    fn was_read(&mut self, now: Time, stage: Stage, found: Result<Snapshot, String>) -> Action {
+        let Ok(found) = found else {
+            self.observed_since = None;
+            match stage {
+                Stage::Following(id) => self.plan(id, now),
+                Stage::Idle | Stage::Polling | Stage::Listing(..) => self.poll_at = now,
+            }
+            return Step::Wait(FAILURE_PAUSE);
+        };
+        self.observed_since.get_or_insert(now);
+        let action = match stage {
+            Stage::Idle => Ok(self.idle(now)),
+            Stage::Polling => self.polled(now, &found),
+            Stage::Listing(query, numbers) => {
+                self.listed(now, &found);
+                Ok(self.list(now, query.next_pages(&found), numbers))
+            }
+            Stage::Following(id) => (self.follow(now, id, &found))
+                .inspect_err(|_| self.plan(id, now.after(DAMAGE_PAUSE))),
+        };
+        action.unwrap_or_else(|error| Step::Request(ReconcilerRequest::Warn(error.to_string())))
+    }
+
+    fn committed(&mut self, now: Time, id: ObjectId, outcome: &CommitOutcome) -> Action {
+        let Some(followed) = self.followed.get_mut(&id) else {
+            return self.idle(now);
+        };
+        let conflicts = take(&mut followed.conflicts);
+        let pause = match outcome {
+            CommitOutcome::Committed { .. } => Duration::ZERO,
+            CommitOutcome::Refused { .. } => {
+                followed.conflicts = conflicts.saturating_add(1);
+                match conflicts < CONFLICTS_MAX {
+                    true => CONFLICT_PAUSE.saturating_add(self.delay),
+                    false => self.writer.policy.waiting_interval,
+                }
+            }
+            CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => FAILURE_PAUSE,
+        };
+        self.plan(id, now.after(pause));
+        self.idle(now)
+    }
+}
+
+impl Task for Reconciler {
+    type Request = ReconcilerRequest;
+    type Response = Notifications;
+    type Outcome = Infallible;
+
+    fn next(&mut self, now: Time, reply: Reply<Notifications>) -> Action {
+        match (reply, replace(&mut self.stage, Stage::Idle)) {
+            (Reply::Response(notifications), _) => {
+                self.notified(now, notifications);
+                self.begin(now)
+            }
+            (Reply::Read(outcome), stage) => self.was_read(now, stage, found(outcome)),
+            (Reply::Committed(outcome), Stage::Following(id)) => self.committed(now, id, &outcome),
+            (Reply::Resumed | Reply::Committed(_), _) => self.idle(now),
+        }
+    }
+}

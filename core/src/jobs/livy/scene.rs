@@ -1,0 +1,293 @@
+//! Reads an object with the records that it names.
+//!
+//! A read of several records is no snapshot. So a record counts only if the object was known to name
+//! it before the read began, and one that is in neither of its places is looked for once more.
+
+use crate::identity::{CallId, Incarnation, JobId};
+use crate::records::call::{CallOutcome, CallRecord, CallState};
+use crate::records::context::{ContextRecord, ContextState, OwnerRecord};
+use crate::records::job::JobRecord;
+use crate::records::layout::Layout;
+use crate::records::livy::{ObjectId, ObjectRecord, PlannedJob};
+use crate::store::content::Record;
+use crate::store::key::Key;
+use crate::store::transaction::{Query, Snapshot, Version};
+use crate::store::{RecordError, Versioned, decode};
+use crate::time::Stamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
+use std::ops::Range;
+
+/// The reads of one object.
+#[derive(Clone, Debug)]
+pub(super) struct Reader {
+    pub(super) id: ObjectId,
+    /// Any earlier version of its record. While it names the right records, one read is enough.
+    pub(super) known: Option<ObjectRecord>,
+    /// The statements that are read too, with their jobs.
+    pub(super) statements: Range<u32>,
+    statement_jobs: BTreeMap<u32, JobId>,
+    has_missed: bool,
+}
+
+/// The result of one read.
+pub(super) enum Reading {
+    /// There is no such object.
+    Absent,
+    /// Another read is needed.
+    Incomplete,
+    Complete(Box<Scene>),
+}
+
+/// An object, its context and its last job. Those of a released object are not read.
+pub(super) struct Scene {
+    pub(super) object: Versioned<ObjectRecord>,
+    pub(super) context: ContextStatus,
+    pub(super) job: JobStatus,
+    /// The operation that was to create its context, if that is settled and the object is starting.
+    pub(super) creation: Option<CallRecord>,
+    found: Snapshot,
+}
+
+pub(super) enum ContextStatus {
+    /// Its creation is not decided yet.
+    Requested,
+    /// Its creation was refused or has expired.
+    Refused,
+    Live(
+        Versioned<ContextRecord>,
+        Option<Box<Versioned<OwnerRecord>>>,
+    ),
+    Ended(ContextRecord),
+    /// It has left the history.
+    Gone,
+}
+
+pub(super) enum JobStatus {
+    NotSubmitted,
+    Live(Versioned<JobRecord>),
+    Ended(JobRecord),
+    /// It has left the history.
+    Gone,
+}
+
+/// A driver that takes jobs, and the versions that guard a job for it (J1).
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    pub(super) driver: Incarnation,
+    pub(super) context: Version,
+    pub(super) owner: Version,
+}
+
+pub(super) fn find<T: Record>(
+    found: &Snapshot,
+    key: &Key,
+    what: &'static str,
+) -> Result<Option<Versioned<T>>, RecordError> {
+    let stored = found.records.get(key);
+    stored.map(|stored| decode(key, what, stored)).transpose()
+}
+
+impl Reader {
+    pub(super) const fn new(id: ObjectId, known: Option<ObjectRecord>) -> Self {
+        Self {
+            id,
+            known,
+            statements: 0..0,
+            statement_jobs: BTreeMap::new(),
+            has_missed: false,
+        }
+    }
+
+    pub(super) fn query(&self, layout: &Layout) -> Query {
+        Query::keys(self.keys(layout))
+    }
+
+    /// Takes the result of [`Self::query`].
+    pub(super) fn see(
+        &mut self,
+        layout: &Layout,
+        found: &Snapshot,
+    ) -> Result<Reading, RecordError> {
+        let key = layout.livy_object(self.id);
+        let Some(object) = find::<ObjectRecord>(found, &key, "a batch or session")? else {
+            return Ok(Reading::Absent);
+        };
+        let asked = self.keys(layout);
+        let before = self.known.replace(object.value.clone());
+        for number in self.kept(&object.value) {
+            let key = layout.livy_statement(self.id.number, number);
+            if let Some(job) = find::<PlannedJob>(found, &key, "a statement")? {
+                self.statement_jobs.insert(number, job.value.id);
+            }
+        }
+        let has_same_driver = before.is_some_and(|before| before.driver == object.value.driver);
+        let is_released = object.value.released.is_some();
+        if !self.keys(layout).is_subset(&asked) || !(has_same_driver || is_released) {
+            self.has_missed = false;
+            return Ok(Reading::Incomplete);
+        }
+        let scene = Scene::new(layout, object, found)?;
+        let is_missed =
+            matches!(scene.context, ContextStatus::Gone) || matches!(scene.job, JobStatus::Gone);
+        if is_missed && !is_released && !replace(&mut self.has_missed, true) {
+            return Ok(Reading::Incomplete);
+        }
+        self.has_missed = false;
+        Ok(Reading::Complete(Box::new(scene)))
+    }
+
+    /// Those of the wanted statements that the session has.
+    pub(super) fn kept(&self, record: &ObjectRecord) -> Range<u32> {
+        let (wanted, kept) = (&self.statements, &record.statements);
+        match record.released {
+            None => wanted.start.max(kept.first)..wanted.end.min(kept.next),
+            Some(_) => 0..0,
+        }
+    }
+
+    fn keys(&self, layout: &Layout) -> BTreeSet<Key> {
+        let mut keys = BTreeSet::from([layout.livy_object(self.id)]);
+        let Some(record) = &self.known else {
+            return keys;
+        };
+        if record.starting_bytes > 0 || record.released.is_some() {
+            keys.insert(layout.livy_counter(self.id.kind));
+        }
+        if record.released.is_some() {
+            return keys;
+        }
+        keys.extend(context_keys(layout, record));
+        let statements = record.statements.upcoming().into_iter();
+        let statements = statements.chain(self.kept(record));
+        keys.extend(statements.map(|number| layout.livy_statement(self.id.number, number)));
+        let submitted = self.statement_jobs.range(..record.statements.submitted);
+        for job in submitted.map(|(_, job)| job).chain(&record.job) {
+            keys.extend([layout.job(&record.context, job), layout.done(job)]);
+        }
+        keys
+    }
+}
+
+/// The records that tell how far an object's context is.
+pub(super) fn context_keys(layout: &Layout, record: &ObjectRecord) -> Vec<Key> {
+    let id = &record.context;
+    let mut keys = vec![layout.context(id), layout.owner(id), layout.ended(id)];
+    if record.starting_bytes > 0 {
+        let creation = CallId::new(id.as_str());
+        keys.extend([layout.call(&creation), layout.settled(&creation)]);
+    }
+    keys.extend(record.stop_call.as_ref().map(|call| layout.call(call)));
+    keys
+}
+
+impl Scene {
+    fn new(
+        layout: &Layout,
+        object: Versioned<ObjectRecord>,
+        found: &Snapshot,
+    ) -> Result<Self, RecordError> {
+        let mut scene = Self {
+            object,
+            context: ContextStatus::Gone,
+            job: JobStatus::Gone,
+            creation: None,
+            found: found.clone(),
+        };
+        let record = &scene.object.value;
+        if record.released.is_some() {
+            return Ok(scene);
+        }
+        let (id, call) = (&record.context, CallId::new(record.context.as_str()));
+        let creation = find::<CallRecord>(found, &layout.settled(&call), "a settled call")?;
+        let creation = creation.map(|call| call.value);
+        let ended = find::<ContextRecord>(found, &layout.ended(id), "a context")?;
+        let context = match (ended, find(found, &layout.context(id), "a context")?) {
+            (Some(ended), _) => ContextStatus::Ended(ended.value),
+            (None, Some(live)) => {
+                let owner = find(found, &layout.owner(id), "an owner")?;
+                ContextStatus::Live(live, owner.map(Box::new))
+            }
+            _ if creation.as_ref().is_some_and(made_no_context) => ContextStatus::Refused,
+            _ if scene.has(&layout.call(&call)) => ContextStatus::Requested,
+            _ => ContextStatus::Gone,
+        };
+        let job = match &record.job {
+            Some(job) => scene.job_status(layout, job)?,
+            None => JobStatus::NotSubmitted,
+        };
+        (scene.context, scene.job, scene.creation) = (context, job, creation);
+        Ok(scene)
+    }
+
+    /// The store's time of the read.
+    pub(super) const fn now(&self) -> Stamp {
+        self.found.stamp
+    }
+
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.found.records.contains_key(key)
+    }
+
+    pub(super) fn get<T: Record>(
+        &self,
+        key: &Key,
+        what: &'static str,
+    ) -> Result<Option<Versioned<T>>, RecordError> {
+        find(&self.found, key, what)
+    }
+
+    pub(super) fn require<T: Record>(
+        &self,
+        key: &Key,
+        what: &'static str,
+    ) -> Result<Versioned<T>, RecordError> {
+        self.get(key, what)?.ok_or_else(|| RecordError {
+            key: key.to_string(),
+            what,
+            reason: "it is missing".to_owned(),
+        })
+    }
+
+    /// Of a job that was submitted.
+    pub(super) fn job_status(&self, layout: &Layout, id: &JobId) -> Result<JobStatus, RecordError> {
+        if let Some(done) = self.get::<JobRecord>(&layout.done(id), "a final job")? {
+            return Ok(JobStatus::Ended(done.value));
+        }
+        let live = self.get::<JobRecord>(&layout.job(&self.object.value.context, id), "a job")?;
+        Ok(match live {
+            Some(job) if job.value.state.is_final() => JobStatus::Ended(job.value),
+            Some(job) => JobStatus::Live(job),
+            None => JobStatus::Gone,
+        })
+    }
+
+    /// The driver of its context, if that takes jobs and is the one that it was launched with.
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        let ContextStatus::Live(context, Some(owner)) = &self.context else {
+            return None;
+        };
+        let driver = owner.value.owner.as_ref()?.driver;
+        let runs = context.value.state == ContextState::Running && context.value.ending.is_none();
+        let is_ours = self.object.value.driver.is_none_or(|ours| ours == driver);
+        (runs && is_ours).then_some(Attempt {
+            driver,
+            context: context.version,
+            owner: owner.version,
+        })
+    }
+
+    /// Whether a job of it runs or waits.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self.job, JobStatus::Live(_)) || self.object.value.statements.upcoming().is_some()
+    }
+}
+
+fn made_no_context(call: &CallRecord) -> bool {
+    !matches!(
+        call.progress,
+        CallState::Settled {
+            outcome: CallOutcome::ContextCreated { .. } | CallOutcome::ContextFailed { .. }
+        }
+    )
+}

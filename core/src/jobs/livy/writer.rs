@@ -1,0 +1,202 @@
+//! The parts of transactions: context operations (C1) and jobs (J1), beside an object's record.
+
+use super::Policy;
+use super::scene::{Attempt, Scene};
+use crate::identity::{CallId, JobId};
+use crate::records::Rest;
+use crate::records::call::{CallOperation, CallRecord, CallState, DeletionMode};
+use crate::records::job::{JobContextRecord, JobRecord};
+use crate::records::layout::Layout;
+use crate::records::livy::{CounterRecord, Kind, ObjectRecord, PlannedJob};
+use crate::store::transaction::{Transaction, TransactionId, Version};
+use crate::store::{RecordError, Versioned, encode};
+use crate::time::Stamp;
+use sha2::{Digest, Sha256};
+use std::mem::take;
+use std::ops::Range;
+
+/// What one task writes with.
+#[derive(Clone, Debug)]
+pub struct Writer {
+    pub(super) layout: Layout,
+    pub(super) policy: Policy,
+    id: TransactionId,
+    count: u64,
+}
+
+impl Writer {
+    /// `id` must be unique. The ids of the task's transactions are `<id>/<number>`, and those of
+    /// its context operations are derived from it.
+    #[must_use]
+    pub const fn new(layout: Layout, policy: Policy, id: TransactionId) -> Self {
+        Self {
+            layout,
+            policy,
+            id,
+            count: 0,
+        }
+    }
+
+    pub(super) fn transaction(&mut self) -> Transaction {
+        self.count += 1;
+        Transaction::new(TransactionId(format!("{}/{}", self.id.0, self.count)))
+    }
+
+    /// A UUID of version 7.
+    pub(super) fn fresh_id(&mut self, now: Stamp) -> String {
+        self.count += 1;
+        let digest = Sha256::digest(format!("{}/{}", self.id.0, self.count));
+        let bits = (digest.iter().take(16)).fold(0, |all, byte| all << 8 | u128::from(*byte));
+        format!(
+            "{:08x}-{:04x}-7{:03x}-{:04x}-{:012x}",
+            (now.0 >> 16) & 0xffff_ffff,
+            now.0 & 0xffff,
+            (bits >> 64) & 0xfff,
+            0x8000 | (bits >> 48) & 0x3fff,
+            bits & 0xffff_ffff_ffff
+        )
+    }
+
+    /// A transaction that replaces the object's record, under the version that was read (L2).
+    pub(super) fn replace(&mut self, scene: &Scene, record: &ObjectRecord) -> Transaction {
+        let key = self.layout.livy_object(record.id);
+        (self.transaction()).put(key, encode(record), scene.object.version)
+    }
+
+    /// The same, and the object no longer counts as starting.
+    pub(super) fn replace_started(
+        &mut self,
+        scene: &Scene,
+        mut record: ObjectRecord,
+    ) -> Result<Transaction, RecordError> {
+        let bytes = take(&mut record.starting_bytes);
+        let transaction = self.replace(scene, &record);
+        if bytes == 0 {
+            return Ok(transaction);
+        }
+        self.count_down(transaction, scene, |counter| {
+            counter.starting_bytes = counter.starting_bytes.saturating_sub(bytes);
+        })
+    }
+
+    pub(super) fn count_down(
+        &self,
+        transaction: Transaction,
+        scene: &Scene,
+        change: impl FnOnce(&mut CounterRecord),
+    ) -> Result<Transaction, RecordError> {
+        let key = self.layout.livy_counter(scene.object.value.id.kind);
+        let mut counter = scene.require::<CounterRecord>(&key, "a counter")?;
+        change(&mut counter.value);
+        Ok(transaction.put(key, encode(&counter.value), counter.version))
+    }
+
+    /// Adds the operation that creates the object's context.
+    pub(super) fn create_context(
+        &self,
+        transaction: Transaction,
+        record: &ObjectRecord,
+        settings: String,
+    ) -> Transaction {
+        let (route, adhoc) = match record.id.kind {
+            Kind::Batch => ("POST /batches", true),
+            Kind::Session => ("POST /sessions", false),
+        };
+        let operation = CallOperation::CreateContext {
+            name: record.context_name.clone(),
+            settings,
+            adhoc,
+        };
+        let id = CallId::new(record.context.as_str());
+        self.open(transaction, &self.call(id, record, route, operation))
+    }
+
+    /// Adds the operation that stops it, and no later context of its name (C7).
+    pub(super) fn stop_context(
+        &self,
+        transaction: Transaction,
+        record: &ObjectRecord,
+        id: CallId,
+    ) -> Transaction {
+        let name = record.context_name.clone();
+        let operation = CallOperation::DeleteContext { name };
+        let mut call = self.call(id, record, DeletionMode::Graceful.route(), operation);
+        call.set_pin(&record.context);
+        self.open(transaction, &call)
+    }
+
+    /// Adds a job. It is queued from the start: its client was answered already, so it waits for a slot
+    /// and is never refused (J2). A session's jobs are synchronous, so no later driver repeats them (J6).
+    pub(super) fn submit(
+        &self,
+        transaction: Transaction,
+        scene: &Scene,
+        attempt: Attempt,
+        job: PlannedJob,
+    ) -> Transaction {
+        let (layout, object) = (&self.layout, &scene.object.value);
+        let (context, name) = (object.context.clone(), object.context_name.clone());
+        let record = JobRecord {
+            class_path: job.class_path,
+            config: job.config,
+            sync: object.id.kind == Kind::Session,
+            user: object.owner.clone(),
+            queued: true,
+            ..JobRecord::new(job.id, context.clone(), name, job.main_class, scene.now())
+        };
+        let id: &JobId = &record.id;
+        transaction
+            .check(layout.owner(&context), attempt.owner)
+            .check(layout.context(&context), attempt.context)
+            .create(layout.job(&context, id), encode(&record))
+            .create(
+                layout.job_context(id),
+                encode(&JobContextRecord { context }),
+            )
+    }
+
+    /// A transaction that has the driver kill a job.
+    pub(super) fn kill(&mut self, job: &Versioned<JobRecord>) -> Transaction {
+        let mut record = job.value.clone();
+        record.kill = true;
+        let key = self.layout.job(&record.context, &record.id);
+        self.transaction().put(key, encode(&record), job.version)
+    }
+
+    /// Adds the deletion of these statements. Their records are never replaced.
+    pub(super) fn delete_statements(
+        &self,
+        transaction: Transaction,
+        session: u32,
+        numbers: Range<u32>,
+    ) -> Transaction {
+        numbers.fold(transaction, |transaction, number| {
+            transaction.delete(self.layout.livy_statement(session, number), Version(0))
+        })
+    }
+
+    fn call(
+        &self,
+        id: CallId,
+        record: &ObjectRecord,
+        route: &str,
+        operation: CallOperation,
+    ) -> CallRecord {
+        CallRecord {
+            id,
+            user: record.owner.clone(),
+            route: route.to_owned(),
+            key: None,
+            deadline_ms: u64::try_from(self.policy.call_timeout.as_millis()).unwrap_or(u64::MAX),
+            operation,
+            progress: CallState::Open,
+            rest: Rest::new(),
+        }
+    }
+
+    fn open(&self, transaction: Transaction, call: &CallRecord) -> Transaction {
+        transaction
+            .check_absent(self.layout.settled(&call.id))
+            .create(self.layout.call(&call.id), encode(call))
+    }
+}

@@ -1,0 +1,116 @@
+//! Livy's objects in a restore (rule L9): batches are kept and never launched, sessions are left out, and
+//! the counters skip the numbers that the original may have given since.
+
+use super::SavedRecord;
+use crate::identity::ContextId;
+use crate::records::layout::Layout;
+use crate::records::livy::{CounterRecord, End, Kind, NumberRecord, ObjectRecord, Outcome};
+use crate::store::content::Content;
+use crate::store::encode;
+use crate::store::key::Key;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The numbers that a restore skips.
+const SKIPPED: u32 = 1_000_000;
+
+/// What the records of a backup say together.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LivySurvey {
+    counters: BTreeMap<Kind, CounterRecord>,
+    batches: usize,
+    /// By name, the newest batch that holds it. A backup may have seen it pass to another one.
+    names: BTreeMap<String, u32>,
+    session_contexts: BTreeSet<ContextId>,
+}
+
+pub(super) fn is_of_livy(record: &SavedRecord) -> bool {
+    matches!(
+        record.kind(),
+        "livy-counter" | "livy-batch" | "livy-session" | "livy-name" | "livy-statement"
+    )
+}
+
+impl LivySurvey {
+    pub(super) fn see(&mut self, record: &SavedRecord) {
+        match record.kind() {
+            "livy-counter" => {
+                let kind = Kind::ALL
+                    .into_iter()
+                    .find(|kind| kind.name() == record.name());
+                if let (Some(kind), Ok(saved)) = (kind, record.value.read::<CounterRecord>()) {
+                    let counter = self.counters.entry(kind).or_default();
+                    (counter.next, counter.rest) = (counter.next.max(saved.next), saved.rest);
+                }
+            }
+            "livy-batch" | "livy-session" => {
+                if let Ok(object) = record.value.read::<ObjectRecord>() {
+                    self.see_object(object);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn see_object(&mut self, object: ObjectRecord) {
+        let counter = self.counters.entry(object.id.kind).or_default();
+        counter.next = counter.next.max(object.id.number.saturating_add(1));
+        match object.id.kind {
+            Kind::Batch => {
+                self.batches += 1;
+                if let Some(name) = object.name.filter(|_| object.holds_name) {
+                    let newest = self.names.entry(name).or_default();
+                    *newest = object.id.number.max(*newest);
+                }
+            }
+            Kind::Session if object.owns_context => {
+                self.session_contexts.insert(object.context);
+            }
+            Kind::Session => {}
+        }
+    }
+
+    /// Whether a context would be of use to nobody in the new site.
+    pub(super) fn is_of_session(&self, context: &ContextId) -> bool {
+        self.session_contexts.contains(context)
+    }
+
+    /// The records that one of Livy's becomes.
+    pub(super) fn place(&self, layout: &Layout, record: &SavedRecord) -> Vec<(Key, Content)> {
+        let batch = record.value.read::<ObjectRecord>().ok();
+        let Some(mut batch) = batch.filter(|_| record.kind() == "livy-batch") else {
+            return Vec::new();
+        };
+        // The job of any other batch has ended, or ends with the restore.
+        if batch.job.is_none() && batch.end.is_none() {
+            let cause = "This site was restored from a backup in which the batch had not started. It \
+                         may have run in the original site, and is not run here";
+            batch.end = Some(End::new(Outcome::Failure, cause));
+        }
+        (batch.planned, batch.starting_bytes) = (None, 0);
+        let number = batch.id.number;
+        let name = (batch.name.as_ref()).filter(|name| self.names.get(*name) == Some(&number));
+        let name = name.map(|name| layout.livy_name(Kind::Batch, name));
+        batch.holds_name = name.is_some();
+        let name = name.map(|key| (key, encode(&NumberRecord { number })));
+        name.into_iter()
+            .chain([(layout.livy_object(batch.id), encode(&batch))])
+            .collect()
+    }
+
+    /// The counters of the new site.
+    pub(super) fn counters(&self, layout: &Layout) -> Vec<(Key, Content)> {
+        let counters = self.counters.iter().map(|(kind, saved)| {
+            let counter = CounterRecord {
+                next: saved.next.saturating_add(SKIPPED),
+                objects: if *kind == Kind::Batch {
+                    self.batches
+                } else {
+                    0
+                },
+                ..saved.clone()
+            };
+            (layout.livy_counter(*kind), encode(&counter))
+        });
+        counters.collect()
+    }
+}
