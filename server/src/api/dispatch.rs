@@ -7,7 +7,7 @@ use super::http::operation;
 use super::http::reply::{self, Failure, Outcome, Refusal};
 use super::http::request::{ApiRequest, Params, check_escapes, segments};
 use super::http::{guard, unread};
-use super::rest;
+use super::{livy, rest};
 use crate::auth::caller::Caller;
 use crate::service::NAME_BYTES_MAX;
 use axum::body::Body;
@@ -195,7 +195,10 @@ async fn route(
             rest::perform(app, operation, request, body, connection.peer).await
         }
     };
-    let response = outcome.unwrap_or_else(Failure::into_response);
+    let mut response = outcome.unwrap_or_else(Failure::into_response);
+    if operation.is_of_livy() {
+        response = livy::with_livy_error(response).await;
+    }
     app.extras
         .meters
         .record(operation, response.status(), start.elapsed());

@@ -1,4 +1,4 @@
-//! The doors on the HTTP port: spark-jobserver's REST API with Doyen's additions, and the console.
+//! The doors on the HTTP port: spark-jobserver's REST API with Doyen's additions, Livy's, and the console.
 //!
 //! A door parses a request, calls the service and words the result. It decides nothing.
 //!
@@ -8,6 +8,7 @@ pub(crate) mod console;
 mod description;
 mod dispatch;
 pub(crate) mod http;
+mod livy;
 pub(crate) mod rest;
 
 #[cfg(test)]

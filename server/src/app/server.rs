@@ -79,6 +79,7 @@ impl Site<'_> {
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: features.access.engine_user.is_some(),
             followers: super::tasks::followers(self),
+            livy: Some(features.livy.clone()),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };

@@ -12,6 +12,9 @@ const IN_PROGRESS_RETRY: u32 = 2;
 pub(crate) enum Error {
     #[error("lacks the permission {}", .0.name())]
     Forbidden(Permission),
+    /// No permission allows it on this server.
+    #[error("{0}")]
+    NotAllowed(String),
     #[error("{0}")]
     NotFound(String),
     /// It belongs to another user. Only the audit log may tell this from [`Self::NotFound`].

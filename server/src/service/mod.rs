@@ -16,6 +16,7 @@ mod followers;
 mod gateway;
 pub(crate) mod idempotency;
 pub(crate) mod jobs;
+pub(crate) mod livy;
 pub(crate) mod logs;
 mod payload;
 mod reads;
@@ -31,6 +32,7 @@ pub use gateway::Gateway;
 pub(crate) use settings::Settings;
 
 use crate::config::features::callbacks::AllowedHosts;
+use crate::config::features::livy::LivySettings;
 use crate::storage::metadata::folders::FolderList;
 use crate::tasks::Supervisor;
 use crate::tasks::callbacks::Counts;
@@ -55,6 +57,8 @@ pub(crate) struct Extras {
     /// Whether jobs run as `doyen.engine-user`.
     pub(crate) has_engine_user: bool,
     pub(crate) followers: Followers,
+    /// Without them, Livy's objects are followed only once this server has created one.
+    pub(crate) livy: Option<LivySettings>,
     pub(crate) tasks: Supervisor,
     /// Without it, a list reads every hour of the retention.
     pub(crate) folders: Option<Arc<dyn FolderList>>,
@@ -71,6 +75,7 @@ pub(crate) struct Service {
     places: jobs::JobPlaces,
     history: Arc<jobs::list::HistoryIndex>,
     context_owners: contexts::OwnerCache,
+    livy: livy::Shared,
     logs: logs::LogCache,
     piece_memory: jobs::rows::PieceMemory,
     transitions: events::Transitions,
@@ -99,6 +104,7 @@ impl Service {
             places: jobs::JobPlaces::default(),
             history: Arc::default(),
             context_owners: contexts::OwnerCache::default(),
+            livy: livy::Shared::default(),
             logs: logs::LogCache::default(),
             piece_memory: jobs::rows::PieceMemory::default(),
             transitions: events::Transitions::default(),
@@ -107,6 +113,9 @@ impl Service {
             has_joined: AtomicBool::new(false),
         });
         contexts::configured::start(&service);
+        if service.extras.livy.is_some() {
+            livy::start(&service);
+        }
         service
     }
 

@@ -220,7 +220,7 @@ impl Reconciler {
             planted!(ListsNoObjects => let new = new.or(Some(0..0)));
             match new.filter(|new| new.len() <= FOLDER_RECORDS_MAX) {
                 Some(new) => {
-                    new.for_each(|number| self.plan(kind.id(number), now.after(self.delay)))
+                    new.for_each(|number| self.plan(kind.id(number), now.after(self.delay)));
                 }
                 None if next > 0 => listing = listing.with_page(folder, PAGE_RECORDS),
                 None => {}

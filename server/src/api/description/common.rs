@@ -50,7 +50,8 @@ pub(crate) fn complete(own: Description, operation: Operation, method: &Method) 
                 "The server cannot take the request now: try again, at any server.",
             );
     }
-    if operation.needs_cluster() && operation.returns_json() && method == Method::GET {
+    let may_be_stale = operation.needs_cluster() && !operation.is_of_livy();
+    if may_be_stale && operation.returns_json() && method == Method::GET {
         let text = "Present if the store is unavailable: the age of this response in seconds.";
         all = all.header(200, "Doyen-Stale", &seconds, text);
     }

@@ -12,6 +12,8 @@ pub(super) struct Description {
     fields: Map<String, Value>,
     parameters: Vec<Value>,
     responses: Map<String, Value>,
+    /// The schema of its errors in JSON.
+    errors: Value,
 }
 
 /// A reference to a schema of the document.
@@ -45,7 +47,13 @@ impl Description {
                 .collect(),
             parameters: Vec::new(),
             responses: Map::new(),
+            errors: schema("ErrorResponse"),
         }
+    }
+
+    /// Its errors have this schema from here on.
+    pub(super) fn with_errors(self, errors: Value) -> Self {
+        Self { errors, ..self }
     }
 
     /// Sets any field of the operation object.
@@ -114,7 +122,8 @@ impl Description {
         let known = self.responses.get(&status.to_string());
         let known = known.and_then(|response| response["description"].as_str());
         let text = known.map_or_else(|| text.to_owned(), |known| format!("{known} {text}"));
-        self.json(status, &schema("ErrorResponse"), &text).detail(
+        let errors = self.errors.clone();
+        self.json(status, &errors, &text).detail(
             status,
             "content",
             TEXT,

@@ -42,6 +42,13 @@ pub(crate) enum Operation {
     OpenApi,
     GetCluster,
     Leave,
+    LivyVersion,
+    ListBatches,
+    CreateBatch,
+    GetBatch,
+    DeleteBatch,
+    GetBatchState,
+    GetBatchLog,
 }
 
 /// Every operation with its method and path. The methods of a path are in the order in which a 405
@@ -85,6 +92,13 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::OpenApi, Method::GET, "/openapi.json"),
     (Operation::GetCluster, Method::GET, "/cluster"),
     (Operation::Leave, Method::POST, "/cluster/leave"),
+    (Operation::LivyVersion, Method::GET, "/version"),
+    (Operation::ListBatches, Method::GET, "/batches"),
+    (Operation::CreateBatch, Method::POST, "/batches"),
+    (Operation::GetBatch, Method::GET, "/batches/{id}"),
+    (Operation::DeleteBatch, Method::DELETE, "/batches/{id}"),
+    (Operation::GetBatchState, Method::GET, "/batches/{id}/state"),
+    (Operation::GetBatchLog, Method::GET, "/batches/{id}/log"),
 ];
 
 /// The operations of a path, given as its decoded segments.
@@ -124,7 +138,16 @@ impl Operation {
                 | Self::OpenApi
                 | Self::GetCluster
                 | Self::Leave
+                | Self::LivyVersion
         )
+    }
+
+    /// Whether it belongs to Livy's API, which has errors of its own and no stale responses.
+    pub(crate) fn is_of_livy(self) -> bool {
+        let roots = ["/batches", "/sessions", "/version"];
+        OPERATIONS.iter().any(|(operation, _, path)| {
+            *operation == self && roots.iter().any(|root| path.starts_with(root))
+        })
     }
 
     /// Whether a successful response is JSON.

@@ -17,6 +17,7 @@ use super::http::reply::{self, Outcome};
 use super::http::request::ApiRequest;
 use super::http::server::Peer;
 use super::http::stale;
+use super::livy;
 use axum::body::Body;
 use axum::http::StatusCode;
 
@@ -71,6 +72,13 @@ pub(super) async fn perform(
         Operation::OpenApi => Ok(openapi::get()),
         Operation::GetCluster => cluster::get(app, request).await,
         Operation::Leave => cluster::leave(app, request, peer),
+        Operation::LivyVersion => Ok(livy::version::get()),
+        Operation::ListBatches => livy::batches::list(app, request).await,
+        Operation::CreateBatch => livy::batches::create(app, request, body).await,
+        Operation::GetBatch => livy::batches::get(app, request).await,
+        Operation::DeleteBatch => livy::batches::delete(app, request).await,
+        Operation::GetBatchState => livy::batches::state(app, request).await,
+        Operation::GetBatchLog => livy::batches::log(app, request).await,
     }
 }
 

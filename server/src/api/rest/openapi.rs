@@ -6,6 +6,7 @@ use super::{applications, binaries, cluster, contexts, data, events, jobs, metri
 use crate::api::description::{Description, common};
 use crate::api::http::operation::{OPERATIONS, Operation};
 use crate::api::http::reply::{self, ErrorResponse, Success};
+use crate::api::livy;
 use crate::storage::logs::status::ObjectList;
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -34,6 +35,11 @@ server is configured for one.";
     contexts::ContextReport<'_>,
     data::StoredData,
     jobs::KillOutcome,
+    livy::LivyLog,
+    livy::LivyMessage,
+    livy::LivyState,
+    livy::batches::LivyBatches,
+    livy::version::LivyVersion,
     ErrorResponse,
     JobOutcome<'_>,
     JobReport<'_>,
@@ -108,6 +114,13 @@ fn describe(operation: Operation) -> Description {
         Operation::OpenApi => describe_openapi(),
         Operation::GetCluster => cluster::describe_get(),
         Operation::Leave => cluster::describe_leave(),
+        Operation::LivyVersion => livy::version::describe(),
+        Operation::ListBatches => livy::batches::describe_list(),
+        Operation::CreateBatch => livy::batches::describe_create(),
+        Operation::GetBatch => livy::batches::describe_get(),
+        Operation::DeleteBatch => livy::batches::describe_delete(),
+        Operation::GetBatchState => livy::batches::describe_state(),
+        Operation::GetBatchLog => livy::batches::describe_log(),
     }
 }
 

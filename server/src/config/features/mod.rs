@@ -9,6 +9,7 @@ pub(crate) mod data;
 pub(crate) mod downing;
 pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
+pub(crate) mod livy;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
 pub(crate) mod recorder;
@@ -26,6 +27,7 @@ pub(crate) struct Features {
     pub(crate) callbacks: callbacks::CallbackSettings,
     pub(crate) cluster_mode: cluster_mode::ClusterModeSettings,
     pub(crate) data: data::DataSettings,
+    pub(crate) livy: livy::LivySettings,
     pub(crate) observe: observe::ObserveSettings,
     pub(crate) recorder: recorder::RecorderSettings,
     pub(crate) stops_drivers: bool,
@@ -43,6 +45,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         data::KEYS,
         downing::KEYS,
         lifecycle::KEYS,
+        livy::KEYS,
         object_stores::KEYS,
         observe::KEYS,
         recorder::KEYS,
@@ -61,6 +64,7 @@ impl Features {
             callbacks: callbacks::read(context),
             cluster_mode: cluster_mode::read(context),
             data: data::read(context),
+            livy: livy::read(context),
             observe: observe::read(context),
             recorder: recorder::read(context),
             stops_drivers: lifecycle::stops_drivers(context),

@@ -93,16 +93,16 @@ pub(crate) struct Prepared {
     pub(crate) user: String,
     /// The user that Spark acts as, in a context of its own.
     pub(crate) proxy_user: Option<String>,
-    main_class: String,
-    class_path: Vec<ClassPathEntry>,
+    pub(crate) main_class: String,
+    pub(crate) class_path: Vec<ClassPathEntry>,
     /// JSON.
-    config: String,
-    place: Place,
+    pub(crate) config: String,
+    pub(crate) place: Place,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Place {
+pub(crate) enum Place {
     Shared {
         name: String,
         pin: Option<ContextId>,

@@ -4,10 +4,11 @@
 //! any server. Without it the reader is a person, and notes in the text say what is missing.
 //! Content that cannot be continued ends with an error: if it ends normally, it is whole.
 
+pub(crate) mod lines;
 mod view;
 
 pub(super) use view::LogCache;
-pub(crate) use view::LogState;
+pub(crate) use view::{LogState, Owner};
 
 use super::contexts::names::{self, Usage};
 use super::followers::Follower;
@@ -21,7 +22,7 @@ use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use view::{LogView, Owner, POLL_INTERVAL, SharedView};
+use view::{LogView, POLL_INTERVAL, SharedView};
 
 /// After so long without the store, a follower is better off at another server.
 const STORE_PATIENCE: Duration = Duration::from_secs(30);

@@ -30,7 +30,7 @@ const SEGMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whose log it is.
 #[derive(Clone)]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     Job(JobId),
     Context(ContextId),
 }

@@ -24,11 +24,54 @@ pub(crate) struct LogRecord {
     pub(crate) tail: Vec<u8>,
     /// That driver has stored all of its output.
     pub(crate) closed: bool,
+    #[serde(default, skip_serializing_if = "LineIndex::is_empty")]
+    pub(crate) lines: LineIndex,
     #[serde(flatten)]
     pub(crate) rest: Rest,
 }
 
+/// The line feeds before each part of a log, those of dropped parts included.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineIndex {
+    /// Of the last segments: a driver before this index may have written the first ones.
+    pub(crate) segments: Vec<u64>,
+    pub(crate) tail: u64,
+    /// The `tail_start` that it was made for. Such a driver may also have written on behind it.
+    pub(crate) tail_start: u64,
+}
+
+impl LineIndex {
+    const fn is_empty(&self) -> bool {
+        self.tail_start == 0
+    }
+}
+
+pub(super) fn count_line_feeds(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|byte| u64::from(*byte == b'\n')).sum()
+}
+
 impl LogRecord {
+    /// Its index, if that is up to date. Otherwise lines count from the tail.
+    pub(super) fn line_index(&self) -> LineIndex {
+        let index = Some(&self.lines).filter(|index| index.tail_start == self.tail_start);
+        index.cloned().unwrap_or_default()
+    }
+
+    /// The offset of each indexed segment and of the tail, with the line feeds before it.
+    pub(crate) fn line_starts(&self) -> Vec<(u64, u64)> {
+        let index = self.line_index();
+        let offsets = self.segments.iter().rev().map(|segment| segment.start);
+        let mut starts = vec![(self.tail_start, index.tail)];
+        starts.extend(offsets.zip(index.segments.into_iter().rev()));
+        starts.reverse();
+        starts
+    }
+
+    /// The line feeds of the whole log.
+    pub(crate) fn line_feeds(&self) -> u64 {
+        self.line_index().tail + count_line_feeds(&self.tail)
+    }
+
     /// The offset of the first byte that is kept.
     pub(crate) fn start(&self) -> u64 {
         let first = self.segments.first();

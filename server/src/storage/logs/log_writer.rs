@@ -3,7 +3,7 @@
 //! New output is first stored in the record itself. When that is too much, the last segment is
 //! replaced by a longer one, until it is full. So a log that grows slowly leaves few objects.
 
-use super::log::{LogRecord, SEGMENT_BYTES, note};
+use super::log::{LineIndex, LogRecord, SEGMENT_BYTES, count_line_feeds, note};
 use super::{SharedStores, StoreResult};
 use bytes::Bytes;
 use doyen_core::records::context::IntentNumber;
@@ -35,6 +35,9 @@ pub(crate) struct LogWriter {
     /// Its version; the outer `None` after a commit that failed.
     version: Option<Option<Version>>,
     segments: Vec<Segment>,
+    /// The line feeds before each of the last segments, and before `open_start`.
+    segment_lines: Vec<u64>,
+    open_lines: u64,
     /// The output from `open_start` on, which is in no full segment.
     open: Vec<u8>,
     open_start: u64,
@@ -69,6 +72,8 @@ impl LogWriter {
             stored: LogRecord::default(),
             version: None,
             segments: Vec::new(),
+            segment_lines: Vec::new(),
+            open_lines: 0,
             open: Vec::new(),
             open_start: 0,
             open_stored: 0,
@@ -130,6 +135,8 @@ impl LogWriter {
         self.open = [&earlier.tail[..], &note, &self.open].concat();
         self.open_start = earlier.tail_start;
         self.segments.clone_from(&earlier.segments);
+        let index = earlier.line_index();
+        (self.segment_lines, self.open_lines) = (index.segments, index.tail);
     }
 
     async fn store_segments(
@@ -141,6 +148,7 @@ impl LogWriter {
         for _ in 0..READS_PER_ROUND_MAX {
             while self.open.len() >= SEGMENT_BYTES {
                 self.store_open(SEGMENT_BYTES).await?;
+                self.open_lines += count_line_feeds(&self.open[..SEGMENT_BYTES]);
                 self.open.drain(..SEGMENT_BYTES);
                 self.open_start += SEGMENT_BYTES as u64;
                 self.open_stored = 0;
@@ -178,6 +186,8 @@ impl LogWriter {
         };
         if self.open_stored > 0 {
             self.obsolete.extend(self.segments.pop());
+        } else {
+            self.segment_lines.push(self.open_lines);
         }
         self.segments.push(segment);
         self.open_stored = length;
@@ -186,15 +196,23 @@ impl LogWriter {
         {
             self.obsolete.push(self.segments.remove(0));
         }
+        let dropped = (self.segment_lines.len()).saturating_sub(self.segments.len());
+        self.segment_lines.drain(..dropped);
         Ok(())
     }
 
     async fn write_record(&mut self, closed: bool) -> StoreResult<()> {
-        let tail = &self.open[self.open_stored..];
+        let (stored, tail) = self.open.split_at(self.open_stored);
+        let tail_start = self.open_start + self.open_stored as u64;
         let record = LogRecord {
             attempt: self.attempt,
             segments: self.segments.clone(),
-            tail_start: self.open_start + self.open_stored as u64,
+            tail_start,
+            lines: LineIndex {
+                segments: self.segment_lines.clone(),
+                tail: self.open_lines + count_line_feeds(stored),
+                tail_start,
+            },
             tail: tail[..tail.len().min(OPEN_TAIL_BYTES_MAX)].to_vec(),
             closed,
             rest: self.stored.rest.clone(),

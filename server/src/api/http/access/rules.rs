@@ -35,6 +35,13 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::Metrics | Operation::Metricz => Permission::MetricsRead,
         Operation::GetCluster => Permission::ClusterRead,
         Operation::Leave => Permission::ClusterLeave,
+        Operation::ListBatches | Operation::GetBatch | Operation::GetBatchState => {
+            Permission::JobsRead
+        }
+        Operation::CreateBatch => Permission::JobsStart,
+        Operation::DeleteBatch => Permission::JobsDelete,
+        Operation::GetBatchLog => Permission::JobsLog,
+        Operation::LivyVersion => return None,
         Operation::Health | Operation::Live | Operation::Ready | Operation::OpenApi => return None,
     })
 }

@@ -1,0 +1,151 @@
+//! The JSON body of a request. As in Livy, a number may stand for a string, `null` for a missing field,
+//! and an unknown field is refused.
+
+use crate::api::App;
+use crate::api::http::body;
+use crate::api::http::reply::{self, Failure};
+use crate::api::http::request::ApiRequest;
+use crate::config::BODY_MAX;
+use crate::service::Error;
+use crate::service::livy::launch::Launch;
+use crate::support::text::cut;
+use axum::body::Body;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+/// The fields that were not taken yet.
+pub(super) struct Fields {
+    left: Map<String, Value>,
+    known: Vec<&'static str>,
+}
+
+fn as_text(value: Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+impl Fields {
+    /// Reads the body, whatever its content type.
+    pub(super) async fn read(app: &App, request: &ApiRequest, body: Body) -> Result<Self, Failure> {
+        // A proxy repeats a request that has this header.
+        if request.headers.contains_key("idempotency-key") {
+            let text = "Livy's API has no Idempotency-Key: leave it out, and give a unique `name`";
+            return Err(Error::Invalid(text.to_owned()).into());
+        }
+        let body = body::text(app, &request.headers, body).await?;
+        if body.bytes.len() > BODY_MAX {
+            return Err(reply::too_large(BODY_MAX as u64, "for Livy's API").into());
+        }
+        let left = serde_json::from_slice(&body.bytes)
+            .map_err(|error| Error::Invalid(format!("the body is no JSON object: {error}")))?;
+        let known = Vec::new();
+        Ok(Self { left, known })
+    }
+
+    fn take<T>(
+        &mut self,
+        name: &'static str,
+        expected: &str,
+        read: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        self.known.push(name);
+        let value = self.left.remove(name).filter(|value| !value.is_null());
+        let wrong = || Error::Invalid(format!("the field `{name}` must be {expected}"));
+        value.map(|value| read(value).ok_or_else(wrong)).transpose()
+    }
+
+    pub(super) fn text(&mut self, name: &'static str) -> Result<Option<String>, Error> {
+        self.take(name, "a string", as_text)
+    }
+
+    pub(super) fn count(&mut self, name: &'static str) -> Result<Option<u32>, Error> {
+        let read = |value| as_text(value)?.parse().ok();
+        self.take(name, "a whole number of 0 or more", read)
+    }
+
+    pub(super) fn texts(&mut self, name: &'static str) -> Result<Vec<String>, Error> {
+        let texts = self.take(name, "a list of strings", |value| match value {
+            Value::Array(items) => items.into_iter().map(as_text).collect(),
+            _ => None,
+        });
+        Ok(texts?.unwrap_or_default())
+    }
+
+    /// The fields that batches and sessions share.
+    pub(super) fn launch(&mut self) -> Result<Launch, Error> {
+        let setting = |(key, value)| Some((key, as_text(value)?));
+        let conf = self.take("conf", "an object of strings", |value| match value {
+            Value::Object(conf) => conf.into_iter().map(setting).collect(),
+            _ => None::<BTreeMap<String, String>>,
+        });
+        Ok(Launch {
+            conf: conf?.unwrap_or_default(),
+            name: self.text("name")?,
+            proxy_user: self.text("proxyUser")?,
+            queue: self.text("queue")?,
+            driver_memory: self.text("driverMemory")?,
+            driver_cores: self.count("driverCores")?,
+            executor_memory: self.text("executorMemory")?,
+            executor_cores: self.count("executorCores")?,
+            num_executors: self.count("numExecutors")?,
+            jars: self.texts("jars")?,
+            py_files: self.texts("pyFiles")?,
+            files: self.texts("files")?,
+            archives: self.texts("archives")?,
+        })
+    }
+
+    /// Refuses a field that was not taken.
+    pub(super) fn finish(mut self) -> Result<(), Error> {
+        let Some(unknown) = self.left.keys().next() else {
+            return Ok(());
+        };
+        self.known.sort_unstable();
+        Err(Error::Invalid(format!(
+            "Unrecognized field \"{}\": the known ones are {}",
+            cut(unknown, 100),
+            self.known.join(", ")
+        )))
+    }
+}
+
+/// The schema of what [`Fields::text`] takes.
+pub(super) fn text_schema() -> Value {
+    json!({"type": ["string", "number", "boolean", "null"]})
+}
+
+/// The schema of what [`Fields::count`] takes.
+pub(super) fn count_schema() -> Value {
+    json!({"type": ["integer", "string", "null"], "minimum": 0})
+}
+
+/// The schema of what [`Fields::texts`] takes.
+pub(super) fn texts_schema() -> Value {
+    json!({"type": ["array", "null"], "items": {"type": ["string", "number", "boolean"]}})
+}
+
+/// The schema of a body with the fields of [`Fields::launch`].
+pub(super) fn launch_schema() -> Value {
+    let values = &texts_schema()["items"];
+    let mut properties =
+        json!({"conf": {"type": ["object", "null"], "additionalProperties": values}});
+    for name in [
+        "name",
+        "proxyUser",
+        "queue",
+        "driverMemory",
+        "executorMemory",
+    ] {
+        properties[name] = text_schema();
+    }
+    for name in ["driverCores", "executorCores", "numExecutors"] {
+        properties[name] = count_schema();
+    }
+    for name in ["jars", "pyFiles", "files", "archives"] {
+        properties[name] = texts_schema();
+    }
+    json!({"type": "object", "additionalProperties": false, "properties": properties})
+}

@@ -1,0 +1,48 @@
+//! Livy's API: keys and settings.
+
+use super::data::texts;
+use crate::config::checks::Context;
+use crate::config::key::{KeyDoc, Kind, key};
+use std::path::{Component, PathBuf};
+use std::time::Duration;
+
+pub(crate) const LOCAL_FOLDERS: &str = "doyen.livy.local-folders";
+pub(crate) const RETENTION: &str = "doyen.livy.retention";
+
+pub(super) const KEYS: &[KeyDoc] = &[
+    key(
+        LOCAL_FOLDERS,
+        Kind::Any,
+        "[]",
+        "Folders of the servers whose files Livy's batches and sessions may name, e.g. [/opt/jobs].",
+    ),
+    key(
+        RETENTION,
+        Kind::Duration,
+        "6h",
+        "How long a batch or session of Livy's API can be read after its end.",
+    ),
+];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LivySettings {
+    /// Absolute paths. They need not exist yet.
+    pub(crate) local_folders: Vec<PathBuf>,
+    pub(crate) retention: Duration,
+}
+
+pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
+    let folders = texts(context, LOCAL_FOLDERS).into_iter().map(PathBuf::from);
+    let local_folders: Vec<PathBuf> = folders.collect();
+    for folder in &local_folders {
+        if !folder.is_absolute() || folder.components().any(|part| part == Component::ParentDir) {
+            let found = folder.display();
+            let message = format!("found `{found}`, expected an absolute path without `..`");
+            context.refuse(LOCAL_FOLDERS, message);
+        }
+    }
+    LivySettings {
+        local_folders,
+        retention: context.values.time(RETENTION),
+    }
+}

@@ -1,0 +1,215 @@
+//! Livy's batches: an application in a context of its own, under a number.
+
+use super::launch::Launch;
+use super::log::{LineRange, Log, LogPage};
+use super::{Client, Page};
+use crate::auth::Permission;
+use crate::service::jobs::application::{self, Application, Place, SparkApplication};
+use crate::service::logs::Owner;
+use crate::service::{Error, Service, jobs, payload};
+use doyen_core::identity::JobId;
+use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, State};
+use doyen_core::records::livy::{Kind, ObjectRecord, Outcome, PlannedJob, Timeouts};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Batches of a list whose logs are read at once.
+const READS_MAX: usize = 8;
+
+/// A request for a batch. No `Debug`: arguments and settings may hold secrets.
+pub(crate) struct NewBatch {
+    pub(crate) launch: Launch,
+    pub(crate) file: String,
+    pub(crate) class: Option<String>,
+    pub(crate) args: Vec<String>,
+}
+
+/// What the record of a batch keeps for this module.
+#[derive(Default, Serialize, Deserialize)]
+struct Details {
+    /// The head of its log.
+    notes: Vec<String>,
+}
+
+/// A terminal state is shown only once the log is complete: clients read that once, and at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BatchState {
+    Starting,
+    Running,
+    Success,
+    Dead,
+    Killed,
+}
+
+pub(crate) struct Batch {
+    pub(crate) record: ObjectRecord,
+    pub(crate) state: BatchState,
+    /// The address of its UI is there only while it runs.
+    pub(crate) application: SparkApplication,
+    /// The last lines of its log, if the caller may read logs.
+    pub(crate) log: Vec<String>,
+}
+
+pub(crate) async fn create(
+    service: &Arc<Service>,
+    client: &Client<'_>,
+    batch: NewBatch,
+) -> Result<Batch, Error> {
+    client.caller.require(Permission::JobsStart)?;
+    let prepare = || async {
+        let checked = (batch.launch.clone()).check(service, client, Some(batch.file.clone()));
+        let (checked, _open) = checked.await?;
+        let application = Application {
+            class: batch.class.clone(),
+            args: batch.args.clone(),
+            ..checked
+        };
+        application::prepare(service, client.caller, application, None).await
+    };
+    let prepared = client
+        .patiently(prepare)
+        .await
+        .map_err(|error| match error {
+            // To Livy's clients, 404 means that a batch is missing.
+            Error::NotFound(text) => Error::Invalid(text),
+            other => other,
+        })?;
+    let Place::Own { prefix, settings } = prepared.place else {
+        unreachable!("a batch names no context");
+    };
+    let id = JobId::new(uuid::Uuid::now_v7().to_string());
+    let mut notes = vec![format!("this batch runs as job {id}")];
+    notes.extend(batch.launch.notes());
+    let object = NewObject {
+        kind: Kind::Batch,
+        token: id.to_string(),
+        name: batch.launch.name.clone(),
+        owner: prepared.user,
+        proxy_user: prepared.proxy_user,
+        details: serde_json::json!(Details { notes }),
+        context: NewContext::Own { prefix, settings },
+        job: Some(PlannedJob {
+            config: payload::store(service, &id, prepared.config).await?,
+            id,
+            main_class: prepared.main_class,
+            class_path: prepared.class_path,
+        }),
+        timeouts: Timeouts::default(),
+    };
+    // This reads nothing more, so that no failure can hide a batch that exists.
+    let report = super::create(service, client, object).await?;
+    describe(service, client, &report).await
+}
+
+pub(crate) async fn list(
+    service: &Service,
+    client: &Client<'_>,
+    from: usize,
+    size: usize,
+) -> Result<Page<Batch>, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let Page { total, items } = super::list(service, client, Kind::Batch, from, size).await?;
+    let described = stream::iter(items).map(|report| async move {
+        (client.patiently(|| describe(service, client, &report))).await
+    });
+    let items = described.buffered(READS_MAX).try_collect().await?;
+    Ok(Page { total, items })
+}
+
+pub(crate) async fn get(service: &Service, client: &Client<'_>, id: &str) -> Result<Batch, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let report = act(service, client, id, Action::Get(0..0)).await?;
+    (client.patiently(|| describe(service, client, &report))).await
+}
+
+/// With the batch's number.
+pub(crate) async fn state(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+) -> Result<(u32, BatchState), Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let report = act(service, client, id, Action::Get(0..0)).await?;
+    let is_complete = match report.state {
+        State::Ended(_) => (client.patiently(|| open_log(service, &report)).await?).is_complete,
+        _ => false,
+    };
+    Ok((report.object.id.number, state_of(&report, is_complete)))
+}
+
+/// With the batch's number.
+pub(crate) async fn log(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    range: LineRange,
+) -> Result<(u32, LogPage), Error> {
+    client.caller.require(Permission::JobsLog)?;
+    let report = act(service, client, id, Action::Get(0..0)).await?;
+    let read = || async { open_log(service, &report).await?.page(service, range).await };
+    Ok((report.object.id.number, client.patiently(read).await?))
+}
+
+/// Stops what runs of a batch, waits for that, and removes the batch. Its job stays in the history.
+pub(crate) async fn delete(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
+    client.caller.require(Permission::JobsDelete)?;
+    act(service, client, id, Action::Delete).await.map(drop)
+}
+
+async fn act(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    action: Action,
+) -> Result<Report, Error> {
+    let batch = super::find(service, client, Kind::Batch, id).await?;
+    super::act(service, client, batch, action).await
+}
+
+/// The log of its job. If it ends without one, that of the context which did not start.
+async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+    let record = &report.object;
+    let owner = match (&record.job, &report.state) {
+        (Some(job), _) => Some(Owner::Job(job.clone())),
+        (None, State::Ended(_)) => Some(Owner::Context(record.context.clone())),
+        (None, _) => None,
+    };
+    let details = Details::deserialize(&record.details).unwrap_or_default();
+    Log::open(service, report, &details.notes, owner).await
+}
+
+fn state_of(report: &Report, is_log_complete: bool) -> BatchState {
+    match &report.state {
+        State::Ended(end) if is_log_complete => match end.outcome {
+            Outcome::Success => BatchState::Success,
+            Outcome::Failure | Outcome::StartFailure => BatchState::Dead,
+            Outcome::Killed | Outcome::Stopped | Outcome::Expired => BatchState::Killed,
+        },
+        State::Starting => BatchState::Starting,
+        _ if report.object.job.is_none() => BatchState::Starting,
+        _ => BatchState::Running,
+    }
+}
+
+async fn describe(service: &Service, client: &Client<'_>, report: &Report) -> Result<Batch, Error> {
+    let log = open_log(service, report).await?;
+    let job = match (&report.job, &report.object.job) {
+        (None, Some(id)) => jobs::find(service, id.as_str()).await?,
+        (job, _) => job.clone(),
+    };
+    let mut application = match &job {
+        Some(job) => application::spark_application(service, job).await?,
+        None => SparkApplication::default(),
+    };
+    application.url = application.url.filter(|_| report.state == State::Busy);
+    Ok(Batch {
+        record: report.object.clone(),
+        state: state_of(report, log.is_complete),
+        application,
+        log: match client.caller.has(Permission::JobsLog) {
+            true => log.page(service, LineRange::TAIL).await?.lines,
+            false => Vec::new(),
+        },
+    })
+}
