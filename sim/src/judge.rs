@@ -172,7 +172,7 @@ impl Sink for Judge<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.task_seen(at, seen);
         }
-        if let TaskSeen::ChangeRequested { .. } = seen {
+        if let TaskSeen::ChangeRequested { .. } | TaskSeen::LivyRequested { .. } = seen {
             self.facts.asked = at;
         }
         self.tracker.task_seen(seen);

@@ -51,6 +51,8 @@ define! {
     Spark4,
     /// The packages of `tests/tests/clients/requirements.txt` in `DOYEN_TEST_CLIENTS_PYTHON`.
     Clients,
+    /// The packages of `tests/tests/clients/airflow.txt` in `DOYEN_TEST_AIRFLOW_PYTHON`.
+    Airflow,
     /// The program of release 0.1.0.
     Release0_1_0,
     /// The program of release 0.2.0.
@@ -115,6 +117,7 @@ impl Need {
             Self::Heavy => Ok(()),
             Self::Spark | Self::Spark4 => self.find_python().and_then(|_| Self::Java.check(say)),
             Self::Clients => self.find_python().map(drop),
+            Self::Airflow => self.find_python().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
             Self::Java => holds(
@@ -185,11 +188,12 @@ impl Need {
             Self::Spark => Some("DOYEN_TEST_PYTHON"),
             Self::Spark4 => Some("DOYEN_TEST_PYTHON_4"),
             Self::Clients => Some("DOYEN_TEST_CLIENTS_PYTHON"),
+            Self::Airflow => Some("DOYEN_TEST_AIRFLOW_PYTHON"),
             _ => None,
         }
     }
 
-    /// The Python of [`Self::Spark`], [`Self::Spark4`] or [`Self::Clients`].
+    /// The Python of a need that has a [`Self::variable`].
     ///
     /// # Panics
     /// Its variable is not set.

@@ -258,3 +258,42 @@ async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request(
         .unwrap();
     stop_clean(second, &[CONTEXT]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_site_has_livys_batches_and_gives_none_of_the_originals_ids() {
+    let (mut original, mut copy) = (empty_site(1, ""), empty_site(1, ""));
+    start(&mut original).await;
+    let (api, file) = (original.api(0), original.path().join("site.backup"));
+    let script = "#!/usr/bin/env python3\nimport time\ntime.sleep(600)\n";
+    api.upload_executable("wait.py", script).await.unwrap();
+    let batch = |name: &str| {
+        let batch = json!({"file": "wait.py", "name": name});
+        Call::post("/batches", batch.to_string())
+    };
+    api.call(batch("a")).await.unwrap().expect(&[201]).unwrap();
+    doyen(&original, "backup", &file, &[]).await.assert(0, &[]);
+    api.call(Call::delete("/batches/a"))
+        .await
+        .unwrap()
+        .expect(&[200])
+        .unwrap();
+
+    doyen(&copy, "restore", &file, &[]).await.assert(0, &[]);
+    start(&mut copy).await;
+    let api = copy.api(0);
+    let dead = wait::until("the batch is dead", SOON, async || {
+        let state = api.get("/batches/a/state").await.unwrap();
+        (state.json() == json!({"id": 0, "state": "dead"}))
+            .then_some(())
+            .ok_or(state.brief())
+    });
+    dead.await.unwrap();
+    assert!(drivers(&copy).is_empty());
+    assert_eq!(api.call(batch("b")).await.unwrap().json()["id"], 1_000_001);
+    for name in ["a", "b"] {
+        let deleted = api.call(Call::delete(format!("/batches/{name}"))).await;
+        deleted.unwrap().expect(&[200]).unwrap();
+    }
+    stop_clean(original, &[]).await;
+    stop_clean(copy, &[]).await;
+}

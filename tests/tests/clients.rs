@@ -2,6 +2,7 @@
 
 mod commands;
 mod failover;
+mod livy_batches;
 mod logins;
 mod openapi;
 mod python;

@@ -16,7 +16,7 @@
 //! | [`hosts`], `launcher`, [`job_processes`], `leases` | machines, and the drivers and jobs on them |
 //! | `teardown` | the end of all processes on a host |
 //! | `manager`, `objects` | the cluster manager with its workers, and the binary store |
-//! | `tasks` | core's background tasks, which use those two |
+//! | `tasks` | core's background tasks, which use those two; Livy's batches and sessions |
 //! | `clients` | the requests and reads of the workload |
 //! | `callbacks` | the task of each server that delivers callbacks, and their receivers |
 //! | [`random`], [`clock`] | random streams, and the clock of each process |
@@ -98,6 +98,8 @@ pub(crate) struct Env<X: Executor, S> {
     manager: Option<Manager>,
     /// The binary store; only if the schedule uses it.
     objects: Option<Objects>,
+    /// Only if the schedule uses Livy's API.
+    livy: Option<tasks::LivyClients>,
     /// Whether any submission has a callback.
     has_callbacks: bool,
     /// How many more requests the receiver of each job's callback answers with an error.
@@ -162,6 +164,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             hosts: Hosts::default(),
             manager: None,
             objects: schedule.uses_objects().then(Objects::default),
+            livy: (schedule.workload.iter().any(|ask| ask.what.is_of_livy()))
+                .then(Default::default),
             has_callbacks: (schedule.workload.iter())
                 .any(|ask| matches!(ask.callback(), Ok(Some(_)))),
             receivers: BTreeMap::new(),

@@ -11,6 +11,7 @@
 
 mod downing;
 mod drivers;
+mod livy;
 mod membership;
 pub(crate) mod process;
 mod requests;
@@ -204,6 +205,9 @@ oracles! {
     requests::callback_delivery::CallbackDelivery,
     drivers::abandoned_applications::AbandonedApplications,
     storage::eventual_deletion::EventualDeletion,
+    livy::unique_livy_ids::UniqueLivyIds,
+    livy::ordered_livy_runs::OrderedLivyRuns,
+    livy::clean_livy_ends::CleanLivyEnds,
 }
 
 impl Oracles {

@@ -297,7 +297,12 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
     {
         return wrong(at("key"), format!("expected 1 to {NAME_MAX} bytes"));
     }
-    match &ask.what {
+    request(index, &ask.what, names)
+}
+
+fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
+    let at = |key: &str| Path::element("workload", index, key);
+    match what {
         Request::CreateContext { context }
         | Request::DeleteContext { context }
         | Request::ReadContext { context } => name(at("context"), context),
@@ -322,6 +327,20 @@ fn one_ask(index: usize, ask: &Ask, end: At, names: &Names<'_>) -> Checked {
             name(at("binary"), binary)
         }
         Request::UploadData { file } | Request::DeleteData { file } => name(at("file"), file),
+        Request::CreateBatch { batch, lasts, .. } => {
+            name(at("batch"), batch)?;
+            time(at("lasts"), *lasts)
+        }
+        Request::CreateSession { session, .. } | Request::CancelStatement { session, .. } => {
+            name(at("session"), session)
+        }
+        Request::PostStatement {
+            statement, lasts, ..
+        } => {
+            name(at("statement"), statement)?;
+            time(at("lasts"), *lasts)
+        }
+        Request::ReadLivy { object } | Request::DeleteLivy { object } => name(at("object"), object),
     }
 }
 

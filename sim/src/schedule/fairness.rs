@@ -144,7 +144,15 @@ fn jobs(schedule: &Schedule) -> Duration {
         .iter()
         .fold(Duration::ZERO, |sum, one| sum.saturating_add(*one));
     let longest = lasts.last().copied().unwrap_or_default();
-    longest.saturating_add(sum.checked_div(slots).unwrap_or(sum))
+    // The statements of a session run one after the other.
+    let of_livy = schedule.workload.iter().filter_map(|ask| match &ask.what {
+        Request::CreateBatch { lasts, .. } | Request::PostStatement { lasts, .. } => {
+            Some(lasts.duration())
+        }
+        _ => None,
+    });
+    let jobs = longest.saturating_add(sum.checked_div(slots).unwrap_or(sum));
+    of_livy.fold(jobs, Duration::saturating_add)
 }
 
 /// Of each time the longest that any server has.

@@ -310,9 +310,78 @@ pub enum Request {
         /// The prefix of their names.
         file: String,
     },
+    /// Livy's `POST /batches`.
+    CreateBatch {
+        /// The client's own name of the batch.
+        batch: String,
+        /// Its unique name in Livy, if it has one.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        name: String,
+        /// How long it runs.
+        lasts: At,
+        /// It ends with an error.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        fails: bool,
+    },
+    /// Livy's `POST /sessions`.
+    CreateSession {
+        /// The client's own name of the session.
+        session: String,
+        /// Its unique name in Livy, if it has one.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        name: String,
+        /// The context that it attaches to; without one, it gets its own.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        context: String,
+        /// It expires after so long without a request.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        heartbeat_timeout: At,
+        /// It expires after so long without a statement.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        idle_timeout: At,
+    },
+    /// Livy's `POST /sessions/<id>/statements`, if the session was acknowledged.
+    PostStatement {
+        /// The client's own name of the session.
+        session: String,
+        /// The client's own name of the statement.
+        statement: String,
+        /// How long it runs.
+        lasts: At,
+    },
+    /// Cancels a statement, if it was acknowledged.
+    CancelStatement {
+        /// The client's own name of the session.
+        session: String,
+        /// The client's own name of the statement.
+        statement: String,
+    },
+    /// Reads a batch, or a session with its statements, if it was acknowledged.
+    ReadLivy {
+        /// The client's own name of it.
+        object: String,
+    },
+    /// Deletes a batch or session, if it was acknowledged.
+    DeleteLivy {
+        /// The client's own name of it.
+        object: String,
+    },
 }
 
 impl Request {
+    /// Whether it is a request of Livy's API. Such a request does not reach a server's core process.
+    pub(crate) const fn is_of_livy(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateBatch { .. }
+                | Self::CreateSession { .. }
+                | Self::PostStatement { .. }
+                | Self::CancelStatement { .. }
+                | Self::ReadLivy { .. }
+                | Self::DeleteLivy { .. }
+        )
+    }
+
     /// Whether it changes a binary or a data file. Such a request does not reach a server's core process.
     pub(crate) const fn is_of_catalog(&self) -> bool {
         matches!(

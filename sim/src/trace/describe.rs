@@ -119,6 +119,20 @@ pub(crate) fn request(request: &Request) -> String {
         Request::DeleteBinary { binary } => format!("to delete binary {binary}"),
         Request::UploadData { file } => format!("to store a data file {file}"),
         Request::DeleteData { file } => format!("to delete the data files {file}"),
+        Request::CreateBatch { batch, lasts, .. } => format!("to run {batch}, which lasts {lasts}"),
+        Request::CreateSession { session, .. } => format!("to create {session}"),
+        Request::PostStatement {
+            session,
+            statement,
+            lasts,
+        } => {
+            format!("to run {statement} in {session}, which lasts {lasts}")
+        }
+        Request::CancelStatement { session, statement } => {
+            format!("to cancel {statement} in {session}")
+        }
+        Request::ReadLivy { object } => format!("to read {object}"),
+        Request::DeleteLivy { object } => format!("to delete {object}"),
     }
 }
 

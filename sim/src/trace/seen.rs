@@ -5,9 +5,11 @@ use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, RequestId, Verdict};
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::catalog::{ChangeError, Changed};
+use doyen_core::jobs::livy::{OperationError, Report};
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::context::{IntentNumber, Owner};
+use doyen_core::records::livy::ObjectId;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
 use doyen_core::store::transaction::{CommitOutcome, Stored, Transaction};
@@ -255,7 +257,8 @@ pub enum Seen<'a> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum TaskSeen<'a> {
-    /// The store handled a transaction of a task. No [`Seen::Store`] shows it.
+    /// The store handled a transaction of a task. No [`Seen::Store`] shows it; that has those of Livy's
+    /// tasks instead, which write context operations and jobs.
     Store(Written<'a>),
     /// The request of a callback reached its receiver.
     CallbackPosted {
@@ -353,6 +356,24 @@ pub enum TaskSeen<'a> {
         id: &'a str,
         /// What its client was told.
         outcome: &'a Result<Changed, ChangeError>,
+    },
+    /// A server took a request of Livy's API.
+    LivyRequested {
+        /// The request's id, which is that of its job too.
+        id: &'a str,
+        /// The request itself.
+        what: &'a Request,
+        /// The batch or session that it is about, unless it creates one.
+        object: Option<ObjectId>,
+    },
+    /// Such a request was answered.
+    LivyAnswered {
+        /// The request's id.
+        id: &'a str,
+        /// The request itself.
+        what: &'a Request,
+        /// What its client was told.
+        outcome: &'a Result<Report, OperationError>,
     },
 }
 

@@ -52,6 +52,13 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /jobs/{id}/rows", "jobs:read", Missing(404), 404),
     ("POST /contexts/{name}/sql", "jobs:start", Missing(404), 400),
     ("DELETE /jobs/{id}", "jobs:delete", Missing(404), 200),
+    ("GET /version", "", NoOwner, 200),
+    ("GET /batches", "jobs:read", Filtered, 200),
+    ("GET /batches/{id}", "jobs:read", Missing(404), 200),
+    ("GET /batches/{id}/state", "jobs:read", Missing(404), 200),
+    ("GET /batches/{id}/log", "jobs:log", Missing(404), 200),
+    ("DELETE /batches/{id}", "jobs:delete", Missing(404), 200),
+    ("POST /batches", "jobs:start", NoOwner, 201),
     ("GET /contexts", "contexts:read", Filtered, 200),
     ("GET /contexts/{name}", "contexts:read", Missing(404), 200),
     ("GET /contexts/{name}/config", "contexts:read", Missing(404), 200),
@@ -64,7 +71,9 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("POST /cluster/leave", "cluster:leave", NoOwner, 202),
 ];
 
-/// Alice's objects. Her context and her file have `private` in their names.
+const BATCH: &str = r#"{"file": "empty.py", "name": "private"}"#;
+
+/// Alice's objects. Her context, her batch and her file have `private` in their names.
 struct Objects {
     job: String,
     file: String,
@@ -83,6 +92,10 @@ impl Objects {
             .await
             .unwrap();
         alice.wait_job(&job, "RUNNING", SOON).await.unwrap();
+        let script = b"#!/usr/bin/env python3\n".as_slice();
+        alice.upload_executable("empty.py", script).await.unwrap();
+        let batch = alice.call(Call::post("/batches", BATCH)).await.unwrap();
+        batch.expect(&[201]).unwrap();
         let stored = alice.call(Call::post("/data/private", "x")).await.unwrap();
         let file = stored.json()["result"]["filename"].as_str().map(encode);
         Self {
@@ -96,6 +109,7 @@ impl Objects {
         let is_file = path.starts_with("/data") && method != "POST";
         let path = path
             .replace("{name}", if is_file { &self.file } else { "private" })
+            .replace("/batches/{id}", "/batches/0")
             .replace("{id}", &self.job)
             .replace("{object}", "none");
         let mut call = Call::new(method.parse().unwrap(), path);
@@ -106,6 +120,8 @@ impl Objects {
             call.body = "x".into();
         } else if route == "POST /applications" {
             call.body = r#"{"file": "hdfs:///a.py", "context": "private"}"#.into();
+        } else if route == "POST /batches" {
+            call.body = BATCH.into();
         } else if route == "GET /events" {
             // The stream has no end; a test of its own reads it.
             call.method = hyper::Method::HEAD;
@@ -248,4 +264,64 @@ async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
         }
     };
     assert!(!error.is_timeout());
+}
+
+#[tokio::test]
+async fn the_proxy_user_of_a_batch_follows_the_servers_rules() {
+    let tokens = TokenFile::new();
+    let proxied = "access-control.shiro.use-as-proxy-user = on";
+    for (settings, expected) in [
+        (
+            "",
+            [json!(null), json!("bob"), json!("carol"), json!("bob")],
+        ),
+        (
+            proxied,
+            [json!("alice"), json!(403), json!(403), json!(403)],
+        ),
+    ] {
+        let server = Server::start(&(tokens.settings() + settings)).await;
+        let alice = server.bearer(&tokens.add("alice", &["*"]));
+        let script = b"#!/usr/bin/env python3\n".as_slice();
+        alice.upload_executable("empty.py", script).await.unwrap();
+        let mut created = 0;
+        for ((query, fields), expected) in [
+            ("", ""),
+            ("", r#", "proxyUser": "bob""#),
+            ("?doAs=carol", r#", "proxyUser": "bob""#),
+            ("", r#", "conf": {"passthrough.spark.proxy.user": "bob"}"#),
+        ]
+        .into_iter()
+        .zip(expected)
+        {
+            let body = format!(r#"{{"file": "empty.py"{fields}}}"#);
+            let reply = alice.call(Call::post(format!("/batches{query}"), body));
+            let reply = reply.await.unwrap();
+            if reply.status != 201 {
+                assert_eq!(expected, reply.status, "{}", reply.brief());
+                assert_eq!(server.last_audited()["outcome"], "refused");
+                continue;
+            }
+            let batch = reply.json();
+            assert_eq!(
+                (&batch["owner"], &batch["proxyUser"]),
+                (&json!("alice"), &expected)
+            );
+            let path = format!("/batches/{created}");
+            let as_bob = alice.get(format!("{path}?doAs=bob")).await.unwrap();
+            assert_eq!(
+                as_bob.status == 200,
+                expected == "bob",
+                "{}",
+                as_bob.brief()
+            );
+            alice
+                .call(Call::delete(path))
+                .await
+                .unwrap()
+                .expect(&[200])
+                .unwrap();
+            created += 1;
+        }
+    }
 }

@@ -46,6 +46,10 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
     elif case.operation.label == "POST /contexts/{name}/sql":
         _allow_time(query)
         case.query = query
+    # A batch would start Spark, which fetches what it is told to.
+    file = case.body.get("file") if isinstance(case.body, dict) else None
+    if case.path == "/batches" and isinstance(file, (str, int, float)):
+        case.body["file"] = "missing.py"
     if case.path.startswith("/binaries/"):
         if case.method.upper() != "GET" and (case.path_parameters or {}).get("name") == JOB:
             case.path_parameters["name"] = "other"

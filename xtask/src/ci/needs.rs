@@ -17,6 +17,14 @@ const CLIENT_TESTS: python::Environment = python::Environment {
     check: &["schemathesis", "--version"],
 };
 
+/// Clients of Livy's batches.
+const AIRFLOW: python::Environment = python::Environment {
+    title: "Airflow and the livy package",
+    folder: "airflow-venv",
+    requirements: include_str!("../../../tests/tests/clients/airflow.txt"),
+    check: &["python", "-c", "import livy"],
+};
+
 /// The tests that the command line asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scope {
@@ -79,6 +87,7 @@ impl Provided {
             Need::Spark => python::spark_python()?,
             Need::Spark4 => python::spark_4_python()?,
             Need::Clients => CLIENT_TESTS.programs()?.join("python"),
+            Need::Airflow => AIRFLOW.programs()?.join("python"),
             // Built here, so that it does not count against the time limit of a test.
             Need::Release0_1_0 | Need::Release0_2_0 => return check(need),
             _ => {

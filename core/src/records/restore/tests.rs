@@ -262,3 +262,42 @@ fn a_restored_record_is_as_old_as_it_was() {
     assert_eq!(last_written(&stored(transaction_id(TAKEN, 9))), TAKEN);
     assert_eq!(last_written(&stored(TransactionId("h:1#0a/7".into()))), NOW);
 }
+
+fn livy_object(kind: &str, number: u32, fields: &Value) -> (String, Value) {
+    let record = json!({"id": {"kind": kind, "number": number}, "token": "t", "name": "n",
+        "holds_name": true, "owner": "u", "details": null, "created": 1, "context": id(100),
+        "context_name": "etl", "owns_context": true, "starting_bytes": 2, "idle_contexts": 0,
+        "statements": {"first": 0, "submitted": 0, "next": 0, "cancelled": []}, "timeouts": {},
+        "heartbeat": 1, "active": 1, "deleted": false, "later": 7});
+    (format!("livy-{kind}/{number:010}"), with(record, fields))
+}
+
+#[test]
+fn livys_batches_are_never_launched_its_sessions_go_and_no_number_comes_again() {
+    let counter = |next: u32, objects: u32, bytes: u32| json!({"next": next, "objects": objects, "starting_bytes": bytes});
+    let records = [
+        live_context(100, "etl", &json!({})),
+        livy_object("batch", 3, &json!({"job": id(1)})),
+        // It was created after the counter had been read.
+        livy_object("batch", 5, &json!({})),
+        ("livy-counter/batch".to_owned(), counter(5, 1, 2)),
+        ("livy-counter/session".to_owned(), counter(9, 1, 2)),
+        ("livy-name/batch/n".to_owned(), json!({"number": 3})),
+        ("livy-name/session/n".to_owned(), json!({"number": 8})),
+        livy_object("session", 8, &json!({})),
+        ("livy-statement/0000000008/0000000000".to_owned(), json!({})),
+    ];
+    let mut site = restore_with(&records, StartContexts::All, Callbacks::default());
+    assert!(!site.keys().any(|path| path.starts_with("context/")));
+    site.retain(|path, _| path.starts_with("livy"));
+    assert_eq!(site.len(), 5, "{site:?}");
+    assert_eq!(site["livy-counter/batch"], counter(1_000_006, 2, 0));
+    assert_eq!(site["livy-counter/session"], counter(1_000_009, 0, 0));
+    assert_eq!(site["livy-name/batch/n"], json!({"number": 5}));
+    let summary = |number: u32| {
+        let batch = &site[&format!("livy-batch/{number:010}")];
+        json!([batch["end"]["outcome"], batch["holds_name"], batch["later"]])
+    };
+    assert_eq!(summary(3), json!([null, false, 7]));
+    assert_eq!(summary(5), json!(["failure", true, 7]));
+}

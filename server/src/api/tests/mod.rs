@@ -1,6 +1,7 @@
 //! The HTTP interface, with test doubles for the cluster and the stores.
 
 mod access;
+mod batches;
 mod binaries;
 mod contexts;
 mod doubles;

@@ -97,9 +97,8 @@ pub(crate) async fn create(
         }),
         timeouts: Timeouts::default(),
     };
-    // This reads nothing more, so that no failure can hide a batch that exists.
     let report = super::create(service, client, object).await?;
-    describe(service, client, &report).await
+    (client.patiently(|| describe(service, client, &report))).await
 }
 
 pub(crate) async fn list(

@@ -252,6 +252,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.request_change(node, what);
                 return None;
             }
+            what if what.is_of_livy() => {
+                self.request_of_livy(node, what);
+                return None;
+            }
             _ => None,
         };
         let id = self.new_id();

@@ -8,6 +8,7 @@ use crate::env::events::Event;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response;
 use crate::env::paths::{Path, Side};
+use crate::env::tasks::is_of_livy;
 use crate::schedule::crash_point::LEAP;
 use crate::schedule::model::StoreProfile;
 use crate::trace::seen::{NodeId, Seen, Sink, TaskSeen, Written};
@@ -206,7 +207,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     store: &self.store.model,
                     stamp,
                 };
-                match is_of_task(*ticket) {
+                match is_of_task(*ticket) && !is_of_livy(transaction) {
                     true => self.sink.task_seen(self.now, &TaskSeen::Store(written)),
                     false => self.sink.seen(self.now, &Seen::Store(written)),
                 }

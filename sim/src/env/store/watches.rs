@@ -79,6 +79,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             if self.nodes[life.node].heeds(key) {
                 self.callback_changed(life, key);
                 let change = Change::Record(key.clone());
+                self.notify_reconciler(life, &change);
                 X::deliver(self, life.node, Input::StoreChanged(change));
             }
         }
@@ -96,6 +97,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         node.process.watch = Watch::new(self.now);
         node.process.watch.is_set = true;
         self.list_callbacks(life);
+        self.notify_reconciler(life, &Change::Everything);
         X::deliver(self, life.node, Input::StoreChanged(Change::Everything));
     }
 

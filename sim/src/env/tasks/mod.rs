@@ -1,9 +1,10 @@
 //! Runs core's background tasks beside a process, as the server's own runner does.
 //!
 //! A task lives, pauses and dies with its process, and reaches the store as that does. Tasks run only
-//! in schedules that use a cluster manager or the binary store.
+//! in schedules that use a cluster manager, the binary store or Livy's API.
 
 mod applications;
+mod livy;
 mod storage;
 
 use super::Env;
@@ -16,15 +17,19 @@ use applications::ApplicationTask;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::application::{ManagerResponse, Tag};
+use doyen_core::jobs::livy::Notifications;
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::records::context::IntentNumber;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
+use livy::{Inbox, LivyTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 use storage::StorageTask;
 
+pub(crate) use livy::LivyClients;
+pub(super) use livy::is_of_livy;
 pub(crate) use storage::SEARCH_AGAIN_AFTER;
 
 /// The tickets of these tasks begin here, among those that [`super::callbacks::is_of_task`] accepts.
@@ -49,12 +54,15 @@ pub(crate) struct Tasks {
     pub(super) offers: BTreeSet<Tag>,
     /// The drivers that the manager is asked about, and whether with a kill.
     checks: BTreeSet<(Incarnation, bool)>,
+    /// Once its reconciler runs.
+    livy: Option<Inbox>,
 }
 
 #[derive(Debug)]
 enum Running {
     Application(ApplicationTask),
     Storage(StorageTask),
+    Livy(LivyTask),
 }
 
 /// What the tasks of a process do next.
@@ -74,6 +82,7 @@ pub(crate) enum StepResult {
     Committed(CommitOutcome),
     Manager(ManagerResponse),
     Storage(StorageResponse),
+    Notifications(Notifications),
 }
 
 /// A kind of response that [`StepResult`] can hold.
@@ -94,6 +103,15 @@ impl SystemResponse for StorageResponse {
     fn of(result: StepResult) -> Option<Self> {
         match result {
             StepResult::Storage(response) => Some(response),
+            _ => None,
+        }
+    }
+}
+
+impl SystemResponse for Notifications {
+    fn of(result: StepResult) -> Option<Self> {
+        match result {
+            StepResult::Notifications(notifications) => Some(notifications),
             _ => None,
         }
     }
@@ -137,7 +155,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Plans the start of a new server's periodic tasks.
     pub(super) fn plan_tasks(&mut self, life: Life) {
-        if self.manager.is_some() || self.objects.is_some() {
+        if self.manager.is_some() || self.objects.is_some() || self.livy.is_some() {
             let event = Event::Task(life, Box::new(TaskEvent::Start));
             self.queue.push(self.now.after(START_INTERVAL), event);
         }
@@ -150,6 +168,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if self.manager.is_some() {
             self.start_reaper(life, cluster.clone());
         }
+        if self.livy.is_some() {
+            let layout = self.layout(cluster.clone());
+            self.start_reconciler(life, layout);
+        }
         if self.objects.is_some() {
             let layout = self.layout(cluster);
             self.start_retention(life, layout);
@@ -160,6 +182,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match task {
             Running::Application(task) => self.resume_application_task(life, task, result),
             Running::Storage(task) => self.resume_storage_task(life, task, result),
+            Running::Livy(task) => self.resume_livy_task(life, task, result),
         }
     }
 

@@ -148,7 +148,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.start_task(life, after, Running::Storage(task));
     }
 
-    fn is_holder(&self, life: Life) -> bool {
+    pub(super) fn is_holder(&self, life: Life) -> bool {
         let view = X::published_view(self, life.node);
         view.is_some_and(|view| view.holder == Some(view.identity))
     }

@@ -1,7 +1,7 @@
 //! `harmless_expiry`: a context that ends by its idle timeout or maximum age ends no acknowledged job.
 //!
-//! Such a context is still `RUNNING` when it ends, since nobody asked it to stop. Assumes nothing.
-//! Rule E11.
+//! Such a context is still `RUNNING` when it ends, since nobody asked it to stop. A statement of Livy
+//! is acknowledged without the driver, and ends with its session (L4). Assumes nothing. Rule E11.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -9,15 +9,20 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::Seen;
+use doyen_core::identity::JobId;
 use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::job::JobRecord;
 use doyen_core::time::Time;
+use std::collections::BTreeSet;
 
 const NAME: &str = "harmless_expiry";
 
 /// The oracle `harmless_expiry`.
 #[derive(Debug, Default)]
-pub(crate) struct HarmlessExpiry;
+pub(crate) struct HarmlessExpiry {
+    /// Only a session writes jobs that are both synchronous and queued from the start.
+    statements: BTreeSet<JobId>,
+}
 
 impl Oracle for HarmlessExpiry {
     fn name(&self) -> &'static str {
@@ -33,7 +38,11 @@ impl Oracle for HarmlessExpiry {
             let Change::Job(id, step) = change else {
                 continue;
             };
-            let was_acknowledged = step.was().is_some_and(JobRecord::is_listed);
+            if step.was().is_none() && step.now().is_some_and(|job| job.sync && job.queued) {
+                self.statements.insert(id.clone());
+            }
+            let was_acknowledged =
+                step.was().is_some_and(JobRecord::is_listed) && !self.statements.contains(id);
             let Some(done) = facts.records.done.get(id).filter(|_| was_acknowledged) else {
                 continue;
             };

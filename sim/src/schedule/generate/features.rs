@@ -1,5 +1,5 @@
-//! Adds the features that only some runs have: a cluster manager, containers, the binary store, and
-//! days that pass. A suite's weight for one of them is the percentage of runs that have it.
+//! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
+//! that pass, and Livy's API. A suite's weight for one of them is the percentage of runs that have it.
 
 use super::profile::Profile;
 use super::stream::Stream;
@@ -16,8 +16,9 @@ const CONTAINERS: &str = "containers";
 const STORAGE: &str = "binary-store";
 /// Of the runs with the binary store.
 const DAYS: &str = "days";
+const LIVY: &str = "livy";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 4] = [MANAGER, CONTAINERS, STORAGE, DAYS];
+pub(super) const FEATURES: [&str; 5] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -47,6 +48,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
             add_days(schedule, &mut Stream::of(seed, "jump"));
         }
     }
+    if has(LIVY, 10) {
+        super::livy::add(schedule, &mut Stream::of(seed, "batches and sessions"));
+    }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);
 }
@@ -66,7 +70,7 @@ fn creates(ask: &Ask) -> Option<&str> {
 }
 
 /// A time shortly before or after `near`, while faults may begin.
-fn around(near: At, spread: At, heal: At, stream: &mut Stream) -> At {
+pub(super) fn around(near: At, spread: At, heal: At, stream: &mut Stream) -> At {
     let (min, max) = (near.0.saturating_sub(spread.0), near.0 + spread.0);
     stream
         .time(At(min), At(max))
@@ -191,7 +195,7 @@ fn add_storage(schedule: &mut Schedule, stream: &mut Stream) {
     }
 }
 
-fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
+pub(super) fn ask(schedule: &mut Schedule, at: At, what: Request, stream: &mut Stream) {
     let server = stream.pick(&schedule.servers);
     let of = server.map_or(Target::FirstSeed, |server| {
         Target::Named(server.name.clone())

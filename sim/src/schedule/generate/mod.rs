@@ -3,6 +3,7 @@
 mod combinations;
 mod faults;
 mod features;
+mod livy;
 mod options;
 pub mod profile;
 mod random_settings;

@@ -1,0 +1,81 @@
+//! Livy's batches in states that are hard to reach with real servers. Whole-program tests cover the rest.
+
+use super::support::{World, context};
+use crate::storage::logs::log::LogRecord;
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::JobError;
+use doyen_core::records::livy::{Kind, ObjectRecord};
+use doyen_core::store::encode;
+use serde_json::json;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const BATCH: &str = r#"{"file": "hdfs:///app.py"}"#;
+/// Longer than the other routes wait.
+const OUTAGE: Duration = Duration::from_millis(600);
+
+#[tokio::test]
+async fn requests_wait_for_the_store_and_for_the_cluster() {
+    let world = World::new();
+    world.change_view(|view| view.takes_calls = false);
+    let joins = async {
+        sleep(OUTAGE).await;
+        world.change_view(|view| view.takes_calls = true);
+    };
+    let (first, ()) = tokio::join!(world.send("POST /batches", &[], BATCH), joins);
+    world.store.away.store(true, Ordering::SeqCst);
+    let returns = async {
+        sleep(OUTAGE).await;
+        world.store.away.store(false, Ordering::SeqCst);
+    };
+    let (second, state, log, list, ()) = tokio::join!(
+        world.send("POST /batches", &[], BATCH),
+        world.get("/batches/0/state"),
+        world.get("/batches/0/log"),
+        world.get("/batches"),
+        returns
+    );
+    assert_eq!(second.header("location"), Some("/batches/1"), "{second:?}");
+    let statuses = [first, second, state, log, list].map(|reply| reply.status.as_u16());
+    assert_eq!(statuses, [201, 201, 200, 200, 200]);
+}
+
+#[tokio::test]
+async fn a_request_that_has_waited_in_vain_gets_livys_error_before_its_timeout() {
+    let world = World::with(|settings| settings.request_timeout = Duration::from_secs(3));
+    world.store.away.store(true, Ordering::SeqCst);
+    let reply = world.send("POST /batches", &[], BATCH).await;
+    assert!(
+        reply.status == 503 && reply.body.starts_with(r#"{"msg":"#),
+        "{reply:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_batch_whose_context_did_not_start_is_dead_only_once_its_log_is_complete() {
+    for closed in [false, true] {
+        let world = World::new();
+        world.send("POST /batches", &[], BATCH).await;
+        let key = world.layout.livy_object(Kind::Batch.id(0));
+        let stored = world.store.model.lock().unwrap().get(&key).cloned();
+        let batch: ObjectRecord = stored.unwrap().value.read().unwrap();
+        let log = LogRecord {
+            tail: b"first\r\n\nno line feed".to_vec(),
+            closed,
+            ..LogRecord::default()
+        };
+        world.put(world.layout.log(batch.context.as_str()), encode(&log));
+        let mut failed = context("own", ContextState::Error);
+        (failed.id, failed.error) = (batch.context, Some(JobError::new("E", "no Java")));
+        world.put_context(&failed);
+
+        let shown = world.get("/batches/0").await.json();
+        let mut lines = vec!["first", ""];
+        if closed {
+            lines.extend(["no line feed", "[doyen: context own has ended: E: no Java]"]);
+        }
+        assert_eq!(json!(shown["log"].as_array().unwrap()[1..]), json!(lines));
+        assert_eq!(shown["state"], if closed { "dead" } else { "starting" });
+    }
+}

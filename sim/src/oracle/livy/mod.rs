@@ -1,0 +1,6 @@
+//! Properties of Livy's batches, sessions and statements.
+
+pub(super) mod clean_livy_ends;
+mod objects;
+pub(super) mod ordered_livy_runs;
+pub(super) mod unique_livy_ids;
