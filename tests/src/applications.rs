@@ -117,7 +117,8 @@ pub async fn run(api: &Api, application: &Value) -> Outcome<Ended> {
 pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Outcome<String> {
     let mut files = job_api.compile(SOURCES)?;
     let manifest = "Manifest-Version: 1.0\nMain-Class: apps.Sum\n\n";
-    files.push(("META-INF/MANIFEST.MF".to_owned(), manifest.into()));
+    // Spark reads the jar as a stream, which finds a manifest only at its start.
+    files.insert(0, ("META-INF/MANIFEST.MF".to_owned(), manifest.into()));
     upload(api, "app.jar", wheel::zip(&files)?).await
 }
 

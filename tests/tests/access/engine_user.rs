@@ -1,13 +1,13 @@
 //! `doyen.engine-user`: jobs run under another account. These tests need root.
 
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, example_wheel, stop_clean};
+use doyen_tests::fixtures::{SOON, create_spark_context, example_wheel, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::run;
-use doyen_tests::{procfs, wait};
+use doyen_tests::{applications, procfs, wait};
 use serde_json::json;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -131,25 +131,7 @@ async fn scala_and_python_jobs_run_under_the_account() {
         .unwrap()
         .jar(SCALA_EXAMPLES)
         .unwrap();
-    // The checkout and its Python may lie in root's home, so the account gets Spark and the API apart.
-    let public = tempfile::tempdir().unwrap();
-    fs::set_permissions(public.path(), Permissions::from_mode(0o755)).unwrap();
-    let script = "import pyspark, shutil, sys; shutil.copytree(pyspark.__path__[0], sys.argv[1] + '/spark'); \
-                  shutil.copytree(sys.argv[2], sys.argv[1] + '/jvm', ignore=shutil.ignore_patterns('.*'))";
-    let mut copy = Command::new(&python);
-    assert!(
-        copy.args(["-c", script])
-            .arg(public.path())
-            .arg(doyen_tests::jvm::folder())
-            .status()
-            .unwrap()
-            .success()
-    );
-    let mut options = Options::new(find_doyen(), 1);
-    let (spark, jvm) = (public.path().join("spark"), public.path().join("jvm"));
-    options.extra = format!(
-        "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?} }}"
-    );
+    let (options, _public) = with_public_spark(&python);
     let cluster = isolated(options).await;
     let api = cluster.api(0);
     api.upload_jar("scala", jar).await.unwrap();
@@ -178,4 +160,64 @@ async fn scala_and_python_jobs_run_under_the_account() {
     let rows = api.get(format!("/jobs/{job}/rows")).await.unwrap().json();
     assert!(rows["rows"] == json!([["x".repeat(20_000)]]));
     stop_clean(cluster, &["c"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applications_run_under_the_account() {
+    needs!(Heavy, Spark, Root);
+    let python = Need::Spark.python();
+    let job_api = JobApi::install(find_doyen(), &python).unwrap();
+    let (options, _public) = with_public_spark(&python);
+    let cluster = isolated(options).await;
+    let api = cluster.api(0);
+    let script = "import os, pwd\nprint('user', pwd.getpwuid(os.getuid()).pw_name)";
+    let file = applications::upload(&api, "who.py", script).await.unwrap();
+    let jar = applications::upload_jar(&api, &job_api).await.unwrap();
+    create_spark_context(&api, "c", &[], applications::SOON)
+        .await
+        .unwrap();
+    for context in [None, Some("c")] {
+        let who = applications::run(&api, &json!({"file": file, "context": context})).await;
+        who.unwrap().has(0, &["user nobody"]);
+        applications::check_script(&api, context).await.unwrap();
+    }
+    applications::check_class(&api, &jar, Some("c"))
+        .await
+        .unwrap();
+    for (key, value) in [
+        ("spark.home", "/tmp"),
+        ("spark.submit.deployMode", "cluster"),
+    ] {
+        let application = json!({"file": file, "conf": {key: value}});
+        let refusal = applications::submit(&api, &application).await.unwrap_err();
+        assert!(
+            refusal.to_string().contains("doyen.engine-user"),
+            "{refusal}"
+        );
+    }
+    stop_clean(cluster, &["c"]).await;
+}
+
+/// The options of a server whose Spark lies in this folder.
+fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
+    // The checkout and its Python may lie in root's home, so the account gets Spark and the API apart.
+    let public = tempfile::tempdir().unwrap();
+    fs::set_permissions(public.path(), Permissions::from_mode(0o755)).unwrap();
+    let script = "import pyspark, shutil, sys; shutil.copytree(pyspark.__path__[0], sys.argv[1] + '/spark'); \
+                  shutil.copytree(sys.argv[2], sys.argv[1] + '/jvm', ignore=shutil.ignore_patterns('.*'))";
+    let mut copy = Command::new(python);
+    assert!(
+        copy.args(["-c", script])
+            .arg(public.path())
+            .arg(doyen_tests::jvm::folder())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut options = Options::new(find_doyen(), 1);
+    let (spark, jvm) = (public.path().join("spark"), public.path().join("jvm"));
+    options.extra = format!(
+        "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?} }}"
+    );
+    (options, public)
 }

@@ -7,7 +7,7 @@ use doyen_tests::fixtures::drivers;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, Running, send};
-use doyen_tests::{leftovers, procfs, wait};
+use doyen_tests::{leftovers, procfs, wait, wheel};
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -122,6 +122,36 @@ async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
     });
     gone.await.unwrap();
     assert!(site.cluster.stop_all().await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
+    needs!(Heavy, Spark);
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let user = User::of(&site.cluster, &[0]);
+    let folder = user.folder.path().display();
+    // Spark puts the jars of packages on Python's path.
+    let jar = wheel::zip(&[("packaged.py".to_owned(), b"N = 1".to_vec())]).unwrap();
+    std::fs::write(user.folder.path().join("lib-1.0.jar"), jar).unwrap();
+    // With these settings Ivy asks no other repository.
+    let ivy = format!(
+        "<ivysettings><settings defaultResolver='own'/><resolvers><filesystem name='own'>\
+         <artifact pattern='{folder}/[artifact]-[revision].[ext]'/></filesystem></resolvers></ivysettings>"
+    );
+    user.write("ivy.xml", &ivy);
+    user.write("m_a.py", "N = 20");
+    user.write("m_b.py", "N = 300");
+    user.write(
+        "main.py",
+        "import packaged, m_a, m_b\nprint('sum', packaged.N + m_a.N + m_b.N)",
+    );
+    let line = format!(
+        "main.py --packages org.example:lib:1.0 -c spark.jars.ivySettings={folder}/ivy.xml \
+         -c spark.jars.ivy={folder}/cache --py-files m_*.py --name first --name last"
+    );
+    let (code, output) = user.run(&line.split(' ').collect::<Vec<_>>()).await;
+    assert!(code == 0 && output.contains("sum 321"), "{output}");
+    site.stop(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -135,6 +135,13 @@ async fn classes_in_a_shared_context(site: &Site) {
 async fn scripts_in_a_shared_context(site: &Site) {
     let api = &site.api;
     check_script(api, SHARED).await.unwrap();
+    let direct = "import pyspark.sql\nspark = pyspark.sql.SparkSession(pyspark.SparkContext('local', 'n'))\n\
+        spark.sql('set spark.sql.shuffle.partitions = 11')";
+    let direct = json!({"file": upload(api, "main.py", direct).await.unwrap(), "context": SHARED});
+    run(api, &direct)
+        .await
+        .unwrap()
+        .has(0, &["spark.master has no effect"]);
     // Two of one name at the same time: each waits until the other runs.
     let mut jobs = Vec::new();
     for (own, other) in [("left", "right"), ("right", "left")] {

@@ -254,8 +254,18 @@ async fn an_application_runs_once_in_the_application_master() {
     let ended = applications::check_class(&site.api, &jar, None).await;
     let report = ended.unwrap().report;
     let context = report["context"].as_str().unwrap();
-    let listed = site.wait_for_applications(context, &["FAILED"]).await;
+    let listed = site.wait_for_applications(context, &["FINISHED"]).await;
+    assert_eq!(listed[0]["finalStatus"], "FAILED");
     assert_eq!(listed[0]["id"], report["application"]["applicationId"]);
     applications::check_script(&site.api, None).await.unwrap();
+    let conf = json!({"spark.submit.deployMode": "client"});
+    let in_client_mode = json!({"file": jar, "args": ["0"], "conf": conf});
+    let ended = applications::run(&site.api, &in_client_mode).await.unwrap();
+    ended.has(0, &["sum 110"]);
+    let listed = site.wait_for_applications("sum", &["FINISHED"]).await;
+    assert!(
+        listed[0]["applicationTags"].to_string().contains("doyen_"),
+        "{listed:?}"
+    );
     site.wait_until_nothing_runs().await;
 }

@@ -51,6 +51,15 @@ def share_spark(attachment: Any, guest: Any) -> None:
         for path in given.get("pyFiles") or []:
             context.addPyFile(path)
 
+    start_session = SparkSession.__init__
+
+    def wrap_session(self: Any, *arguments: Any, **named: Any) -> None:
+        given = inspect.signature(start_session).bind(self, *arguments, **named).arguments
+        configure(given.pop("options", {}).items())
+        # PySpark's default would be the context's own session.
+        start_session(self, context, given.get("jsparkSession") or guest.session())
+
+    SparkSession.__init__ = wrap_session
     SparkSession.Builder.getOrCreate = get_session
     SparkContext.getOrCreate = staticmethod(get_context)
     SparkContext.__new__ = staticmethod(lambda *_arguments, **_named: context)

@@ -109,7 +109,7 @@ pub(crate) enum ClientVerb {
     #[command(after_help = CONTEXTS_EXAMPLES)]
     Contexts(Remote<ContextsArgs>),
     /// Run a Spark application, as spark-submit does
-    #[command(after_help = RUN_EXAMPLES)]
+    #[command(after_help = RUN_EXAMPLES, args_override_self = true)]
     Run(Box<RunArgs>),
     /// Run a job
     #[command(after_help = SUBMIT_EXAMPLES)]

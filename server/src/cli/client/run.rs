@@ -148,10 +148,8 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
             .into_iter()
             .map(str::trim)
             .filter(|text| !text.is_empty());
-        lists.push((
-            field,
-            texts.map(File::parse).collect::<Result<Vec<_>, _>>()?,
-        ));
+        let files = texts.flat_map(expanded).map(|text| File::parse(&text));
+        lists.push((field, files.collect::<Result<Vec<_>, _>>()?));
     }
     let file = File::parse(&args.file)?.name_at_server(client).await?;
     let mut body = json!({
@@ -201,6 +199,31 @@ fn settings(args: &RunArgs) -> Result<BTreeMap<String, String>, Error> {
         conf.extend(value.map(|value| (format!("spark.{key}"), value)));
     }
     Ok(conf)
+}
+
+/// The files that match a path with one `*` in its last part, which no shell expands inside a list.
+/// Any other text stays as it is, and so does a pattern that matches nothing.
+fn expanded(text: &str) -> Vec<String> {
+    let (folder, pattern) = text.split_at(text.rfind('/').map_or(0, |slash| slash + 1));
+    let mut found = Vec::new();
+    if let Some((start, end)) = pattern.split_once('*') {
+        let entries = std::fs::read_dir(Path::new(".").join(folder))
+            .into_iter()
+            .flatten();
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let matches = |name: &String| {
+            !name.starts_with('.')
+                && name
+                    .strip_prefix(start)
+                    .is_some_and(|rest| rest.ends_with(end))
+        };
+        found.extend(names.filter(matches).map(|name| format!("{folder}{name}")));
+        found.sort();
+    }
+    if found.is_empty() {
+        found.push(text.to_owned());
+    }
+    found
 }
 
 /// A file as the user named it.

@@ -69,7 +69,6 @@ pub(crate) enum Source {
     Named(String),
     /// A file on this server's disk, which [`prepare`] copies into the binary store with the server's
     /// rights. **The door must have checked that the caller may read this path.**
-    #[allow(dead_code, reason = "only the door of Livy reads this host's files")]
     Disk {
         path: PathBuf,
         /// The base name that the application sees; `path` may be the target of a link.

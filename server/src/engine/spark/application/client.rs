@@ -197,6 +197,23 @@ fn properties(submission: &Submission<'_>) -> Result<Properties, String> {
     for (key, explicit) in &conf.explicit {
         check_in_client_mode(key, &explicit.value, &master)?;
     }
+    // By these a server finds the executors of a driver that is lost (rule E14).
+    match base.succession.map(|succession| succession.tag.to_string()) {
+        Some(tag) if master == "yarn" => {
+            append(
+                &mut properties,
+                "spark.yarn.tags",
+                &["doyen".to_owned(), tag],
+            );
+        }
+        Some(tag) if master.starts_with("k8s://") => {
+            properties.insert(
+                "spark.kubernetes.executor.label.doyen-executor-of".into(),
+                tag,
+            );
+        }
+        _ => {}
+    }
     if master == "local" || master.starts_with("local[") {
         // Nothing listens beyond loopback unless configured.
         for key in ["spark.driver.host", "spark.driver.bindAddress"] {
