@@ -326,6 +326,11 @@ pub enum EffectReport {
         /// What it waits for, worded to follow "waiting for".
         cause: String,
     },
+    /// Driver: the first Spark Connect client has connected, or the last one has left (E11).
+    ClientsChanged {
+        /// Whether any is connected now.
+        has_clients: bool,
+    },
 }
 
 /// What is known of an attempt's processes.

@@ -76,6 +76,8 @@ pub(super) struct Attempt {
     pub(super) began: Time,
     /// The expiry of the lease that the keeper knows.
     pub(super) lease_told: Option<Time>,
+    /// Whether a Spark Connect client is connected.
+    pub(super) has_clients: bool,
     fence: Version,
     /// The first read that was sent after the context was taken.
     reads_from: u64,
@@ -104,6 +106,7 @@ impl Attempt {
             life,
             began: env.now,
             lease_told: None,
+            has_clients: false,
             fence,
             reads_from: env.records.mark(),
             relist_at: env.now.after(RELIST_INTERVAL),
@@ -303,7 +306,7 @@ impl Attempt {
                 env.listing.mark();
             }
         }
-        let is_idle = self.engine.is_ready() && self.jobs.table.is_empty();
+        let is_idle = self.engine.is_ready() && self.jobs.table.is_empty() && !self.has_clients;
         planted!(ExpiresWhileBusy => let is_idle = self.engine.is_ready());
         if self
             .expiry

@@ -1,5 +1,5 @@
-//! Ends a context after `doyen.idle-timeout` without a job, or when it is idle and older than
-//! `doyen.max-age` (rule E11).
+//! Ends a context after `doyen.idle-timeout` without a job or a Spark Connect client, or when it is
+//! idle and older than `doyen.max-age` (rule E11).
 //!
 //! Servers may acknowledge jobs by themselves while they hold queue credits. So the driver first takes
 //! the credits back, then reads its jobs once more, and stops only if there is none.
@@ -51,7 +51,7 @@ impl Expiry {
         self.due.is_some_and(|due| now >= due)
     }
 
-    /// Whether the context ends now. `is_idle`: its engine is ready and it knows of no job.
+    /// Whether the context ends now. `is_idle`: its engine is ready and it has no job or client.
     pub(super) fn has_expired(
         &mut self,
         is_idle: bool,

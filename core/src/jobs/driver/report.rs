@@ -18,6 +18,7 @@ impl Attempt {
                 url,
             } => self.engine_ready(application_id, url, env),
             EffectReport::EngineEnded { error, .. } => self.engine_ended(error, env),
+            EffectReport::ClientsChanged { has_clients } => self.has_clients = has_clients,
             EffectReport::JobRunning { job } => {
                 if let Some(job) = self.jobs.table.get_mut(&job)
                     && job.stage == Stage::Started

@@ -189,7 +189,8 @@ impl Supervisor {
             | EffectReport::JobRefused { .. }
             | EffectReport::JobFinished { .. }
             | EffectReport::JobFailed { .. }
-            | EffectReport::JobKilled { .. } => return,
+            | EffectReport::JobKilled { .. }
+            | EffectReport::ClientsChanged { .. } => return,
         }
         self.has_changes = true;
     }

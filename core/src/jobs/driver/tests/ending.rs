@@ -157,6 +157,22 @@ fn an_adhoc_context_that_gets_no_job_stops_after_its_idle_time() {
     assert_eq!(world.count(&Effect::StopEngine), 0);
 }
 
+#[test]
+fn a_connected_client_keeps_a_context_and_its_leave_restarts_the_idle_timeout() {
+    for (limit, idle_ms) in [("idle-timeout", 10_000), ("max-age", 1_000)] {
+        let mut record = context();
+        record.settings = format!(r#"{{"doyen.{limit}":"10s"}}"#);
+        let mut world = World::ready(&record);
+        world.report(EffectReport::ClientsChanged { has_clients: true });
+        world.pass(Duration::from_secs(30));
+        world.report(EffectReport::ClientsChanged { has_clients: false });
+        world.pass(Duration::from_millis(idle_ms - 100));
+        assert_eq!(world.count(&Effect::StopEngine), 0, "{limit}");
+        world.pass(Duration::from_secs(1));
+        assert_eq!(world.count(&Effect::StopEngine), 1, "{limit}");
+    }
+}
+
 fn stopping_on_error() -> World {
     let mut record = context();
     record.settings = r#"{"stop-context-on-job-error":true}"#.into();
