@@ -36,13 +36,13 @@ RUN --mount=from=build,source=/package,target=/package \
     groupadd --gid 10001 doyen \
  && useradd --uid 10001 --gid 10001 --home-dir /var/lib/doyen --shell /usr/sbin/nologin doyen \
  && /package/install.sh \
- && doyen jvm install --dir /usr/local/share/doyen/jvm \
+ && doyen jvm install --connect --dir /usr/local/share/doyen/jvm \
  && install -d -o doyen -g doyen /var/lib/doyen-binaries
 
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 10001:10001
 WORKDIR /var/lib/doyen
-EXPOSE 8090 2552
+EXPOSE 8090 2552 15002
 # Drivers die with the container. Stopped first, they record their end, and restart elsewhere at once.
 ENV DOYEN_STOP_DRIVERS=true
 # Drivers are detached from the server, so something else must reap them.

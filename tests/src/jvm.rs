@@ -32,6 +32,18 @@ pub fn folder() -> PathBuf {
     target().join("jvm")
 }
 
+/// Installs the JVM part with Spark Connect's jar for the PySpark of this Python, unless that is done.
+///
+/// # Errors
+/// That Python has no PySpark, or `doyen jvm install` fails.
+pub fn install_connect(doyen: &Path, python: &Path) -> Outcome<()> {
+    let mut command = Command::new(doyen);
+    command
+        .args(["jvm", "install", "--connect", "--dir"])
+        .arg(folder());
+    run(command.arg("--spark-home").arg(spark::home(python)?)).map(drop)
+}
+
 impl JobApi {
     /// Installs it for the PySpark of this Python, unless that is done.
     ///

@@ -53,6 +53,11 @@ define! {
     Clients,
     /// The packages of `tests/tests/clients/airflow.txt` in `DOYEN_TEST_AIRFLOW_PYTHON`.
     Airflow,
+    /// As `Spark`, with the packages of its Connect client, in `DOYEN_TEST_CONNECT_PYTHON`. Only
+    /// `--full` selects the test.
+    Connect,
+    /// The same for Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`.
+    Connect4,
     /// The program of release 0.1.0.
     Release0_1_0,
     /// The program of release 0.2.0.
@@ -116,6 +121,7 @@ impl Need {
         match self {
             Self::Heavy => Ok(()),
             Self::Spark | Self::Spark4 => self.find_python().and_then(|_| Self::Java.check(say)),
+            Self::Connect | Self::Connect4 => self.find_python().and(Self::Java.check(say)),
             Self::Clients => self.find_python().map(drop),
             Self::Airflow => self.find_python().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
@@ -189,6 +195,8 @@ impl Need {
             Self::Spark4 => Some("DOYEN_TEST_PYTHON_4"),
             Self::Clients => Some("DOYEN_TEST_CLIENTS_PYTHON"),
             Self::Airflow => Some("DOYEN_TEST_AIRFLOW_PYTHON"),
+            Self::Connect => Some("DOYEN_TEST_CONNECT_PYTHON"),
+            Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
             _ => None,
         }
     }

@@ -12,5 +12,5 @@ mod owners;
 mod passwords;
 mod read_once;
 mod routes;
-mod support;
+pub(crate) mod support;
 mod tokens;

@@ -16,6 +16,7 @@ mod callbacks;
 mod clients;
 mod cluster_managers;
 mod cluster_mode;
+mod connect;
 mod console;
 mod containers;
 mod data;

@@ -2,6 +2,7 @@
 
 use crate::say::Step;
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
+use doyen_tests::running::run;
 use doyen_tests::services::java_program;
 use doyen_tests::{Outcome, program, trouble};
 use std::fs;
@@ -42,6 +43,24 @@ pub(crate) fn spark_4_python() -> Outcome<PathBuf> {
     pyspark("pyspark4-venv", "pyspark==4.1.3")
 }
 
+/// PySpark 3.5 with the packages that its Spark Connect client needs.
+///
+/// # Errors
+/// As [`spark_python`].
+pub(crate) fn connect_python() -> Outcome<PathBuf> {
+    let requirements = include_str!("../../tests/tests/connect/requirements.txt");
+    with_connect(&spark_python()?, "connect-venv", requirements)
+}
+
+/// The same for Spark 4.
+///
+/// # Errors
+/// As [`spark_python`].
+pub(crate) fn connect_4_python() -> Outcome<PathBuf> {
+    let requirements = include_str!("../../tests/tests/connect/requirements-4.txt");
+    with_connect(&spark_4_python()?, "connect4-venv", requirements)
+}
+
 /// Installs the job API for the PySpark of this Python; a jar of the Scala examples.
 ///
 /// # Errors
@@ -65,6 +84,28 @@ fn pyspark(folder: &'static str, requirements: &'static str) -> Outcome<PathBuf>
         check: &["python", "-c", "import pyspark; print(pyspark.__version__)"],
     };
     environment.programs().map(|folder| folder.join("python"))
+}
+
+/// An environment that takes PySpark, which is large, from that of `spark`.
+fn with_connect(
+    spark: &Path,
+    folder: &'static str,
+    requirements: &'static str,
+) -> Outcome<PathBuf> {
+    let environment = Environment {
+        title: "Spark Connect's client",
+        folder,
+        requirements,
+        check: &["python", "-c", "import grpc, pandas, pyarrow"],
+    };
+    let python = environment.programs()?.join("python");
+    let packages = |python: &Path| {
+        let ask = "import sysconfig; print(sysconfig.get_path('purelib'))";
+        run(Command::new(python).args(["-c", ask]))
+    };
+    let link = Path::new(packages(&python)?.trim()).join("spark.pth");
+    fs::write(link, packages(spark)?)?;
+    Ok(python)
 }
 
 impl Environment {

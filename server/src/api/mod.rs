@@ -1,9 +1,11 @@
 //! The doors on the HTTP port: spark-jobserver's REST API with Doyen's additions, Livy's, and the console.
+//! The Spark Connect gateway is a door with a port of its own.
 //!
 //! A door parses a request, calls the service and words the result. It decides nothing.
 //!
 //! [`router`] makes the HTTP service, and [`serve`] runs the accept loop.
 
+pub(crate) mod connect;
 pub(crate) mod console;
 mod description;
 mod dispatch;
@@ -48,6 +50,7 @@ pub struct Http {
 #[derive(Default)]
 pub(crate) struct Extras {
     pub(crate) access: Access,
+    pub(crate) connect: Option<connect::Port>,
     pub(crate) console: console::Console,
     pub(crate) job_defaults: Option<JobDefaults>,
     /// Whether the HTTP port uses TLS.
@@ -68,6 +71,7 @@ pub(crate) struct App {
     /// Kibibytes of text bodies that may be in memory at once, over all requests.
     body_budget: Arc<Semaphore>,
     large_texts: LargeTexts,
+    connect: Arc<connect::Counters>,
 }
 
 /// The HTTP service: spark-jobserver's routes, and `/livez`, `/readyz`, `/cluster`.
@@ -78,7 +82,8 @@ pub fn router(http: Http) -> Router {
     router_with(http, Extras::default(), service::Extras::default())
 }
 
-pub(crate) fn router_with(http: Http, extras: Extras, of_service: service::Extras) -> Router {
+pub(crate) fn router_with(http: Http, mut extras: Extras, of_service: service::Extras) -> Router {
+    let (connect_port, tasks) = (extras.connect.take(), of_service.tasks.clone());
     let Http {
         gateway,
         metadata,
@@ -98,6 +103,13 @@ pub(crate) fn router_with(http: Http, extras: Extras, of_service: service::Extra
         extras,
         answers: AnswerCache::default(),
         large_texts: LargeTexts::start(),
+        connect: Arc::default(),
     });
+    if let Some(port) = connect_port {
+        tasks.spawn(
+            "the Spark Connect gateway",
+            connect::serve(Arc::clone(&app), port),
+        );
+    }
     Router::new().fallback(dispatch::answer).with_state(app)
 }

@@ -36,10 +36,8 @@ use std::sync::Arc;
 pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Result<u8, Failure> {
     let Configuration { settings, features } = configuration;
     let context = ContextId::new(args.context.clone());
-    let folder = DriverFolder::new(&args.data_dir, &context).map_err(Failure::failed)?;
-    folder.make().map_err(Failure::failed)?;
     // E2: the lock first, then the record, then the engine.
-    let lock = take_lock(&args.data_dir, &folder, args.incarnation).map_err(Failure::failed)?;
+    let (folder, lock) = locked_folder(&args, &context)?;
     let cluster = ClusterId::new(args.cluster.clone());
     let heeded = Heeded::new(&cluster, &context);
     let Stores {
@@ -52,6 +50,7 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
         stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
         attempt: IntentNumber(args.intent),
         log_bytes_max: features.observe.log_bytes_max,
+        relay: super::connect::relay(&settings, &features, &args)?,
         folder: folder.clone(),
         context: context.clone(),
     };
@@ -105,6 +104,16 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
     }
     launcher.finish().await;
     Ok(exit::STOPPED)
+}
+
+fn locked_folder(
+    args: &DriverArgs,
+    context: &ContextId,
+) -> Result<(DriverFolder, DriverLock), Failure> {
+    let folder = DriverFolder::new(&args.data_dir, context).map_err(Failure::failed)?;
+    folder.make().map_err(Failure::failed)?;
+    let lock = take_lock(&args.data_dir, &folder, args.incarnation).map_err(Failure::failed)?;
+    Ok((folder, lock))
 }
 
 fn succession(settings: &Settings, args: &DriverArgs) -> Succession {

@@ -3,6 +3,7 @@
 mod access;
 mod args;
 pub(crate) mod backup;
+mod connect;
 mod driver;
 mod heeded;
 mod import;

@@ -59,13 +59,20 @@ pub(super) struct Site<'a> {
 
 impl Site<'_> {
     /// Starts the tasks that requests depend on, and builds the doors.
-    fn router(&self, http: Http, access: Access, meters: Meters) -> Result<axum::Router, Failure> {
+    fn router(
+        &self,
+        http: Http,
+        access: Access,
+        meters: Meters,
+        connect: Option<api::connect::Port>,
+    ) -> Result<axum::Router, Failure> {
         let Self {
             settings, features, ..
         } = self;
         let job_defaults = features.data.job_defaults(settings, &features.snapshot);
         let of_api = api::Extras {
             access,
+            connect,
             console: super::tasks::console(self),
             job_defaults: job_defaults.map_err(Failure::usage)?,
             is_https: features.tls.https.is_some(),
@@ -90,10 +97,10 @@ impl Site<'_> {
 pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     crate::admin::preflight::require(&configuration)?;
     let Configuration { settings, features } = configuration;
-    let https = features.tls.https.as_ref().map(Https::open);
-    let https = https.transpose().map_err(Failure::usage)?;
+    let https = https(&features)?;
     let listener = listen(&settings).await?;
     let http = listener.local_addr().map_err(Failure::failed)?;
+    let connect = super::connect::listen(&settings, &features).await?;
     let data_dir = data_dir(&settings, &features)?;
     let _container = lock_as_main_process(&data_dir).map_err(Failure::failed)?;
     check_cache(&settings.cache_dir)?;
@@ -138,7 +145,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         binaries: Arc::clone(&binaries),
         settings: http_settings(&settings, &features, &data_dir)?,
     };
-    let router = site.router(parts, access, meters)?;
+    let router = site.router(parts, access, meters, connect)?;
     let mut signals = Signals::new()?;
     let stopped = async {
         tokio::select! {
@@ -266,6 +273,11 @@ fn exit_code(reason: Result<StopReason, JoinError>) -> Result<u8, Failure> {
         }
         StopReason::Reincarnate => exit::START_AGAIN,
     })
+}
+
+fn https(features: &Features) -> Result<Option<Https>, Failure> {
+    let https = features.tls.https.as_ref().map(Https::open);
+    https.transpose().map_err(Failure::usage)
 }
 
 /// The HTTP port opens before anything else, so that readiness can be asked.

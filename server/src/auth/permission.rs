@@ -27,6 +27,8 @@ pub(crate) enum Permission {
     MetricsRead,
     ClusterRead,
     ClusterLeave,
+    /// It runs any code, so it is in no group: a grant of `contexts` or `*:read` does not imply it.
+    SparkConnect,
     /// Extends the other permissions to the objects of every user.
     AllUsers,
 }
@@ -55,6 +57,7 @@ const NAMES: [&str; Permission::AllUsers as usize + 1] = [
     "metrics:read",
     "cluster:read",
     "cluster:leave",
+    "spark-connect",
     "all-users",
 ];
 
@@ -189,6 +192,8 @@ mod tests {
             ("Jobs:read, start", "jobs:read jobs:start"),
             ("cluster:*", "cluster:read cluster:leave"),
             ("*:reset", "contexts:reset data:reset"),
+            ("*:start", "contexts:start jobs:start"),
+            ("spark-connect:*", "spark-connect"),
             ("jobs:read:*", "jobs:read"),
             ("jobs:read:42", ""),
             ("jobs:", ""),

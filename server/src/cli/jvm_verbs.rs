@@ -2,6 +2,7 @@
 
 use crate::config::ConfigArgs;
 use crate::config::Settings;
+use crate::config::features::connect;
 use crate::engine::spark::{Installation, JvmFolders, fetch_libraries};
 use crate::engine::{environment, settings};
 use crate::support::exit;
@@ -31,6 +32,9 @@ pub(crate) enum JvmVerb {
         /// Only fetch the libraries into --dir, for all Scala versions; needs no Spark or Java
         #[arg(long, requires = "dir", conflicts_with = "spark_home")]
         libraries_only: bool,
+        /// Also fetch Spark Connect's jar for Spark 3.5 [default: if doyen.connect.port is set]
+        #[arg(long, conflicts_with = "libraries_only")]
+        connect: bool,
     },
     /// Print the jars to compile a job against, joined by `:`; installs first if needed
     #[command(after_help = EXAMPLES)]
@@ -106,6 +110,12 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     let spark = Installation::find(&context, &server.python, &environment).await;
     let spark = spark.map_err(|error| error.to_string())?;
     let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
+    if let JvmVerb::Install { connect, .. } = verb
+        && (*connect || server.is_set(connect::PORT))
+    {
+        let fetched = folders.install_connect(&progress).await;
+        fetched.map_err(|error| format!("cannot install Spark Connect: {error}"))?;
+    }
     let part = folders.install(&progress).await;
     let part = part.map_err(|error| format!("cannot install the job API: {error}"))?;
     let JvmVerb::Classpath { without_spark, .. } = verb else {

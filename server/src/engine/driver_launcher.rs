@@ -19,7 +19,7 @@ use super::paths::DriverFolder;
 use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::placed::PLACED;
-use super::spark::{SparkEngine, Submitter};
+use super::spark::{ConnectService, SparkEngine, Submitter};
 use super::{application, environment, held, job_defaults, process_engine};
 use crate::config::context_settings::restart;
 use crate::storage::logs::status::Inspection;
@@ -114,6 +114,12 @@ impl DriverLauncher {
             Some(spark) => spark.inspect(drop).await,
             None => Some(Inspection::default()),
         }
+    }
+
+    /// Starts Spark Connect's service, unless it runs. `None` if no Spark is there now.
+    pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
+        let engine = self.shared.engine.borrow().clone()?;
+        engine.spark.as_ref()?.start_connect().await
     }
 
     /// Has the engine tag its application, and end the executors of earlier attempts (E14).

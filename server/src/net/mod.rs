@@ -1,4 +1,4 @@
-//! TLS, host names, and the HTTP client.
+//! TLS, host names, the HTTP client, and tunnels to drivers.
 
 #[cfg(feature = "server")]
 pub(crate) mod client;
@@ -6,3 +6,5 @@ pub(crate) mod client;
 pub(crate) mod download;
 pub(crate) mod host;
 pub(crate) mod tls;
+#[cfg(feature = "server")]
+pub(crate) mod tunnel;

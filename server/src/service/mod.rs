@@ -8,6 +8,7 @@ pub(crate) mod binaries;
 mod catalog;
 pub(crate) mod class_path;
 pub(crate) mod cluster;
+pub(crate) mod connect;
 pub(crate) mod contexts;
 pub(crate) mod data;
 mod error;

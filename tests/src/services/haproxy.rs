@@ -4,7 +4,8 @@ use super::Kept;
 use super::debian::tool;
 use crate::program::root;
 use crate::running::Running;
-use crate::{Outcome, trouble};
+use crate::{Outcome, ports, trouble};
+use std::fmt::Display;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -16,6 +17,8 @@ const UP_WITHIN: Duration = Duration::from_secs(20);
 /// The file that is shipped, and what in it differs from site to site.
 const SHIPPED: &str = "docs/deploy/haproxy.cfg";
 const BIND: &str = "bind 127.0.0.1:8090";
+const SHIPPED_CONNECT: &str = "docs/deploy/haproxy-connect.cfg";
+const BIND_CONNECT: &str = "bind 127.0.0.1:15002";
 const SERVER: &str = "  server ";
 
 /// The proxy, which ends when this is dropped.
@@ -36,10 +39,37 @@ impl HaProxy {
         folder: &Path,
         say: &mut dyn FnMut(&str),
     ) -> Outcome<Self> {
+        let text = configure(&shipped(SHIPPED)?, BIND, address, servers)?;
+        Self::run(&text, address, folder, say).await
+    }
+
+    /// The same with the section for Spark Connect on this address. Each server is the address of
+    /// its gateway, and its HTTP port.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_for_connect(
+        address: SocketAddr,
+        servers: &[(SocketAddr, u16)],
+        folder: &Path,
+    ) -> Outcome<Self> {
+        let line = |(gateway, http): &(SocketAddr, u16)| format!("{gateway} port {http}");
+        let gateways: Vec<String> = servers.iter().map(line).collect();
+        let of_http = SocketAddr::new(address.ip(), ports::free(1)?[0]);
+        let text = configure(&shipped(SHIPPED)?, BIND, of_http, &[] as &[String])?
+            + &configure(&shipped(SHIPPED_CONNECT)?, BIND_CONNECT, address, &gateways)?;
+        Self::run(&text, address, folder, &mut |_| ()).await
+    }
+
+    async fn run(
+        text: &str,
+        address: SocketAddr,
+        folder: &Path,
+        say: &mut dyn FnMut(&str),
+    ) -> Outcome<Self> {
         let haproxy = tool("haproxy", "haproxy", say)?;
         let file = folder.join("haproxy.cfg");
-        let shipped = fs::read_to_string(root().join(SHIPPED))?;
-        fs::write(&file, configure(&shipped, address, servers)?)?;
+        fs::write(&file, text)?;
         let mut command = haproxy.command();
         command.args(["-db", "-f"]).arg(&file).process_group(0);
         let mut running = Running::start(command, folder, "haproxy")?;
@@ -63,14 +93,25 @@ impl HaProxy {
     }
 }
 
-/// The shipped file with other addresses and nothing else changed.
-fn configure(shipped: &str, address: SocketAddr, servers: &[SocketAddr]) -> Outcome<String> {
-    if !shipped.contains(BIND) || !shipped.contains(SERVER) {
-        return Err(trouble(format!("{SHIPPED} has no `{BIND}` or no servers")));
+fn shipped(path: &str) -> Outcome<String> {
+    fs::read_to_string(root().join(path))
+}
+
+/// A shipped file with other addresses and nothing else changed.
+fn configure(
+    shipped: &str,
+    bind: &str,
+    address: SocketAddr,
+    servers: &[impl Display],
+) -> Outcome<String> {
+    if !shipped.contains(bind) || !shipped.contains(SERVER) {
+        return Err(trouble(format!(
+            "the shipped file has no `{bind}` or no servers"
+        )));
     }
     let mut text = String::new();
     for line in shipped.lines().filter(|line| !line.starts_with(SERVER)) {
-        text.push_str(&line.replace(BIND, &format!("bind {address}")));
+        text.push_str(&line.replace(bind, &format!("bind {address}")));
         text.push('\n');
     }
     for (server, number) in servers.iter().zip(1..) {
@@ -86,12 +127,13 @@ mod tests {
     #[test]
     fn only_addresses_change() {
         let shipped = "a\n  bind 127.0.0.1:8090\n  x\n  server doyen1 127.0.0.1:8091\n";
-        let servers = ["10.0.0.1:1", "10.0.0.2:2"].map(|server| server.parse().unwrap());
-        let text = configure(shipped, "127.0.0.1:9".parse().unwrap(), &servers).unwrap();
+        let servers: [SocketAddr; 2] =
+            ["10.0.0.1:1", "10.0.0.2:2"].map(|server| server.parse().unwrap());
+        let text = configure(shipped, BIND, "127.0.0.1:9".parse().unwrap(), &servers).unwrap();
         assert_eq!(
             text,
             "a\n  bind 127.0.0.1:9\n  x\n  server doyen1 10.0.0.1:1\n  server doyen2 10.0.0.2:2\n"
         );
-        assert!(configure("nothing", servers[0], &servers).is_err());
+        assert!(configure("nothing", BIND, servers[0], &servers).is_err());
     }
 }

@@ -9,7 +9,7 @@ use doyen_tests::wait;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs;
-use std::io::Write;
+use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -126,30 +126,31 @@ pub(super) fn shiro_settings(file: &Path) -> String {
 }
 
 /// A token file that is written without the program, in the documented format.
-pub(super) struct TokenFile(tempfile::NamedTempFile);
+pub(crate) struct TokenFile(tempfile::NamedTempFile);
 
 impl TokenFile {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::NamedTempFile::new().unwrap())
     }
 
-    pub(super) fn settings(&self) -> String {
+    pub(crate) fn settings(&self) -> String {
         format!("doyen.token-file = {:?}\n", self.0.path())
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.0.path()
     }
 
-    pub(super) fn revoke_all(&self) {
+    pub(crate) fn revoke_all(&self) {
         self.0.as_file().set_len(0).unwrap();
+        self.0.as_file().rewind().unwrap();
     }
 
-    pub(super) fn add(&self, user: &str, permissions: &[&str]) -> String {
+    pub(crate) fn add(&self, user: &str, permissions: &[&str]) -> String {
         self.add_until(user, permissions, "2999-01-01T00:00:00Z")
     }
 
-    pub(super) fn add_until(&self, user: &str, permissions: &[&str], expires: &str) -> String {
+    pub(crate) fn add_until(&self, user: &str, permissions: &[&str], expires: &str) -> String {
         let hash = |text: &str| -> String {
             Sha256::digest(text)
                 .iter()

@@ -7,7 +7,7 @@ mod executors;
 mod launches;
 mod staging;
 mod stub;
-mod support;
+pub(crate) mod support;
 
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::example_wheel;

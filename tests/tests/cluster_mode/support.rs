@@ -43,7 +43,7 @@ pub(super) async fn zookeeper() -> ZooKeeper {
 }
 
 /// Servers whose contexts run on these masters, with their files in `folder`.
-pub(super) fn options(
+pub(crate) fn options(
     python: &Path,
     servers: usize,
     url: &str,

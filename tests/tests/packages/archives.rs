@@ -15,7 +15,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// What an operator needs, below the prefix of either package.
-const EXPECTED: [&str; 17] = [
+const EXPECTED: [&str; 18] = [
     "bin/doyen",
     "bin/doyen-sim",
     "share/bash-completion/completions/doyen",
@@ -24,6 +24,7 @@ const EXPECTED: [&str; 17] = [
     "share/doyen/deploy/doyen.conf",
     "share/doyen/deploy/doyen.monitrc",
     "share/doyen/deploy/grafana-dashboard.json",
+    "share/doyen/deploy/haproxy-connect.cfg",
     "share/doyen/deploy/haproxy.cfg",
     "share/doyen/deploy/prometheus-rules.yml",
     "share/doyen/jvm/config-1.4.1.jar",

@@ -108,7 +108,7 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
         "store=zookeeper,zookeeper.connectionString=zk:2181,zookeeper.loginSecret.name=zk,\
          binaryStore=hdfs,hdfs.url=hdfs://namenode:8020/doyen",
         "binaryStore=s3,s3.url=s3://jobs/prod,s3.endpoint=https://s3.example.org,\
-         s3.credentialsSecret.name=s3",
+         s3.credentialsSecret.name=s3,connect.enabled=true",
         "binaryStore=volume,volume.claimName=shared,replicaCount=1,hostNames={jobs.example.org},\
          auth.oidc.issuer=https://sso.example.org,auth.oidc.audience=doyen",
         "spark.master=k8s://https://kubernetes.default.svc,spark.deployMode=cluster,\
@@ -117,6 +117,8 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
         let objects = output(&mut template(folder.path(), values));
         let (_, config) = objects.split_once("doyen.conf: |\n").unwrap();
         let (config, _) = config.split_once("\n---").unwrap();
+        let ports = objects.matches("15002").count();
+        assert_eq!(ports, 3 * values.matches("connect.enabled").count());
         for (file, _) in &available {
             let is_mounted = objects.contains(&format!("path: {file} }}"));
             assert_eq!(config.contains(file), is_mounted, "{values}: {file}");

@@ -31,7 +31,8 @@ impl Test {
 
     /// Whether only `--full` selects it.
     pub(super) fn is_heavy(&self) -> bool {
-        self.needs.contains(&Need::Heavy) || self.needs.contains(&Need::Spark4)
+        let heavy = [Need::Heavy, Need::Spark4, Need::Connect, Need::Connect4];
+        self.needs.iter().any(|need| heavy.contains(need))
     }
 }
 

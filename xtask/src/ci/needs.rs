@@ -66,7 +66,12 @@ impl Provided {
 
     /// Why the runner leaves this test out, if it does.
     pub(super) fn reason_to_skip(&self, test: &Test) -> Option<String> {
-        let is_spark = |need: &Need| matches!(need, Need::Spark | Need::Spark4);
+        let is_spark = |need: &Need| {
+            matches!(
+                need,
+                Need::Spark | Need::Spark4 | Need::Connect | Need::Connect4
+            )
+        };
         if test.is_ignored {
             return Some("#[ignore]: measurements, and child processes of other tests".to_owned());
         }
@@ -86,6 +91,8 @@ impl Provided {
             Need::Heavy => return Ok(()),
             Need::Spark => python::spark_python()?,
             Need::Spark4 => python::spark_4_python()?,
+            Need::Connect => python::connect_python()?,
+            Need::Connect4 => python::connect_4_python()?,
             Need::Clients => CLIENT_TESTS.programs()?.join("python"),
             Need::Airflow => AIRFLOW.programs()?.join("python"),
             // Built here, so that it does not count against the time limit of a test.

@@ -16,8 +16,12 @@ const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
 const JVM: &str = "share/doyen/jvm";
 
 /// Files and folders of the repository that are copied unchanged, and their places.
-const COPIED: [(&str, &str); 10] = [
+const COPIED: [(&str, &str); 11] = [
     (CONFIGURATION, "share/doyen/deploy/doyen.conf"),
+    (
+        "docs/deploy/haproxy-connect.cfg",
+        "share/doyen/deploy/haproxy-connect.cfg",
+    ),
     ("docs/deploy/haproxy.cfg", "share/doyen/deploy/haproxy.cfg"),
     (
         "docs/deploy/prometheus-rules.yml",

@@ -85,6 +85,9 @@ service:
   type: ClusterIP
   port: 8090
   annotations: {}
+connect:
+  # Opens the Spark Connect gateway on port 15002 of the Service.
+  enabled: false
 clusterDomain: cluster.local
 
 serviceAccount:

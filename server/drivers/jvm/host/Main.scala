@@ -90,6 +90,7 @@ private final class Host(channel: Channel, start: Message) {
   private val pythonJobs = new PythonJobs(shared, output)
   private val statements = new Statements(shared, output)
   private val inspection = new Inspection(shared)
+  private val connect = new ConnectService(shared)
   SparkSettings.addPythonFiles(context)
 
   def serve(): Unit = {
@@ -127,6 +128,7 @@ private final class Host(channel: Channel, start: Message) {
     case "retire" => pythonJobs.retire(command.text("package"))
     case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())
     case "inspect" => inspection.answer(command)
+    case "connect" => connect.answer(command)
     case "cancel" =>
       val job = command.text("job")
       channel.send("cancelled", "job" -> job, "active" -> Jobs.cancel(context, job))

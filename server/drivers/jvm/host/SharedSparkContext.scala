@@ -17,6 +17,19 @@ class SharedSparkContext(settings: SparkConf)
 
   private lazy val copies = Utils.createTempDir(Utils.getLocalDir(getConf), "added")
 
+  /** Whether Spark Connect's sessions may have added artifacts. */
+  @volatile private[doyen] var hasConnectSessions = false
+
+  // Spark gives a task outside of any session the artifacts of all sessions.
+  private[spark] override def allAddedFiles: Map[String, Long] = ofJobs(addedFiles)
+
+  private[spark] override def allAddedArchives: Map[String, Long] = ofJobs(addedArchives)
+
+  private[spark] override def allAddedJars: Map[String, Long] = ofJobs(addedJars)
+
+  private def ofJobs(bySession: collection.Map[String, Iterable[(String, Long)]]) =
+    (if (hasConnectSessions) bySession.get("default").toList else bySession.values).flatten.toMap
+
   /**
    * A standalone master lists nothing of an application but its name, so it gets the name with the
    * tag. It is told while the scheduler starts; jobs, metrics and the event log see the plain name.

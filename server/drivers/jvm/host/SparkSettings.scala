@@ -60,6 +60,14 @@ private[doyen] object SparkSettings {
     wanted.filterNot(path => added(new File(path).getName)).foreach(context.addFile)
   }
 
+  /** Changes this JVM's environment, for what Spark reads from nowhere else. */
+  def setVariable(name: String, value: String): Unit = {
+    val view = System.getenv()
+    val field = view.getClass.getDeclaredField("m")
+    field.setAccessible(true)
+    field.get(view).asInstanceOf[java.util.Map[String, String]].put(name, value)
+  }
+
   /**
    * Spark's UI has no login, so it listens on loopback if the server does. YARN's proxy must reach
    * it, and YARN installs a filter that turns other callers away.
@@ -74,12 +82,8 @@ private[doyen] object SparkSettings {
       try {
         // Also while the UI is off: a context factory may turn it on.
         Internals.fixLocalAddress()
-        val view = System.getenv()
-        val field = view.getClass.getDeclaredField("m")
-        field.setAccessible(true)
-        val variables = field.get(view).asInstanceOf[java.util.Map[String, String]]
-        variables.put("SPARK_LOCAL_IP", address)
-        if (!sys.env.contains("SPARK_PUBLIC_DNS")) variables.put("SPARK_PUBLIC_DNS", address)
+        setVariable("SPARK_LOCAL_IP", address)
+        if (!sys.env.contains("SPARK_PUBLIC_DNS")) setVariable("SPARK_PUBLIC_DNS", address)
       } catch {
         case NonFatal(error) if isEnabled =>
           conf.set("spark.ui.enabled", "false")

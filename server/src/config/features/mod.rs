@@ -5,6 +5,7 @@
 pub(crate) mod access;
 pub(crate) mod callbacks;
 pub(crate) mod cluster_mode;
+pub(crate) mod connect;
 pub(crate) mod data;
 pub(crate) mod downing;
 pub(crate) mod engine_user;
@@ -26,6 +27,7 @@ pub(crate) struct Features {
     pub(crate) access: access::AccessSettings,
     pub(crate) callbacks: callbacks::CallbackSettings,
     pub(crate) cluster_mode: cluster_mode::ClusterModeSettings,
+    pub(crate) connect: Option<connect::ConnectSettings>,
     pub(crate) data: data::DataSettings,
     pub(crate) livy: livy::LivySettings,
     pub(crate) observe: observe::ObserveSettings,
@@ -42,6 +44,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         access::KEYS,
         callbacks::KEYS,
         cluster_mode::KEYS,
+        connect::KEYS,
         data::KEYS,
         downing::KEYS,
         lifecycle::KEYS,
@@ -63,6 +66,7 @@ impl Features {
             access: access::read(context),
             callbacks: callbacks::read(context),
             cluster_mode: cluster_mode::read(context),
+            connect: connect::read(context),
             data: data::read(context),
             livy: livy::read(context),
             observe: observe::read(context),

@@ -259,7 +259,8 @@ impl Launch {
     fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
         let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
         let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
-        let mut files = by_name(prepared.part.libraries.iter().cloned());
+        let part = &prepared.part;
+        let mut files = by_name(part.libraries.iter().chain(&part.connect_jar).cloned());
         let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip");
         let package = Package {
             libraries: checksums(&files)?,

@@ -5,6 +5,7 @@
 
 mod files;
 mod publisher;
+pub(crate) mod relay;
 mod shipper;
 
 use super::driver_launcher::DriverLauncher;
@@ -16,11 +17,12 @@ use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
-use doyen_core::records::context::IntentNumber;
+use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
 use files::{ChildOutput, ContextOutput, Source};
 use publisher::Publisher;
+use relay::Relay;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -44,6 +46,8 @@ pub(crate) struct Publication {
     pub(crate) attempt: IntentNumber,
     /// How much of each log is kept; 0 for nothing.
     pub(crate) log_bytes_max: u64,
+    /// `None` if the Spark Connect gateway is off.
+    pub(crate) relay: Option<Relay>,
 }
 
 #[derive(Clone)]
@@ -98,7 +102,10 @@ impl Launcher for ObservedLauncher {
 
     async fn begin(&self, effect: Effect, reports: Reports) {
         let reports = match &effect {
-            Effect::StartEngine { .. } => self.0.observe_engine(reports),
+            Effect::StartEngine { context } => {
+                self.0.start_relay(context, reports.clone());
+                self.0.observe_engine(reports)
+            }
             Effect::StartJob { job } => self.0.observe_job(job.id.clone(), reports),
             // The answer to a late kill must not overtake the end that is held back.
             Effect::KillJob { job } => self.0.jobs.borrow().get(job).cloned().unwrap_or(reports),
@@ -109,6 +116,15 @@ impl Launcher for ObservedLauncher {
 }
 
 impl Shared {
+    fn start_relay(self: &Arc<Self>, context: &ContextRecord, reports: Reports) {
+        let (this, is_suitable) = (Arc::clone(self), relay::unsuitable(context).is_none());
+        tokio::spawn(async move {
+            if let Some(relay) = this.publication.relay.as_ref().filter(|_| is_suitable) {
+                relay.run(&this.launcher, &this.publication, reports).await;
+            }
+        });
+    }
+
     fn observe_engine(self: &Arc<Self>, reports: Reports) -> Reports {
         let Publication {
             folder, context, ..

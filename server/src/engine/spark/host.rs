@@ -1,5 +1,6 @@
 //! The driver's connection to the JVM of its context (`doyen.host.Main`): JSON lines over loopback.
 
+use super::connect::ConnectService;
 use crate::auth::engine_user::{Access, share};
 use crate::engine::keeper::log::{LAST_BYTES, newest_of};
 use crate::engine::keeper::protocol::{Exit, LINE_BYTES_MAX};
@@ -104,6 +105,9 @@ enum HostEvent {
     Opened(Gateway),
     Inspected(Inspection),
     Piece(WrittenPiece),
+    Connect {
+        result: Result<ConnectService, String>,
+    },
     Cancelled {
         job: JobId,
         active: bool,
@@ -124,6 +128,7 @@ struct Waiting {
     cancelled: Vec<(JobId, oneshot::Sender<bool>)>,
     inspected: VecDeque<oneshot::Sender<Inspection>>,
     pieces: BTreeMap<JobId, oneshot::Sender<WrittenPiece>>,
+    connect: Vec<oneshot::Sender<Result<ConnectService, String>>>,
 }
 
 /// Where the JVM finds the driver. It listens until the JVM has shown the secret.
@@ -272,6 +277,16 @@ impl Host {
         answered.await.ok()
     }
 
+    /// Starts Spark Connect's service, unless it runs.
+    pub(super) async fn start_connect(
+        &self,
+        command: Value,
+    ) -> Option<Result<ConnectService, String>> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(command, |waiting| waiting.connect.push(answer));
+        answered.await.ok()
+    }
+
     /// A command without an answer. A host that is gone needs none.
     pub(super) fn send(&self, command: Value) {
         let _ = self.commands.send(command);
@@ -328,6 +343,9 @@ impl Follower {
             }
             HostEvent::Piece(piece) => {
                 let _ = waiting.pieces.remove(&piece.job)?.send(piece);
+            }
+            HostEvent::Connect { result } => {
+                let _ = waiting.connect.pop()?.send(result);
             }
             HostEvent::Cancelled { job, active } => {
                 let at = waiting.cancelled.iter().position(|(id, _)| *id == job)?;

@@ -4,6 +4,7 @@
 //! the job API has in its signatures. Packages carry those, or [`JvmFolders::install`] fetches them.
 //! Without them the host alone is built, which runs Python jobs.
 
+use super::connect;
 use super::installation::Installation;
 use crate::engine::settings::Settings;
 use crate::net::download::{download, without_login};
@@ -51,6 +52,8 @@ const SOURCES: &[(&str, &str)] = sources![
     "host/ClassCheck.scala",
     "host/ClassPaths.scala",
     "host/Conflicts.scala",
+    "host/ConnectInternals.scala",
+    "host/ConnectService.scala",
     "host/Errors.scala",
     "host/GlobalPool.scala",
     "host/GuardedListener.scala",
@@ -96,21 +99,21 @@ const SOURCES: &[(&str, &str)] = sources![
     "jobs/UniversalFactory.scala",
 ];
 
-/// A jar of Maven Central, in the version that spark-jobserver's jobs were compiled against.
-struct Library {
-    path: &'static str,
+/// A jar of Maven Central. The job API's have the versions that spark-jobserver's jobs were compiled against.
+struct Library<'a> {
+    path: &'a str,
     sha256: &'static str,
 }
 
-const CONFIG: Library = Library {
+const CONFIG: Library<'static> = Library {
     path: "com/typesafe/config/1.4.1/config-1.4.1.jar",
     sha256: "4c0aa7e223c75c8840c41fc183d4cd3118140a1ee503e3e08ce66ed2794c948f",
 };
-const SCALACTIC_2_12: Library = Library {
+const SCALACTIC_2_12: Library<'static> = Library {
     path: "org/scalactic/scalactic_2.12/3.1.4/scalactic_2.12-3.1.4.jar",
     sha256: "b1df40d13f0e077659ecd0cd78be02791b9c0659c2ab0c352e6528306084fbc8",
 };
-const SCALACTIC_2_13: Library = Library {
+const SCALACTIC_2_13: Library<'static> = Library {
     path: "org/scalactic/scalactic_2.13/3.1.4/scalactic_2.13-3.1.4.jar",
     sha256: "be6859e48ecaa7ad00bd3520d958909830ad6c30fdd69f9811f19f67d9315e83",
 };
@@ -121,6 +124,8 @@ pub(crate) struct JvmPart {
     pub(crate) jar: PathBuf,
     /// Those of the job API; empty if the jar holds the host alone.
     pub(crate) libraries: Vec<PathBuf>,
+    /// Spark Connect's service, which Spark 3.5 lacks, if it is installed.
+    pub(crate) connect_jar: Option<PathBuf>,
 }
 
 /// Where built jars are looked for. New ones go into the first folder.
@@ -169,6 +174,23 @@ impl<'a> JvmFolders<'a> {
         self.prepare(progress).await
     }
 
+    /// Fetches the jar of Spark Connect's service, if this Spark needs it and it is not here.
+    ///
+    /// # Errors
+    /// It cannot be fetched.
+    pub(crate) async fn install_connect(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<()> {
+        let missing = connect::pinned_jar(self.spark).filter(|_| self.connect_jar().is_none());
+        let Some((path, sha256)) = missing else {
+            return Ok(());
+        };
+        let library = Library {
+            path: &path,
+            sha256,
+        };
+        progress(&format!("fetching {}", library.name()));
+        library.fetch(self.first()).await
+    }
+
     /// Builds as much as the libraries that are here allow, unless that is done. Needs no network.
     ///
     /// # Errors
@@ -189,7 +211,7 @@ impl<'a> JvmFolders<'a> {
         let digest = hex(&hash.finalize()[..6]);
         let name = format!("doyen-{part}_{scala}-{version}-{digest}.jar");
         if let Some(jar) = self.existing(&name) {
-            return Ok(JvmPart { jar, libraries });
+            return Ok(self.part(jar, libraries));
         }
         let _lock = self.lock().await?;
         let jar = self.first().join(name);
@@ -199,12 +221,12 @@ impl<'a> JvmFolders<'a> {
             ));
             self.compile(&sources, &libraries, &jar).await?;
         }
-        Ok(JvmPart { jar, libraries })
+        Ok(self.part(jar, libraries))
     }
 
     /// Whether [`Self::install`] has fetched the libraries; a driver builds the rest itself.
     pub(crate) fn has_libraries(&self) -> bool {
-        let is_here = |library: &Library| self.existing(library.name()).is_some();
+        let is_here = |library: &Library<'_>| self.existing(library.name()).is_some();
         self.libraries().iter().all(is_here)
     }
 
@@ -215,11 +237,31 @@ impl<'a> JvmFolders<'a> {
             .map_or(Path::new("."), PathBuf::as_path)
     }
 
-    fn libraries(&self) -> [Library; 2] {
+    fn libraries(&self) -> [Library<'static>; 2] {
         match self.spark.scala.as_str() {
             "2.12" => [CONFIG, SCALACTIC_2_12],
             _ => [CONFIG, SCALACTIC_2_13],
         }
+    }
+
+    fn part(&self, jar: PathBuf, libraries: Vec<PathBuf>) -> JvmPart {
+        let connect_jar = self.connect_jar();
+        JvmPart {
+            jar,
+            libraries,
+            connect_jar,
+        }
+    }
+
+    /// The jar of exactly this version, which an operator may have put here; else the pinned one.
+    fn connect_jar(&self) -> Option<PathBuf> {
+        let (path, sha256) = connect::pinned_jar(self.spark)?;
+        let pinned = Library {
+            path: &path,
+            sha256,
+        };
+        let exact = self.existing(&connect::jar_name(&self.spark.version));
+        exact.or_else(|| self.existing(pinned.name()))
     }
 
     fn existing(&self, name: &str) -> Option<PathBuf> {
@@ -274,8 +316,8 @@ impl<'a> JvmFolders<'a> {
     }
 }
 
-impl Library {
-    fn name(&self) -> &'static str {
+impl Library<'_> {
+    fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or(self.path)
     }
 

@@ -9,6 +9,7 @@
 
 mod application;
 mod conf;
+mod connect;
 mod context_config;
 mod host;
 mod installation;
@@ -24,6 +25,7 @@ mod submit;
 mod succession;
 
 pub(super) use application::Submitter;
+pub(super) use connect::ConnectService;
 pub(crate) use installation::Installation;
 pub(crate) use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
@@ -85,6 +87,8 @@ pub(super) struct SparkEngine {
     is_placed: bool,
     /// `Some` if the JVM was placed for one application, which starts Spark itself.
     own: Option<OwnContext>,
+    /// The command that starts Spark Connect's service.
+    connect: Value,
 }
 
 /// The copies of a job's binaries, each with the binary's name.
@@ -131,6 +135,11 @@ impl SparkEngine {
             ..error
         })?;
         let host = Arc::new(host);
+        let connect = connect::command(
+            &spark,
+            part.connect_jar.as_deref(),
+            &python.of_workers(&ready),
+        );
         let python = PythonJobs::new(base, python, &spark, &ready, Arc::clone(&host));
         let factory = settings.text("context-factory");
         if own.is_none() {
@@ -146,6 +155,7 @@ impl SparkEngine {
             url: ready.url,
             is_placed: placed.is_some(),
             own,
+            connect,
             host,
         })
     }
@@ -161,6 +171,11 @@ impl SparkEngine {
     /// Drops these named objects, and asks for the others and for the progress of jobs.
     pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
         self.host.inspect(drop).await
+    }
+
+    /// Starts Spark Connect's service, unless it runs. `None` if the JVM ends before it answers.
+    pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
+        self.host.start_connect(self.connect.clone()).await
     }
 
     /// Frees the room of a copy that no job will use again.

@@ -2,6 +2,7 @@
 //! that it is submitted with, and how its driver attaches to it.
 
 use super::conf::SparkConf;
+use super::connect::is_connect_jar;
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::secrets::EXECUTOR_VARIABLE;
@@ -31,7 +32,7 @@ pub(crate) struct Placed {
     pub(crate) spark_home: PathBuf,
     pub(crate) spark_version: String,
     pub(crate) scala: String,
-    /// The libraries of the job API; empty if it is not installed on the server.
+    /// The libraries of the job API and of Spark Connect, as far as the server has them.
     pub(crate) libraries: Vec<PathBuf>,
     /// Spark's settings that the cluster manager did not get.
     pub(crate) withheld: Properties,
@@ -67,9 +68,12 @@ impl Placed {
             java: PathBuf::new(),
             java_version: None,
         };
+        let (mut connect, libraries): (Vec<_>, _) =
+            (self.libraries.iter().cloned()).partition(|jar| is_connect_jar(jar));
         let part = JvmPart {
             jar: PathBuf::new(),
-            libraries: self.libraries.clone(),
+            libraries,
+            connect_jar: connect.pop(),
         };
         (spark, part)
     }

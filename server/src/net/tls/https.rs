@@ -1,4 +1,4 @@
-//! TLS 1.2 and 1.3 on the HTTP port.
+//! TLS 1.2 and 1.3 on the HTTP port and the Spark Connect port.
 
 use super::provider;
 use super::reload::Reloading;
@@ -33,10 +33,19 @@ pub(crate) struct Https(Arc<Reloading<ServerConfig>>);
 
 impl Https {
     pub(crate) fn open(settings: &HttpsSettings) -> Result<Self, String> {
+        Self::open_for(settings, b"http/1.1")
+    }
+
+    /// The same for a port that speaks this protocol, by its name in ALPN.
+    pub(crate) fn open_for(
+        settings: &HttpsSettings,
+        protocol: &'static [u8],
+    ) -> Result<Self, String> {
         let mut files = settings.identity.files();
         files.extend(settings.clients.iter().map(|trust| trust.file().to_owned()));
         let settings = settings.clone();
-        Reloading::new(files, move || config(&settings)).map(|config| Self(Arc::new(config)))
+        Reloading::new(files, move || config(&settings, protocol))
+            .map(|config| Self(Arc::new(config)))
     }
 
     pub(crate) async fn accept(
@@ -63,7 +72,7 @@ impl Https {
     }
 }
 
-fn config(settings: &HttpsSettings) -> Result<ServerConfig, String> {
+fn config(settings: &HttpsSettings, protocol: &[u8]) -> Result<ServerConfig, String> {
     let verifier = match &settings.clients {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(trust) => {
@@ -80,6 +89,6 @@ fn config(settings: &HttpsSettings) -> Result<ServerConfig, String> {
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(settings.identity.load()?);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    config.alpn_protocols = vec![protocol.to_vec()];
     Ok(config)
 }

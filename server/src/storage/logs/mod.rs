@@ -1,17 +1,19 @@
 //! What drivers publish for every server to show: logs, progress and named objects.
 //!
-//! A driver accepts no connections and may run on a host without a server, so all of it goes
-//! through the shared stores, and so does the one command, to drop an object.
+//! A driver may run on a host without a server, and accepts connections only for Spark Connect. So
+//! all of it goes through the shared stores, and so does the one command, to drop an object.
 //!
 //! | record | written by | while |
 //! |---|---|---|
 //! | `<job or context>-log` | the driver | there is new output; older output is in the binary store |
 //! | `<context>-progress` | the driver | Spark jobs make progress |
 //! | `<context>-objects` | the driver; a server adds names to drop | there are named objects |
+//! | `<context>-connect` | the driver | it starts, if the Spark Connect gateway is on |
 //!
 //! No decision depends on these records, so they need no fence. Each names the attempt that wrote
 //! it, and an earlier attempt never overwrites a later one.
 
+pub(crate) mod endpoint;
 pub(crate) mod log;
 pub(crate) mod log_writer;
 pub(crate) mod status;

@@ -11,6 +11,9 @@ spec:
   selector: {{- include "doyen.selector" . | nindent 4 }}
   ports:
     - { name: http, port: {{ .Values.service.port }}, targetPort: http }
+    {{- if .Values.connect.enabled }}
+    - { name: connect, port: 15002, targetPort: connect }
+    {{- end }}
 ---
 # Gives each server its stable name. Servers become ready only after they have found each other.
 apiVersion: v1

@@ -62,6 +62,9 @@ spec:
           ports:
             - { name: http, containerPort: 8090 }
             - { name: cluster, containerPort: 2552 }
+            {{- if .Values.connect.enabled }}
+            - { name: connect, containerPort: 15002 }
+            {{- end }}
           startupProbe:
             {{- include "doyen.probe" (dict "root" . "path" "/livez") | nindent 12 }}
             periodSeconds: 2

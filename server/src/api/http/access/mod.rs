@@ -92,18 +92,29 @@ impl Access {
         let (Some(logins), Some(required)) = (&self.logins, required) else {
             return Ok(());
         };
-        let verdict = self.log_in(logins, &request.headers, connection).await;
-        let identity = verdict.map_err(|rejection| {
-            if let Rejection::Unavailable(reason) = &rejection {
-                self.warn_unavailable(reason);
-            }
-            refusals::rejected(rejection, logins.takes_bearer_tokens())
-        })?;
-        request.caller = Caller {
-            identity: Some(identity),
-            is_proxied: self.policy.use_as_proxy_user,
-        };
+        let caller = self.caller(&request.headers, connection).await;
+        request.caller = caller
+            .map_err(|rejection| refusals::rejected(rejection, logins.takes_bearer_tokens()))?;
         Ok(request.caller.require(required).map_err(Error::from)?)
+    }
+
+    /// Logs the sender in, if this server has logins.
+    pub(crate) async fn caller(
+        &self,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) -> Result<Caller, Rejection> {
+        let Some(logins) = &self.logins else {
+            return Ok(Caller::default());
+        };
+        let verdict = self.log_in(logins, headers, connection).await;
+        if let Err(Rejection::Unavailable(reason)) = &verdict {
+            self.warn_unavailable(reason);
+        }
+        Ok(Caller {
+            identity: Some(verdict?),
+            is_proxied: self.policy.use_as_proxy_user,
+        })
     }
 
     async fn log_in(
@@ -134,17 +145,11 @@ impl Access {
             status if status.is_server_error() => Outcome::Unknown,
             _ => Outcome::Failed,
         };
-        let Some(log) = &self.audit_log else {
-            return response;
-        };
         let submitted = response.extensions().get::<Submitted>();
-        let is_stranger = request.caller.name().is_none();
         let entry = Entry {
-            address: self.address(connection, &request.headers),
+            address: None,
             caller: &request.caller,
-            claimed_user: is_stranger
-                .then(|| credentials::claimed_user(&request.headers))
-                .flatten(),
+            claimed_user: None,
             method: request.method.as_str(),
             path: request.uri.path(),
             context: submitted
@@ -155,9 +160,30 @@ impl Access {
             outcome,
             reason: refusal.map(|refusal| &*refusal.0),
         };
-        let written = log.record(&entry);
+        let written = self.record(entry, &request.headers, connection);
         written.await;
         response
+    }
+
+    /// Adds the sender's address and claimed name to an entry, and writes it to the audit log.
+    pub(crate) fn record(
+        &self,
+        mut entry: Entry<'_>,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) -> impl Future<Output = ()> + use<> {
+        let written = self.audit_log.as_ref().map(|log| {
+            entry.address = self.address(connection, headers);
+            if entry.caller.name().is_none() {
+                entry.claimed_user = credentials::claimed_user(headers);
+            }
+            log.record(&entry)
+        });
+        async {
+            if let Some(written) = written {
+                written.await;
+            }
+        }
     }
 
     /// The same for a request that is refused before it is parsed.

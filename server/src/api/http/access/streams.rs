@@ -1,10 +1,13 @@
-//! Ends a followed log, an event stream or a stream of rows once its login is revoked or has expired.
+//! Ends a followed log, a stream of events or rows, or a Spark Connect connection once its login is
+//! revoked or has expired.
 
-use super::Connection;
+use super::{Access, Connection};
 use crate::api::App;
 use crate::api::http::operation::Operation;
 use crate::api::http::request::ApiRequest;
+use crate::auth::caller::Caller;
 use axum::body::Body;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use hyper::body::Body as _;
@@ -12,6 +15,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Access {
+    /// Returns once these headers no longer log in as this caller; never without logins.
+    pub(crate) async fn logged_out(
+        &self,
+        caller: &Caller,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) {
+        let (Some(logins), Some(identity)) = (&self.logins, &caller.identity) else {
+            return std::future::pending().await;
+        };
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            // Changed permissions end it too: a stream was admitted and is filtered by the old ones.
+            if self.log_in(logins, headers, connection).await.as_ref() != Ok(identity) {
+                return;
+            }
+        }
+    }
+}
 
 /// The body ends with an error, so that the client cannot take it for complete.
 pub(crate) fn while_logged_in(
@@ -26,21 +50,14 @@ pub(crate) fn while_logged_in(
         Operation::Events | Operation::GetJobLog | Operation::GetContextLog | Operation::GetJobRows
     );
     let identity = request.caller.identity.as_ref().filter(|_| may_be_endless);
-    let (Some(identity), None) = (identity, response.body().size_hint().exact()) else {
+    if identity.is_none() || response.body().size_hint().exact().is_some() {
         return response;
-    };
-    let (app, identity) = (Arc::clone(app), Arc::clone(identity));
+    }
+    let (app, caller) = (Arc::clone(app), request.caller.clone());
     let (headers, connection) = (request.headers.clone(), connection.clone());
     let logged_out = Box::pin(async move {
         let access = &app.extras.access;
-        while let Some(logins) = &access.logins {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            // Changed permissions end it too: the stream filters by the old ones.
-            let verdict = access.log_in(logins, &headers, &connection).await;
-            if verdict.as_ref() != Ok(&identity) {
-                break;
-            }
-        }
+        access.logged_out(&caller, &headers, &connection).await;
     });
     response.map(|body| {
         let chunks = body.into_data_stream().take_until(logged_out);

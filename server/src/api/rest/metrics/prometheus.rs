@@ -20,6 +20,7 @@ pub(crate) async fn get(app: &App) -> Response {
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
     callbacks(&mut out, app);
+    spark_connect(&mut out, app);
     process(&mut out, meters);
     let mut response = Response::new(Body::from(out.text));
     let format = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -129,6 +130,26 @@ fn callbacks(out: &mut Exposition, app: &App) {
     let help = "This server's failed attempts to deliver a callback.";
     out.counter("doyen_callback_failed_attempts_total", help)
         .value(counts.failed_attempts.load(Relaxed));
+}
+
+fn spark_connect(out: &mut Exposition, app: &App) {
+    let counters = &app.connect;
+    let help = "Open connections to this server's Spark Connect port.";
+    out.gauge("doyen_connect_connections", help)
+        .value(counters.connections.load(Relaxed));
+    let help = "Spark Connect calls that have ended, by method and gRPC status code.";
+    out.counter("doyen_connect_calls_total", help);
+    for ((method, code), count) in counters.calls() {
+        out.sample(&[("method", method), ("code", &code.to_string())], count);
+    }
+    let help = "Bytes of the Spark Connect messages that this server has passed on.";
+    out.counter("doyen_connect_bytes_total", help);
+    for (direction, bytes) in [
+        ("request", &counters.request_bytes),
+        ("response", &counters.response_bytes),
+    ] {
+        out.sample(&[("direction", direction)], bytes.load(Relaxed));
+    }
 }
 
 fn process(out: &mut Exposition, meters: &Meters) {

@@ -78,15 +78,21 @@ impl Python {
         environment
     }
 
+    /// The interpreter of tasks, in Spark's own order.
+    pub(in crate::engine::spark) fn of_workers(&self, ready: &Ready) -> String {
+        (ready.conf.get("spark.pyspark.python"))
+            .or(self.is_explicit.then_some(&self.driver))
+            .or(ready.python_variables.get("PYSPARK_PYTHON"))
+            .unwrap_or(&self.workers)
+            .clone()
+    }
+
     /// With what Spark's settings and `spark-env.sh` say, in Spark's own order.
     pub(super) fn chosen_by(self, ready: &Ready) -> Self {
         let setting = |key: &str| ready.conf.get(key).cloned();
         let variable = |name: &str| ready.python_variables.get(name).cloned();
         let own = self.is_explicit.then(|| self.driver.clone());
-        let workers = setting("spark.pyspark.python")
-            .or_else(|| own.clone())
-            .or_else(|| variable("PYSPARK_PYTHON"))
-            .unwrap_or(self.workers);
+        let workers = self.of_workers(ready);
         let driver = setting("spark.pyspark.driver.python")
             .or(own)
             .or_else(|| setting("spark.pyspark.python"))

@@ -1,0 +1,68 @@
+//! The ports of Spark Connect: the gateway's in a server, and the relay's in a driver.
+
+use super::DriverArgs;
+use crate::api::connect::Port;
+use crate::config::Settings;
+use crate::config::features::Features;
+use crate::engine::observed::relay::Relay;
+use crate::net::tls::cluster::ClusterTlsSettings;
+use crate::net::tls::https::Https;
+use crate::net::tunnel::ServerTls;
+use crate::support::exit::Failure;
+use doyen_runtime::transport::Encryption;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+/// `None` if the gateway is off.
+pub(super) async fn listen(
+    settings: &Settings,
+    features: &Features,
+) -> Result<Option<Port>, Failure> {
+    let Some(connect) = &features.connect else {
+        return Ok(None);
+    };
+    let (bind, port) = (&settings.http.bind, connect.port);
+    let listener = TcpListener::bind((bind.as_str(), port)).await;
+    let listener = listener.map_err(|error| {
+        Failure::failed(format!(
+            "cannot listen on {bind}:{port} for Spark Connect: {error}; set `doyen.connect.port` \
+             to a free port"
+        ))
+    })?;
+    let address = listener.local_addr().map_err(Failure::failed)?;
+    let https = features.tls.https.as_ref();
+    let https = https.map(|https| Https::open_for(https, b"h2"));
+    tracing::info!(%address, "listening for Spark Connect clients");
+    Ok(Some(Port {
+        listener,
+        address,
+        https: https.transpose().map_err(Failure::usage)?,
+        cluster_tls: cluster_tls(features)?.map(|encryption| ServerTls {
+            encryption,
+            host: settings.cluster.address.host().to_owned(),
+        }),
+    }))
+}
+
+/// `None` if the gateway is off.
+pub(super) fn relay(
+    settings: &Settings,
+    features: &Features,
+    args: &DriverArgs,
+) -> Result<Option<Relay>, Failure> {
+    let Some(connect) = &features.connect else {
+        return Ok(None);
+    };
+    let launcher = std::iter::once(&settings.cluster.address);
+    Ok(Some(Relay {
+        driver: args.incarnation,
+        servers: launcher.chain(&args.servers).cloned().collect(),
+        ports: connect.driver_ports.clone(),
+        tls: cluster_tls(features)?,
+    }))
+}
+
+fn cluster_tls(features: &Features) -> Result<Option<Arc<dyn Encryption>>, Failure> {
+    let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
+    tls.transpose().map_err(Failure::usage)
+}

@@ -1,0 +1,55 @@
+//! The Spark Connect gateway: with a mock in place of Spark, and with Spark's own clients.
+
+mod gateway;
+mod grpc;
+mod mock;
+mod spark;
+
+use doyen_tests::certificates::Authority;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::ports;
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Starts servers on this machine; returns them with the addresses of their gateways.
+async fn start_servers(options: Options) -> (Cluster, Vec<SocketAddr>) {
+    let mut cluster = Cluster::prepare(options).unwrap();
+    let ports = ports::free(cluster.len()).unwrap();
+    for (index, port) in ports.iter().enumerate() {
+        let config = &cluster.server(index).config;
+        let mut file = std::fs::File::options().append(true).open(config).unwrap();
+        writeln!(file, "doyen.connect.port = {port}").unwrap();
+        cluster.start_server(index).unwrap();
+    }
+    let all: Vec<usize> = (0..cluster.len()).collect();
+    cluster.wait_up(&all).await.unwrap();
+    let address = |port| (Ipv4Addr::LOCALHOST, port).into();
+    (cluster, ports.into_iter().map(address).collect())
+}
+
+fn cluster_tls(authority: &Authority) -> String {
+    let own = authority.issue("member").unwrap();
+    let (files, ca_file) = (own.settings("doyen.cluster-tls"), authority.ca_file());
+    format!("{files}doyen.cluster-tls.ca-file = {ca_file:?}\n")
+}
+
+/// The value of the sample that begins with these words; 0 if there is none.
+async fn metric(cluster: &Cluster, server: usize, sample: &str) -> u64 {
+    let text = cluster.api(server).get("/metrics").await.unwrap().text();
+    let value = text.lines().find_map(|line| line.strip_prefix(sample));
+    value.map_or(0, |value| value.trim().parse().unwrap())
+}
+
+/// The port on loopback that follows these words in a context's log.
+async fn logged_port(cluster: &Cluster, context: &str, words: &str) -> u16 {
+    let find = async || {
+        let reply = cluster.api(0).get(format!("/contexts/{context}/log")).await;
+        let log = reply.unwrap().text();
+        let (_, rest) = log.split_once(words).ok_or(log.clone())?;
+        let (_, rest) = rest.split_once("127.0.0.1:").ok_or(log.clone())?;
+        let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+        Ok(digits.parse().unwrap())
+    };
+    let found = doyen_tests::wait::until(words, doyen_tests::fixtures::SOON, find);
+    found.await.unwrap()
+}
