@@ -133,6 +133,8 @@ enum Bench {
     List(bench::list::Options),
     /// Memory of a server while many clients follow logs and events.
     Follow(bench::follow::Options),
+    /// Latency and throughput of the Spark Connect gateway, compared with a port of the driver.
+    Connect(bench::connect::Options),
     /// Start time of a Spark context, compared with Spark alone.
     Context(bench::spark::ContextOptions),
     /// How long a job takes that does nothing, beside an executable that does nothing.
@@ -210,6 +212,7 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Rest(options)) => block_on(bench::rest::run(options)),
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
         Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
+        Verb::Bench(Bench::Connect(options)) => block_on(bench::connect::run(options)),
         Verb::Bench(Bench::Context(options)) => block_on(bench::spark::context(options)),
         Verb::Bench(Bench::Job(options)) => block_on(bench::spark::job(options)),
         Verb::Bench(Bench::Sql(options)) => block_on(bench::sql::run(options)),

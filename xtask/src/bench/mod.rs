@@ -2,6 +2,7 @@
 
 mod asker;
 pub(crate) mod bare;
+pub(crate) mod connect;
 mod disk;
 pub(crate) mod failover;
 pub(crate) mod flap;

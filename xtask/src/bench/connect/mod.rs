@@ -1,0 +1,111 @@
+//! `bench connect`: what the Spark Connect gateway adds to a query, beside a port of the same JVM.
+
+use super::machine::Machine;
+use super::stats::{Times, rounded};
+use crate::say::{self, Step};
+use crate::{BenchCommon, Verdict, python};
+use clap::Args;
+use doyen_tests::cluster::{Cluster, Options as Servers};
+use doyen_tests::fixtures::create_spark_context;
+use doyen_tests::program::build_doyen;
+use doyen_tests::running::run as run_command;
+use doyen_tests::{Outcome, jvm, ports, trouble};
+use serde_json::{Map, json};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const CONTEXT: &str = "bench";
+const START_WITHIN: Duration = Duration::from_secs(120);
+/// Of the large result, each of 8 bytes.
+const ROWS: u32 = 10_000_000;
+/// Small queries for each large one.
+const SMALL_PER_ROUND: u32 = 20;
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    common: BenchCommon,
+    /// How often each port serves the large result; it serves the small one 20 times as often.
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rounds: u32,
+}
+
+/// # Errors
+/// PySpark is not there, or a query fails.
+pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+    let python = python::connect_python()?;
+    let (cluster, gateway) = start(&options.common, &python).await?;
+    let api = cluster.api(0);
+    let context = create_spark_context(&api, CONTEXT, &[], START_WITHIN);
+    say::step("start Spark", context).await?;
+    // The first client starts the service, and the job gives it another port.
+    measure(&python, "start Spark Connect", 1, 1, [&gateway])?;
+    let uploaded = api.upload("floor", "text/x-python", include_str!("floor.py"));
+    uploaded.await?.expect(&[201])?;
+    let port = api
+        .run_job(CONTEXT, "floor", "floor.Job", &json!({}))
+        .await?;
+    let direct = format!("sc://127.0.0.1:{port}");
+    let (urls, rounds) = ([&gateway, &direct], options.rounds);
+    measure(&python, "warm up", 1, 100, urls)?;
+    measure(&python, "warm up", ROWS, 2, urls)?;
+
+    let machine = Machine::before();
+    let small = measure(&python, "one row", 1, rounds * SMALL_PER_ROUND, urls)?;
+    let large = measure(&python, "ten million rows", ROWS, rounds, urls)?;
+    let per_second = large.map(|ms| (f64::from(ROWS) * 1_000.0 / ms).round());
+    let mut result = Map::new();
+    for (name, value) in [
+        ("p50_ms", small[0]),
+        ("direct_p50_ms", small[1]),
+        ("latency_ratio", small[0] / small[1]),
+        ("rows_per_second", per_second[0]),
+        ("direct_rows_per_second", per_second[1]),
+        ("throughput_ratio", per_second[0] / per_second[1]),
+    ] {
+        result.insert(name.to_owned(), rounded(value).into());
+    }
+    machine.after(&options.common, &mut result);
+    api.delete_context(CONTEXT).await?.expect(&[200, 202])?;
+    super::stop_cluster(cluster).await?;
+    super::report(&options.common, result);
+    Ok(Verdict::Good)
+}
+
+/// One server, and the URL of the context at its gateway.
+async fn start(common: &BenchCommon, python: &Path) -> Outcome<(Cluster, String)> {
+    let step = Step::begin("build doyen, and install its JVM part");
+    let program = build_doyen(common.profile.into())?;
+    jvm::install_connect(&program, python)?;
+    step.done("");
+    let (mut servers, port) = (Servers::new(&program, 1), ports::free(1)?[0]);
+    servers.use_spark(python)?;
+    servers.extra += &format!("doyen.connect.port = {port}\n");
+    let cluster = say::step("start a server", Cluster::start(servers)).await?;
+    Ok((cluster, format!("sc://127.0.0.1:{port}/;context={CONTEXT}")))
+}
+
+/// The median time of a query at each URL, in milliseconds.
+fn measure<const N: usize>(
+    python: &Path,
+    title: &str,
+    rows: u32,
+    rounds: u32,
+    urls: [&String; N],
+) -> Outcome<[f64; N]> {
+    let step = Step::begin(title);
+    let mut command = Command::new(python);
+    command.args(["-c", include_str!("client.py")]);
+    command.args([rows.to_string(), rounds.to_string()]);
+    command.env("no_grpc_proxy", "127.0.0.1");
+    let all: Vec<Vec<f64>> = serde_json::from_str(&run_command(command.args(urls))?)?;
+    let medians = all.into_iter().filter_map(|of_url| {
+        let mut times = Times::default();
+        of_url.into_iter().for_each(|ms| times.add(ms));
+        times.percentile(50)
+    });
+    let medians = medians.collect::<Vec<_>>().try_into();
+    step.done("");
+    medians.map_err(|_| trouble("the client has not measured every port"))
+}
