@@ -14,6 +14,7 @@ pub mod hosts;
 pub mod http;
 pub mod jvm;
 pub mod leftovers;
+pub mod livy;
 pub mod load;
 pub mod needs;
 pub mod ports;

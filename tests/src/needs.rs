@@ -58,6 +58,10 @@ define! {
     Connect,
     /// The same for Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`.
     Connect4,
+    /// The packages of `tests/tests/clients/notebook.txt` in `DOYEN_TEST_NOTEBOOK_PYTHON`.
+    Notebook,
+    /// The packages of `tests/tests/clients/dbt.txt` in `DOYEN_TEST_DBT_PYTHON`.
+    Dbt,
     /// The program of release 0.1.0.
     Release0_1_0,
     /// The program of release 0.2.0.
@@ -123,7 +127,7 @@ impl Need {
             Self::Spark | Self::Spark4 => self.find_python().and_then(|_| Self::Java.check(say)),
             Self::Connect | Self::Connect4 => self.find_python().and(Self::Java.check(say)),
             Self::Clients => self.find_python().map(drop),
-            Self::Airflow => self.find_python().map(drop),
+            Self::Airflow | Self::Notebook | Self::Dbt => self.find_python().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
             Self::Java => holds(
@@ -197,6 +201,8 @@ impl Need {
             Self::Airflow => Some("DOYEN_TEST_AIRFLOW_PYTHON"),
             Self::Connect => Some("DOYEN_TEST_CONNECT_PYTHON"),
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
+            Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),
+            Self::Dbt => Some("DOYEN_TEST_DBT_PYTHON"),
             _ => None,
         }
     }

@@ -12,5 +12,6 @@ mod owners;
 mod passwords;
 mod read_once;
 mod routes;
+mod sessions;
 pub(crate) mod support;
 mod tokens;

@@ -3,6 +3,7 @@
 mod commands;
 mod failover;
 mod livy_batches;
+mod livy_sessions;
 mod logins;
 mod openapi;
 mod python;

@@ -7,6 +7,7 @@ use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{self, SOON, cluster, cluster_with, executable, stop_clean};
 use doyen_tests::follow::Follower;
 use doyen_tests::http::Call;
+use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{self, Fault};
@@ -407,4 +408,40 @@ async fn a_query_is_run_paged_and_downloaded() {
     visitor.assert_no_errors().await;
     visitor.browser.close().await.unwrap();
     stop_clean(cluster, &["etl"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_context_shows_its_sessions_and_their_statements() {
+    needs!(Heavy, Browser, Spark);
+    let cluster = cluster(1).await;
+    let api = cluster.api(0);
+    let created = fixtures::create_spark_context(&api, "sales", &[], SOON);
+    created.await.unwrap();
+    let request = json!({"name": "forecast", "conf": {"doyen.context": "sales"}});
+    let session = Session::create(&api, &request).await.unwrap();
+    for (kind, code) in [
+        ("pyspark", "import time\nprices = [3, 4, 5]\nsum(prices)"),
+        ("sql", "SELECT 1"),
+        ("pyspark", "prices[7]"),
+        ("pyspark", &format!("print({HOSTILE:?})")),
+    ] {
+        session.run(kind, code).await.unwrap();
+    }
+    for code in ["time.sleep(600)", "prices"] {
+        session.post("pyspark", code).await.unwrap();
+    }
+    let visitor = Visitor::of(api).await;
+    visitor.open("/console/contexts/sales").await;
+    for text in ["forecast", "IndexError", HOSTILE, "running", "waiting"] {
+        visitor.sees(".notebook", text).await;
+    }
+    visitor.inspect("sessions").await;
+    let end = visitor.browser.click_and_confirm(".notebook [data-delete]");
+    end.await.unwrap();
+    let is_gone = "document.querySelector('.notebook') == null";
+    visitor.browser.wait_for(is_gone).await.unwrap();
+    assert_eq!(visitor.api.context_state("sales").await.unwrap(), "RUNNING");
+    visitor.assert_no_errors().await;
+    visitor.browser.close().await.unwrap();
+    stop_clean(cluster, &["sales"]).await;
 }

@@ -141,6 +141,8 @@ enum Bench {
     Job(bench::spark::JobOptions),
     /// How long `select 1` takes and how fast rows arrive, compared with Spark alone.
     Sql(bench::sql::Options),
+    /// How long a Python statement takes that does nothing, beside an executable that does nothing.
+    Statement(bench::spark::StatementOptions),
     /// How soon a supervised Spark context runs its job again after its driver or its host is lost,
     /// and whether a job is lost or doubled.
     Restart(bench::restart::Options),
@@ -216,6 +218,7 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Context(options)) => block_on(bench::spark::context(options)),
         Verb::Bench(Bench::Job(options)) => block_on(bench::spark::job(options)),
         Verb::Bench(Bench::Sql(options)) => block_on(bench::sql::run(options)),
+        Verb::Bench(Bench::Statement(options)) => block_on(bench::spark::statement(options)),
         Verb::Bench(Bench::Restart(options)) => block_on(bench::restart::run(options)),
     };
     match outcome {

@@ -21,7 +21,7 @@ pub(crate) struct Environment {
     pub(crate) title: &'static str,
     /// Its folder under `target/`.
     pub(crate) folder: &'static str,
-    /// What pip is to install, as `requirements.txt` has it.
+    /// What pip is to install, as `requirements.txt` has it. If it begins with `# complete`, nothing else.
     pub(crate) requirements: &'static str,
     /// A call that works if the packages do: a program of the environment, and its arguments.
     pub(crate) check: &'static [&'static str],
@@ -159,6 +159,7 @@ impl Environment {
         pip.args(["-m", "pip", "install", "--no-input", "--no-compile"]);
         pip.args(["--disable-pip-version-check", "--progress-bar", "off", "-r"]);
         pip.arg(requirements);
+        pip.args((self.requirements.starts_with("# complete")).then_some("--no-deps"));
         follow(
             step,
             pip,

@@ -15,6 +15,9 @@ use std::fmt;
 /// The highest id: Livy's clients read ids as signed 32-bit numbers.
 pub const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
 
+/// The error class of a statement's job whose session has lost its variables. That ends the session.
+pub const SESSION_LOST: &str = "doyen.SessionLost";
+
 /// Batches and sessions are numbered and named apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

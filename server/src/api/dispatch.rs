@@ -171,7 +171,7 @@ async fn route(
     }
     let found = operation::at(&request.segments).find(|(_, method)| **method == request.method);
     let Some((operation, _)) = found else {
-        return Ok(no_operation(request));
+        return Ok(livy::sessions::refuse_job_api(request).unwrap_or_else(|| no_operation(request)));
     };
     let start = Instant::now();
     let outcome = match app

@@ -59,6 +59,19 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /batches/{id}/log", "jobs:log", Missing(404), 200),
     ("DELETE /batches/{id}", "jobs:delete", Missing(404), 200),
     ("POST /batches", "jobs:start", NoOwner, 201),
+    ("GET /sessions", "jobs:read", Filtered, 200),
+    ("GET /sessions/{id}", "jobs:read", Missing(404), 200),
+    ("GET /sessions/{id}/state", "jobs:read", Missing(404), 200),
+    ("GET /sessions/{id}/log", "jobs:log", Missing(404), 200),
+    ("GET /sessions/{id}/statements", "jobs:read", Missing(404), 200),
+    ("POST /sessions/{id}/statements", "jobs:start", Missing(404), 400),
+    ("GET /sessions/{id}/statements/{statement}", "jobs:read", Missing(404), 404),
+    ("POST /sessions/{id}/statements/{statement}/cancel", "jobs:delete", Missing(404), 200),
+    ("POST /sessions/{id}/completion", "jobs:start", Missing(404), 400),
+    ("POST /sessions/{id}/stop", "jobs:delete", Missing(404), 204),
+    ("POST /sessions/{id}/interrupt", "jobs:delete", Missing(404), 200),
+    ("DELETE /sessions/{id}", "jobs:delete", Missing(404), 200),
+    ("POST /sessions", "jobs:start", NoOwner, 201),
     ("GET /contexts", "contexts:read", Filtered, 200),
     ("GET /contexts/{name}", "contexts:read", Missing(404), 200),
     ("GET /contexts/{name}/config", "contexts:read", Missing(404), 200),
@@ -72,8 +85,10 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
 ];
 
 const BATCH: &str = r#"{"file": "empty.py", "name": "private"}"#;
+/// It finds no Spark, and so takes no statement.
+const SESSION: &str = r#"{"name": "private", "conf": {"spark.home": "/nonexistent"}}"#;
 
-/// Alice's objects. Her context, her batch and her file have `private` in their names.
+/// Alice's objects. Her context, batch, session and her file have `private` in their names.
 struct Objects {
     job: String,
     file: String,
@@ -96,6 +111,8 @@ impl Objects {
         alice.upload_executable("empty.py", script).await.unwrap();
         let batch = alice.call(Call::post("/batches", BATCH)).await.unwrap();
         batch.expect(&[201]).unwrap();
+        let session = alice.call(Call::post("/sessions", SESSION)).await.unwrap();
+        session.expect(&[201]).unwrap();
         let stored = alice.call(Call::post("/data/private", "x")).await.unwrap();
         let file = stored.json()["result"]["filename"].as_str().map(encode);
         Self {
@@ -110,6 +127,8 @@ impl Objects {
         let path = path
             .replace("{name}", if is_file { &self.file } else { "private" })
             .replace("/batches/{id}", "/batches/0")
+            .replace("/sessions/{id}", "/sessions/0")
+            .replace("{statement}", "0")
             .replace("{id}", &self.job)
             .replace("{object}", "none");
         let mut call = Call::new(method.parse().unwrap(), path);
@@ -122,6 +141,10 @@ impl Objects {
             call.body = r#"{"file": "hdfs:///a.py", "context": "private"}"#.into();
         } else if route == "POST /batches" {
             call.body = BATCH.into();
+        } else if route == "POST /sessions" {
+            call.body = SESSION.into();
+        } else if route.starts_with("POST /sessions/") {
+            call.body = r#"{"code": "1", "kind": "sql"}"#.into();
         } else if route == "GET /events" {
             // The stream has no end; a test of its own reads it.
             call.method = hyper::Method::HEAD;

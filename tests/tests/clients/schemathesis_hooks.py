@@ -50,6 +50,8 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
     file = case.body.get("file") if isinstance(case.body, dict) else None
     if case.path == "/batches" and isinstance(file, (str, int, float)):
         case.body["file"] = "missing.py"
+    if case.path == "/sessions" and isinstance(case.body, dict):
+        case.body["conf"] = {"doyen.context": "missing"}
     if case.path.startswith("/binaries/"):
         if case.method.upper() != "GET" and (case.path_parameters or {}).get("name") == JOB:
             case.path_parameters["name"] = "other"

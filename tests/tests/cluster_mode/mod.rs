@@ -5,6 +5,7 @@ mod bucket;
 mod endings;
 mod executors;
 mod launches;
+mod sessions;
 mod staging;
 mod stub;
 pub(crate) mod support;

@@ -19,7 +19,7 @@ struct Session<'a> {
 
 impl Session<'_> {
     fn config(&self, action: &str, kind: &str, code: &str) -> Value {
-        json!({"session": self.id, "attempt": 1, "attached": true, "action": action,
+        json!({"session": self.id, "attached": true, "action": action,
                "kind": kind, "code": code})
     }
 

@@ -1,5 +1,5 @@
-//! `bench context` and `bench job`: what this server adds to the start of Spark itself, and to a job
-//! that does nothing.
+//! `bench context`, `bench job` and `bench statement`: what this server adds to the start of Spark
+//! itself, and to a job or a statement that does nothing.
 
 use super::machine::Machine;
 use super::report;
@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::{self, prepare_process_context, prepare_spark_context};
+use doyen_tests::livy::Session;
 use doyen_tests::program::build_doyen;
 use doyen_tests::{Outcome, trouble};
 use serde_json::{Map, json};
@@ -51,6 +52,15 @@ pub(crate) struct JobOptions {
     /// The time between one job's answer and the next job, as `250ms`.
     #[arg(long, default_value = "0ms", value_name = "TIME", value_parser = pause)]
     pause: Duration,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct StatementOptions {
+    #[command(flatten)]
+    common: BenchCommon,
+    /// How long statements are posted, one after the other.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -131,6 +141,51 @@ pub(crate) async fn job(options: JobOptions) -> Outcome<Verdict> {
         delete(&api, CONTEXT).await?;
     }
     end(cluster, machine, &options.common, result).await
+}
+
+/// # Errors
+/// PySpark is not there, or a statement fails.
+pub(crate) async fn statement(options: StatementOptions) -> Outcome<Verdict> {
+    let python = python::spark_python()?;
+    let (cluster, _) = start(&options.common, Some(&python)).await?;
+    let api = cluster.api(0);
+    prepare_process_context(&api).await?;
+    let session = say::step("start Spark", Session::create(&api, &json!({}))).await?;
+    let length = Duration::from_secs(options.seconds);
+    say::step("warm up", repeat_statement(&session, length / 4)).await?;
+    let machine = Machine::before();
+    let floor = repeat(&api, FLOOR, Duration::ZERO, length / 4);
+    let (floor, _) = say::step("executables that do nothing", floor).await?;
+    let statements = repeat_statement(&session, length);
+    let times = say::step("statements that do nothing", statements).await?;
+    let ratio = times.percentile(50).zip(floor.percentile(50));
+    let mut result = Map::new();
+    result.insert("p50_ms".to_owned(), times.json(50));
+    result.insert("p99_ms".to_owned(), times.json(99));
+    result.insert("floor_p50_ms".to_owned(), floor.json(50));
+    let ratio = ratio.map(|(own, floor)| rounded(own / floor));
+    result.insert("ratio".to_owned(), ratio.into());
+    delete(&api, FLOOR.0).await?;
+    session.delete().await?;
+    end(cluster, machine, &options.common, result).await
+}
+
+/// The times from each statement's POST until a GET has its output.
+async fn repeat_statement(session: &Session, length: Duration) -> Outcome<Times> {
+    let (mut times, begun) = (Times::default(), Instant::now());
+    while begun.elapsed() < length {
+        let start = Instant::now();
+        let path = format!("/statements/{}", session.post("pyspark", "pass").await?);
+        let mut statement = session.get(&path).await?;
+        while statement["output"].is_null() && start.elapsed() < START_WITHIN {
+            statement = session.get(&path).await?;
+        }
+        if statement["output"]["status"] != "ok" {
+            return Err(trouble(format!("a statement has failed: {statement}")));
+        }
+        times.add(in_ms(start));
+    }
+    Ok(times)
 }
 
 /// Runs a job again and again; the times, and how many ran a second.

@@ -25,6 +25,21 @@ const AIRFLOW: python::Environment = python::Environment {
     check: &["python", "-c", "import livy"],
 };
 
+/// Clients of Livy's sessions.
+const NOTEBOOK: python::Environment = python::Environment {
+    title: "sparkmagic and the livy package",
+    folder: "notebook-venv",
+    requirements: include_str!("../../../tests/tests/clients/notebook.txt"),
+    check: &["python", "-c", "import livy, sparkmagic.magics"],
+};
+
+const DBT: python::Environment = python::Environment {
+    title: "dbt",
+    folder: "dbt-venv",
+    requirements: include_str!("../../../tests/tests/clients/dbt.txt"),
+    check: &["python", "-c", "import dbt.adapters.fabricspark"],
+};
+
 /// The tests that the command line asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scope {
@@ -95,6 +110,8 @@ impl Provided {
             Need::Connect4 => python::connect_4_python()?,
             Need::Clients => CLIENT_TESTS.programs()?.join("python"),
             Need::Airflow => AIRFLOW.programs()?.join("python"),
+            Need::Notebook => NOTEBOOK.programs()?.join("python"),
+            Need::Dbt => DBT.programs()?.join("python"),
             // Built here, so that it does not count against the time limit of a test.
             Need::Release0_1_0 | Need::Release0_2_0 => return check(need),
             _ => {

@@ -21,6 +21,8 @@ pub enum Action {
     Look,
     /// Reads it with these statements, at most [`Self::STATEMENTS_MAX`]. This is a heartbeat.
     Get(Range<u32>),
+    /// The same without a heartbeat.
+    Inspect(Range<u32>),
     /// Adds a statement to a session. An idle session submits its job in the same transaction.
     Post(PlannedJob),
     /// Cancels a statement, without waiting for its job's end. One that has ended or does not exist stays so.
@@ -53,7 +55,7 @@ type Decided = Result<Decision, OperationError>;
 impl Acting {
     pub(super) fn new(id: ObjectId, known: Option<ObjectRecord>, action: Action) -> Self {
         let mut reader = Reader::new(id, known);
-        if let Action::Get(Range { start, end }) = action {
+        if let Action::Get(Range { start, end }) | Action::Inspect(Range { start, end }) = action {
             reader.statements = start..end.min(start.saturating_add(Action::STATEMENTS_MAX));
         }
         Self {
@@ -190,7 +192,7 @@ impl Decide for Acting {
         let statements = self.reader.kept(&scene.object.value);
         let report = Box::new(Report::of(&scene, &writer.layout, statements)?);
         match self.action.clone() {
-            Action::Look => Ok(Decision::Done(report)),
+            Action::Look | Action::Inspect(_) => Ok(Decision::Done(report)),
             Action::Get(_) => Ok(get(&scene, writer, report)),
             Action::Post(_) if self.reader.id.kind != Kind::Session => {
                 Err(OperationError::NotFound)

@@ -8,7 +8,7 @@ use crate::planted::planted;
 use crate::records::call::{CallOperation, CallOutcome, CallState};
 use crate::records::context::{ContextRecord, ContextState};
 use crate::records::job::{JobError, JobRecord, JobState};
-use crate::records::livy::{End, Kind, ObjectRecord, Outcome, PlannedJob};
+use crate::records::livy::{End, Kind, ObjectRecord, Outcome, PlannedJob, SESSION_LOST};
 use crate::store::RecordError;
 use crate::store::transaction::{Transaction, Version};
 use crate::time::Stamp;
@@ -84,7 +84,10 @@ pub(super) fn end(scene: &Scene) -> Option<End> {
         return start_failure(scene).map(|cause| End::new(Outcome::StartFailure, cause));
     }
     match (record.id.kind, &scene.job) {
-        (Kind::Session, _) => loss(scene).map(|cause| End::new(Outcome::Failure, cause)),
+        (Kind::Session, job) => {
+            let cause = loss(scene).or_else(|| lost_variables(job));
+            cause.map(|cause| End::new(Outcome::Failure, cause))
+        }
         (Kind::Batch, JobStatus::Ended(job)) => Some(end_of_job(job)),
         (Kind::Batch, JobStatus::Gone) => Some(End::new(
             Outcome::Failure,
@@ -139,6 +142,15 @@ fn loss(scene: &Scene) -> Option<String> {
             Some("its context no longer exists".to_owned())
         }
     }
+}
+
+/// The same if only its interpreter is gone.
+fn lost_variables(job: &JobStatus) -> Option<String> {
+    let JobStatus::Ended(job) = job else {
+        return None;
+    };
+    let error = job.error.as_ref()?;
+    (error.error_class == SESSION_LOST).then(|| error.message.clone())
 }
 
 fn start_failure(scene: &Scene) -> Option<String> {

@@ -5,9 +5,11 @@ use crate::identity::{CallId, ClusterId, ContextId, JobId};
 use crate::jobs::gateway::settle;
 use crate::jobs::task::{Reply, Step, Task};
 use crate::records::call::{CallOutcome, CallRecord};
-use crate::records::job::{JobRecord, JobState, Payload};
+use crate::records::job::{JobError, JobRecord, JobState, Payload};
 use crate::records::layout::Layout;
-use crate::records::livy::{Kind, ObjectId, ObjectRecord, Outcome, PlannedJob, Timeouts};
+use crate::records::livy::{
+    Kind, ObjectId, ObjectRecord, Outcome, PlannedJob, SESSION_LOST, Timeouts,
+};
 use crate::store::content::Record;
 use crate::store::encode;
 use crate::store::key::Key;
@@ -327,4 +329,24 @@ fn a_creation_beyond_a_limit_is_refused() {
         ..site.batch(None)
     };
     assert_eq!(site.create(large), Err(OperationError::TooLarge));
+}
+
+#[test]
+fn a_session_ends_with_its_variables_and_not_with_any_failed_job() {
+    for (class, ends) in [("doyen.EngineFailed", false), (SESSION_LOST, true)] {
+        let mut site = Site::new();
+        let id = site.session(Timeouts::default());
+        site.post(id).unwrap();
+        site.post(id).unwrap();
+        site.finish_job(id);
+        let key = site.layout.done(&site.object(id).unwrap().job.unwrap());
+        let mut job: JobRecord = site.get(&key).unwrap();
+        (job.state, job.error) = (JobState::Error, Some(JobError::new(class, "why")));
+        site.commit(|transaction, _| transaction.delete_any(key.clone()));
+        site.commit(|transaction, _| transaction.create(key, encode(&job)));
+        site.reconcile(0);
+        let session = site.object(id).unwrap();
+        assert_eq!(session.end.map(|end| end.cause), ends.then(|| "why".into()));
+        assert_eq!(session.statements.submitted, if ends { 1 } else { 2 });
+    }
 }

@@ -41,6 +41,7 @@ private[doyen] object SparkSettings {
     classPath.foreach(jar => loader.addURL(jar.toURI.toURL))
     Conflicts.ofSettings(conf, loader).foreach(warn)
     append(conf, "spark.jars", classPath.map(_.toURI.toString))
+    for ((key, paths) <- start.map("files")) append(conf, key, paths.split(',').toSeq)
     if (runsJobs) {
       append(conf, "spark.plugins", Seq(classOf[HostPlugin].getName))
       val listeners = "spark.sql.streaming.streamingQueryListeners"

@@ -1,7 +1,7 @@
 //! The list of contexts, and the page of one context.
 
-use super::jobs;
 use super::widgets::{self, badge, card, code, facts, table, text, time, url};
+use super::{jobs, sessions};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -88,6 +88,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     };
     query.criteria.context = Some(record.id.to_string());
     let recent = jobs::recent(app, caller, query).await?;
+    let sessions = sessions::cards(app, caller, &record.id).await?;
     let is_live = !record.state.is_final();
     let summary = facts(&[
         ("Server", code(record.server().unwrap_or_default())),
@@ -127,6 +128,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
             }
             (summary)
             @if let Some(error) = &record.error { (widgets::error("Why it ended", error)) }
+            (sessions)
             (recent)
         }
         @if caller.has(Permission::ContextsLog) { (widgets::log(&path, record.id.as_str())) }

@@ -13,6 +13,7 @@ mod jobs;
 mod journal;
 mod overview;
 mod query;
+mod sessions;
 mod widgets;
 
 pub(crate) use journal::Journal;

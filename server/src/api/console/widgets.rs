@@ -35,13 +35,14 @@ pub(super) fn duration(millis: u64) -> String {
     }
 }
 
-/// The state of a job, context or member.
+/// The state of a job, context, member, session or statement.
 pub(super) fn badge(state: &str) -> Markup {
     let tone = match state {
-        "FINISHED" | "Up" | "reachable" => "good",
-        "RUNNING" | "singleton" => "busy",
-        "ERROR" | "Down" | "unreachable" | "absent" => "bad",
+        "FINISHED" | "Up" | "reachable" | "idle" | "available" => "good",
+        "RUNNING" | "singleton" | "busy" | "running" => "busy",
+        "ERROR" | "Down" | "unreachable" | "absent" | "dead" | "error" => "bad",
         "KILLED" | "RESTARTING" | "STOPPING" | "Leaving" | "Exiting" => "warn",
+        "cancelling" | "cancelled" | "shutting_down" => "warn",
         _ => "",
     };
     html! { span class={ "badge " (tone) } { (state) } }

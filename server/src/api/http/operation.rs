@@ -49,6 +49,19 @@ pub(crate) enum Operation {
     DeleteBatch,
     GetBatchState,
     GetBatchLog,
+    ListSessions,
+    CreateSession,
+    GetSession,
+    DeleteSession,
+    GetSessionState,
+    GetSessionLog,
+    StopSession,
+    InterruptSession,
+    ListStatements,
+    PostStatement,
+    GetStatement,
+    CancelStatement,
+    CompleteCode,
 }
 
 /// Every operation with its method and path. The methods of a path are in the order in which a 405
@@ -99,6 +112,19 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::DeleteBatch, Method::DELETE, "/batches/{id}"),
     (Operation::GetBatchState, Method::GET, "/batches/{id}/state"),
     (Operation::GetBatchLog, Method::GET, "/batches/{id}/log"),
+    (Operation::ListSessions, Method::GET, "/sessions"),
+    (Operation::CreateSession, Method::POST, "/sessions"),
+    (Operation::GetSession, Method::GET, "/sessions/{id}"),
+    (Operation::DeleteSession, Method::DELETE, "/sessions/{id}"),
+    (Operation::GetSessionState, Method::GET, "/sessions/{id}/state"),
+    (Operation::GetSessionLog, Method::GET, "/sessions/{id}/log"),
+    (Operation::StopSession, Method::POST, "/sessions/{id}/stop"),
+    (Operation::InterruptSession, Method::POST, "/sessions/{id}/interrupt"),
+    (Operation::ListStatements, Method::GET, "/sessions/{id}/statements"),
+    (Operation::PostStatement, Method::POST, "/sessions/{id}/statements"),
+    (Operation::GetStatement, Method::GET, "/sessions/{id}/statements/{statement}"),
+    (Operation::CancelStatement, Method::POST, "/sessions/{id}/statements/{statement}/cancel"),
+    (Operation::CompleteCode, Method::POST, "/sessions/{id}/completion"),
 ];
 
 /// The operations of a path, given as its decoded segments.

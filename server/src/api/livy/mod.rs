@@ -4,6 +4,8 @@
 
 pub(super) mod batches;
 mod fields;
+pub(super) mod sessions;
+pub(super) mod statements;
 pub(super) mod version;
 
 use super::App;

@@ -79,6 +79,19 @@ pub(super) async fn perform(
         Operation::DeleteBatch => livy::batches::delete(app, request).await,
         Operation::GetBatchState => livy::batches::state(app, request).await,
         Operation::GetBatchLog => livy::batches::log(app, request).await,
+        Operation::ListSessions => livy::sessions::list(app, request).await,
+        Operation::CreateSession => livy::sessions::create(app, request, body).await,
+        Operation::GetSession => livy::sessions::get(app, request).await,
+        Operation::DeleteSession => livy::sessions::delete(app, request).await,
+        Operation::GetSessionState => livy::sessions::state(app, request).await,
+        Operation::GetSessionLog => livy::sessions::log(app, request).await,
+        Operation::StopSession => livy::sessions::stop(app, request).await,
+        Operation::InterruptSession => livy::sessions::interrupt(app, request).await,
+        Operation::ListStatements => livy::statements::list(app, request).await,
+        Operation::PostStatement => livy::statements::post(app, request, body).await,
+        Operation::GetStatement => livy::statements::get(app, request).await,
+        Operation::CancelStatement => livy::statements::cancel(app, request).await,
+        Operation::CompleteCode => livy::statements::complete(app, request, body).await,
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 pub(crate) const LOCAL_FOLDERS: &str = "doyen.livy.local-folders";
 pub(crate) const RETENTION: &str = "doyen.livy.retention";
+const IDLE_TIMEOUT: &str = "doyen.livy.session-idle-timeout";
 
 pub(super) const KEYS: &[KeyDoc] = &[
     key(
@@ -22,6 +23,12 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "6h",
         "How long a batch or session of Livy's API can be read after its end.",
     ),
+    key(
+        IDLE_TIMEOUT,
+        Kind::Duration,
+        "1h",
+        "A session of Livy's API that sets no `idleTimeout` ends after this long without a statement.",
+    ),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -29,6 +36,7 @@ pub(crate) struct LivySettings {
     /// Absolute paths. They need not exist yet.
     pub(crate) local_folders: Vec<PathBuf>,
     pub(crate) retention: Duration,
+    pub(crate) idle_timeout: Duration,
 }
 
 pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
@@ -44,5 +52,6 @@ pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
     LivySettings {
         local_folders,
         retention: context.values.time(RETENTION),
+        idle_timeout: context.values.time(IDLE_TIMEOUT),
     }
 }

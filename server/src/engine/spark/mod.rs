@@ -11,6 +11,7 @@ mod application;
 mod conf;
 mod connect;
 mod context_config;
+pub(crate) mod context_files;
 mod host;
 mod installation;
 mod jvm_job;

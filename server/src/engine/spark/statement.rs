@@ -10,7 +10,9 @@ use crate::engine::base::EngineBase;
 use crate::engine::held;
 use crate::engine::job::{JobControl, JobEnd, JobFiles, raised, unless_over, why_gone};
 use crate::engine::result::RESULT_BYTES_MAX;
+use doyen_core::identity::Incarnation;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
+use doyen_core::records::livy::SESSION_LOST;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -19,10 +21,8 @@ use tokio::sync::watch;
 
 /// The `main_class` of a statement's job.
 pub(crate) const MAIN_CLASS: &str = "doyen:statement";
-/// The error class of a statement whose session has lost its variables.
-pub(crate) const SESSION_LOST: &str = "doyen.SessionLost";
 /// The rows of an SQL statement, unless it asks for another number.
-pub(crate) const ROWS_DEFAULT: u32 = 1000;
+const ROWS_DEFAULT: u32 = 1000;
 pub(crate) const ROWS_MAX: u32 = 1_000_000;
 
 /// How much of what a statement prints is in its output.
@@ -38,8 +38,9 @@ const ID_BYTES_MAX: usize = 200;
 pub(crate) struct Statement {
     /// Names the session among those of the job's user.
     pub(crate) session: String,
-    /// The attempt of the context in which the session began.
-    pub(crate) attempt: u32,
+    /// The driver with which the session began. Without it, the context's first one.
+    #[serde(default)]
+    pub(crate) driver: Option<Incarnation>,
     /// Whether the session shares its context with other work.
     #[serde(default)]
     pub(crate) attached: bool,
@@ -71,9 +72,20 @@ pub(crate) enum Kind {
     Sql,
 }
 
+impl Kind {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Spark => "spark",
+            Self::PySpark => "pyspark",
+            Self::Sql => "sql",
+        }
+    }
+}
+
 /// The sessions of one attempt of a context.
 pub(super) struct Sessions {
-    attempt: u32,
+    driver: Incarnation,
+    is_first_driver: bool,
     host: Arc<Host>,
     python: Arc<PythonJobs>,
     table: Mutex<Table>,
@@ -98,7 +110,8 @@ struct Session {
 impl Sessions {
     pub(super) fn new(base: &EngineBase, host: Arc<Host>, python: Arc<PythonJobs>) -> Self {
         Self {
-            attempt: base.context.attempt(),
+            driver: base.setup.incarnation,
+            is_first_driver: base.context.attempt() == 1,
             host,
             python,
             table: Mutex::default(),
@@ -118,7 +131,8 @@ impl Sessions {
         };
         let is_close = matches!(statement.action, Action::Close);
         // This also keeps a restart from running a statement again.
-        if statement.attempt != self.attempt && !is_close {
+        let is_ours = (statement.driver).map_or(self.is_first_driver, |id| id == self.driver);
+        if !is_ours && !is_close {
             running().await;
             return lost(&JobError::new("", "its context was restarted"));
         }

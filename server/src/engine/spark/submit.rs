@@ -1,6 +1,7 @@
 //! How a context's JVM is started: the call of `spark-submit`, and the first message to the host.
 
 use super::conf::SparkConf;
+use super::context_files::{self, StoredFile};
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::python::Python;
@@ -117,6 +118,7 @@ impl Submission<'_> {
             "defaults": self.defaults(),
             "default_master": conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
             "class_path": class_path,
+            "files": context_files::fetch(base).await?,
             "factory": settings.text("context-factory"),
             "factory_is_default": settings.texts(DEFAULTED).iter().any(|s| s == "context-factory"),
             "job_api_missing": self.part.libraries.is_empty().then_some(missing),
@@ -196,7 +198,10 @@ impl Submission<'_> {
             return Ok(Vec::new());
         };
         let mut jars = Vec::new();
-        for entry in entries {
+        for entry in entries
+            .iter()
+            .filter(|entry| StoredFile::of(entry).is_none())
+        {
             let text = |key: &str| entry.get(key).and_then(Value::as_str);
             jars.push(match (entry.as_str(), text("name"), text("hash")) {
                 (Some(uri), ..) => uri.to_owned(),

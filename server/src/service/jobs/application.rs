@@ -237,7 +237,7 @@ pub(crate) async fn spark_application(
 
 impl Application {
     /// `conf`, with the settings that the other fields stand for.
-    fn settings(&self) -> Result<BTreeMap<String, String>, Error> {
+    pub(in crate::service) fn settings(&self) -> Result<BTreeMap<String, String>, Error> {
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         let number = |count: Option<u32>| count.map(|count| count.to_string());
         let mut conf = self.conf.clone();
@@ -312,15 +312,32 @@ async fn own_place(
 }
 
 /// Resolves the files of one application.
-struct Files<'a> {
+pub(in crate::service) struct Files<'a> {
     service: &'a Service,
     key: Option<&'a RequestKey>,
     /// Those in the binary store.
     class_path: Vec<ClassPathEntry>,
 }
 
-impl Files<'_> {
-    async fn resolve_all(&mut self, sources: &[Source]) -> Result<Vec<Resource>, Error> {
+impl<'a> Files<'a> {
+    pub(in crate::service) const fn new(service: &'a Service) -> Self {
+        Self {
+            service,
+            key: None,
+            class_path: Vec::new(),
+        }
+    }
+
+    /// The object of a resolved file; `None` for a URI.
+    pub(in crate::service) fn hash_of(&self, resource: &Resource) -> Option<&str> {
+        let entry = (self.class_path.iter()).find(|entry| entry.name == resource.from)?;
+        entry.hash.as_deref()
+    }
+
+    pub(in crate::service) async fn resolve_all(
+        &mut self,
+        sources: &[Source],
+    ) -> Result<Vec<Resource>, Error> {
         let mut resources = Vec::with_capacity(sources.len());
         for source in sources {
             resources.push(self.resolve(source).await?);

@@ -34,19 +34,19 @@ pub(crate) struct Submission<'a> {
 }
 
 /// A submission that its caller may make, with its class path and its context resolved.
-pub(super) struct Checked<'a> {
-    pub(super) main_class: &'a str,
-    pub(super) class_path: Vec<ClassPathEntry>,
-    pub(super) config: String,
-    pub(super) memory: Option<OwnedSemaphorePermit>,
-    pub(super) user: &'a str,
-    pub(super) context_name: String,
-    pub(super) pin: Option<ContextId>,
-    pub(super) adhoc: Option<NewAdhoc>,
-    pub(super) sync: bool,
-    pub(super) timeout: Option<Duration>,
-    pub(super) key: Option<RequestKey>,
-    pub(super) callback: Option<Callback>,
+pub(in crate::service) struct Checked<'a> {
+    pub(in crate::service) main_class: &'a str,
+    pub(in crate::service) class_path: Vec<ClassPathEntry>,
+    pub(in crate::service) config: String,
+    pub(in crate::service) memory: Option<OwnedSemaphorePermit>,
+    pub(in crate::service) user: &'a str,
+    pub(in crate::service) context_name: String,
+    pub(in crate::service) pin: Option<ContextId>,
+    pub(in crate::service) adhoc: Option<NewAdhoc>,
+    pub(in crate::service) sync: bool,
+    pub(in crate::service) timeout: Option<Duration>,
+    pub(in crate::service) key: Option<RequestKey>,
+    pub(in crate::service) callback: Option<Callback>,
 }
 
 /// A URL that this server may call when a job has ended.
@@ -114,7 +114,10 @@ pub(crate) async fn submit(
 }
 
 /// Stores a job's configuration and callback, and hands the job to core.
-pub(super) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
+pub(in crate::service) async fn send(
+    service: &Service,
+    job: Checked<'_>,
+) -> Result<Submitted, Error> {
     let wait = timeout(service, &job);
     let callback = job.callback.map(|callback| callback.0);
     let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
@@ -187,7 +190,7 @@ async fn context(
 }
 
 /// How the name of an ad-hoc context begins.
-pub(super) fn context_prefix(caller: &Caller, proxy_user: Option<&str>) -> String {
+pub(in crate::service) fn context_prefix(caller: &Caller, proxy_user: Option<&str>) -> String {
     let chosen = proxy_user.map(|user| format!("{user}~"));
     caller.context_prefix().or(chosen).unwrap_or_default()
 }

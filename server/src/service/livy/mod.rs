@@ -9,6 +9,9 @@ pub(crate) mod launch;
 mod local_files;
 pub(crate) mod log;
 mod reconciler;
+mod session_context;
+pub(crate) mod sessions;
+pub(crate) mod statements;
 
 pub(super) use reconciler::start;
 

@@ -41,6 +41,19 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::CreateBatch => Permission::JobsStart,
         Operation::DeleteBatch => Permission::JobsDelete,
         Operation::GetBatchLog => Permission::JobsLog,
+        Operation::ListSessions
+        | Operation::GetSession
+        | Operation::GetSessionState
+        | Operation::ListStatements
+        | Operation::GetStatement => Permission::JobsRead,
+        Operation::CreateSession | Operation::PostStatement | Operation::CompleteCode => {
+            Permission::JobsStart
+        }
+        Operation::DeleteSession
+        | Operation::StopSession
+        | Operation::InterruptSession
+        | Operation::CancelStatement => Permission::JobsDelete,
+        Operation::GetSessionLog => Permission::JobsLog,
         Operation::LivyVersion => return None,
         Operation::Health | Operation::Live | Operation::Ready | Operation::OpenApi => return None,
     })

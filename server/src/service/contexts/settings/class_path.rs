@@ -22,7 +22,7 @@ pub(super) async fn resolve(
     settings: &Layer,
     asked: &Layer,
 ) -> Result<Vec<Value>, Error> {
-    let mut path = Vec::new();
+    let mut path = asked.class_path.clone();
     for key in KEYS {
         let entries = texts(settings.get(key));
         let is_asked = asked.get(key).is_some();

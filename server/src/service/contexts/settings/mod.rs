@@ -43,6 +43,8 @@ pub(crate) struct Layer {
     proxy_user: Option<String>,
     /// Whether the context is for one application, which starts Spark itself.
     is_for_application: bool,
+    /// Entries of the class path that are resolved already.
+    class_path: Vec<Value>,
 }
 
 /// A context's settings as its record holds them.
@@ -157,6 +159,11 @@ impl Layer {
     pub(crate) const fn for_application(mut self) -> Self {
         self.is_for_application = true;
         self
+    }
+
+    /// Adds resolved entries to the class path of this top layer.
+    pub(crate) fn with_class_path(self, class_path: Vec<Value>) -> Self {
+        Self { class_path, ..self }
     }
 
     fn get(&self, path: &str) -> Option<&Value> {

@@ -1,0 +1,151 @@
+//! Where a new session runs: in a context of its own, or attached to one that exists.
+
+use super::Client;
+use super::launch::Launch;
+use crate::engine::settings::Settings;
+use crate::engine::spark::context_files::StoredFile;
+use crate::service::contexts::names::{self, Usage};
+use crate::service::contexts::settings::{self, Layer};
+use crate::service::jobs::application::{Application, Files};
+use crate::service::jobs::submit::context_prefix;
+use crate::service::{Error, Service};
+use doyen_core::jobs::livy::NewContext;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The key of `conf` that names the context to attach to.
+pub(super) const ATTACH: &str = "doyen.context";
+
+/// A session ends with its driver and outlives a failed statement, whatever the server's file says.
+const FIXED: [(&str, &str); 4] = [
+    ("doyen.engine", "spark"),
+    ("doyen.restart.policy", "never"),
+    ("spark.driver.supervise", "false"),
+    ("stop-context-on-job-error", "false"),
+];
+
+/// The context of a session, and the user that it runs as.
+pub(super) async fn resolve(
+    service: &Service,
+    client: &Client<'_>,
+    mut launch: Launch,
+) -> Result<(NewContext, Option<String>), Error> {
+    service.check_ready()?;
+    let found = match launch.conf.remove(ATTACH) {
+        Some(name) => existing(service, client, &name, &launch).await,
+        None => own(service, client, launch).await,
+    };
+    found.map_err(|error| match error {
+        // To Livy's clients, 404 means that a session is missing.
+        Error::NotFound(text) | Error::NotTheOwner(text) => Error::Invalid(text),
+        other => other,
+    })
+}
+
+async fn existing(
+    service: &Service,
+    client: &Client<'_>,
+    name: &str,
+    launch: &Launch,
+) -> Result<(NewContext, Option<String>), Error> {
+    let caller = client.caller;
+    let is_other = |user: &str| caller.name().is_none() || !caller.is(user);
+    let asks_for_user = client.do_as.is_some() && caller.proxy_user().is_none();
+    let given = [
+        ("doAs", asks_for_user),
+        (
+            "proxyUser",
+            launch.proxy_user.as_deref().is_some_and(is_other),
+        ),
+        ("queue", launch.queue.is_some()),
+        ("driverMemory", launch.driver_memory.is_some()),
+        ("driverCores", launch.driver_cores.is_some()),
+        ("executorMemory", launch.executor_memory.is_some()),
+        ("executorCores", launch.executor_cores.is_some()),
+        ("numExecutors", launch.num_executors.is_some()),
+        ("jars", !launch.jars.is_empty()),
+        ("pyFiles", !launch.py_files.is_empty()),
+        ("files", !launch.files.is_empty()),
+        ("archives", !launch.archives.is_empty()),
+        ("other keys of conf", !launch.conf.is_empty()),
+    ];
+    if let Some((field, _)) = given.iter().find(|(_, is_given)| *is_given) {
+        return Err(Error::Invalid(format!(
+            "context {name} keeps the user, resources and settings that it was created with: leave \
+             out {field}, or {ATTACH}"
+        )));
+    }
+    let (context, _) = names::find(service, caller, name, Usage::Write).await?;
+    if context.state.is_final() {
+        return Err(Usage::Write.not_found(name));
+    }
+    let engine = Settings::parse(&context.settings).map_err(Error::Internal)?;
+    if context.adhoc || (engine.text("doyen.engine")).is_some_and(|engine| engine != "spark") {
+        return Err(Error::Invalid(format!(
+            "context {name} takes no session: it is ad hoc, or its engine is not spark"
+        )));
+    }
+    let (id, name) = (context.id, context.name);
+    let proxy_user = caller.proxy_user().map(str::to_owned);
+    Ok((NewContext::Existing { id, name }, proxy_user))
+}
+
+async fn own(
+    service: &Service,
+    client: &Client<'_>,
+    launch: Launch,
+) -> Result<(NewContext, Option<String>), Error> {
+    let (application, _open) = launch.check(service, client, None).await?;
+    let mut conf = application.settings()?;
+    for (key, value) in FIXED {
+        if (conf.insert(key.to_owned(), value.to_owned())).is_some_and(|asked| asked != value) {
+            return Err(Error::Invalid(format!(
+                "in the context of a session, {key} is always {value}: leave it out of `conf`"
+            )));
+        }
+    }
+    let class_path = add_files(service, &application, &mut conf).await?;
+    let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
+    let asked = Layer::of_query(pairs)?.for_caller(client.caller);
+    let resolved = settings::resolve(service, asked.with_class_path(class_path)).await?;
+    let context = NewContext::Own {
+        prefix: context_prefix(client.caller, resolved.proxy_user.as_deref()),
+        settings: resolved.text,
+    };
+    Ok((context, resolved.proxy_user))
+}
+
+/// Puts URIs into Spark's settings. Returns the files of the binary store, for the context's class path.
+async fn add_files(
+    service: &Service,
+    application: &Application,
+    conf: &mut BTreeMap<String, String>,
+) -> Result<Vec<Value>, Error> {
+    let (mut files, mut class_path) = (Files::new(service), Vec::new());
+    let mut sources = BTreeMap::new();
+    for (setting, list) in [
+        ("spark.jars", &application.jars),
+        ("spark.submit.pyFiles", &application.py_files),
+        ("spark.files", &application.files),
+        ("spark.archives", &application.archives),
+    ] {
+        let mut uris = Vec::new();
+        for resource in files.resolve_all(list).await? {
+            let Some(hash) = files.hash_of(&resource) else {
+                let alias = resource.alias.map(|alias| format!("#{alias}"));
+                uris.push(resource.from + &alias.unwrap_or_default());
+                continue;
+            };
+            let file = StoredFile::new(setting, hash, resource).map_err(Error::Invalid)?;
+            if *sources.entry(file.file.clone()).or_insert(hash.to_owned()) != hash {
+                return Err(Error::Invalid(format!(
+                    "two different files are named {}, and Spark puts all into one folder: rename one",
+                    file.file
+                )));
+            }
+            class_path.push(json!(file));
+        }
+        conf.extend((!uris.is_empty()).then(|| (setting.to_owned(), uris.join(","))));
+    }
+    Ok(class_path)
+}

@@ -1,0 +1,394 @@
+//! The statements of Livy's sessions: jobs that run one after the other.
+
+use super::sessions::{self, Details, SessionState};
+use super::{Client, Page};
+use crate::auth::Permission;
+use crate::engine::spark::statement::{self, Kind as Language, MAIN_CLASS};
+use crate::service::jobs::submit::{self, Checked, Taken};
+use crate::service::jobs::{self, JobResult};
+use crate::service::{Error, Service, payload};
+use crate::storage::records::error_of;
+use doyen_core::identity::{ContextId, JobId};
+use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, StatementState};
+use doyen_core::records::job::{JobError, JobRecord, JobState, Payload};
+use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, SESSION_LOST};
+use doyen_core::time::Stamp;
+use futures_util::TryStreamExt;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+/// The code and outputs of one page of statements, unless it has only one.
+const PAGE_BYTES_MAX: usize = 64 << 20;
+/// What an overview shows of a context.
+const SESSIONS_SHOWN: usize = 10;
+const STATEMENTS_SHOWN: u32 = 8;
+
+/// A statement as its client sees it.
+pub(crate) struct Statement {
+    pub(crate) number: u32,
+    pub(crate) job: JobId,
+    /// Empty if it was long, and its job has left the history.
+    pub(crate) code: String,
+    pub(crate) language: Option<Language>,
+    /// Livy's word.
+    pub(crate) state: &'static str,
+    /// Livy's `output`, once it is available.
+    pub(crate) output: Option<Box<RawValue>>,
+    /// The share of its tasks that are done.
+    pub(crate) progress: f64,
+    pub(crate) started: Option<Stamp>,
+    pub(crate) completed: Option<Stamp>,
+}
+
+/// A session of a context, with its last statements, newest first and without large outputs.
+pub(crate) struct Overview {
+    pub(crate) record: ObjectRecord,
+    pub(crate) state: SessionState,
+    pub(crate) statements: Vec<Statement>,
+}
+
+/// Returns once it is stored. It runs after those before it.
+pub(crate) async fn post(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    code: String,
+    kind: Option<&str>,
+) -> Result<(ObjectRecord, Statement), Error> {
+    client.caller.require(Permission::JobsStart)?;
+    let mut session = super::find(service, client, Kind::Session, id).await?;
+    if session.driver.is_none() {
+        session = ready(service, client, session).await?;
+    }
+    let details = Details::of(&session);
+    let (kind, rows) = (language(&details, kind)?, details.rows);
+    let action = statement::Action::Run {
+        kind,
+        code: code.clone(),
+        rows,
+    };
+    let job = JobId::new(uuid::Uuid::now_v7().to_string());
+    let planned = PlannedJob {
+        config: payload::store(service, &job, config(&session, action)).await?,
+        id: job.clone(),
+        main_class: MAIN_CLASS.to_owned(),
+        class_path: Vec::new(),
+    };
+    let posted = super::operate(service, client, session, Action::Post(planned)).await?;
+    let report = posted.map_err(|error| match error {
+        OperationError::NotReady(state) => not_ready(id, &state),
+        other => super::failure(Kind::Session, id, other),
+    })?;
+    let posted = report.statements.first().map(|posted| posted.number);
+    let statement = Statement {
+        number: posted.ok_or_else(|| Error::Internal("a statement has no number".to_owned()))?,
+        job,
+        code,
+        language: Some(kind),
+        state: "waiting",
+        output: None,
+        progress: 0.0,
+        started: None,
+        completed: None,
+    };
+    Ok((report.object, statement))
+}
+
+pub(crate) async fn get(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    number: &str,
+) -> Result<Statement, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let wanted = number.parse().map_or(0..0, |n: u32| n..n.saturating_add(1));
+    let report = sessions::act(service, client, id, Action::Get(wanted)).await?;
+    let found = report.statements.first().ok_or_else(|| {
+        Error::NotFound(format!(
+            "Statement {number} not found: a session keeps its last 100"
+        ))
+    })?;
+    (client.patiently(|| describe(service, &report, found, true))).await
+}
+
+/// At most `size` of the statements that are kept, without the first `from` in that order.
+pub(crate) async fn list(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    (from, size): (u32, u32),
+    is_newest_first: bool,
+) -> Result<Page<Statement>, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let session = sessions::act(service, client, id, Action::Get(0..0)).await?;
+    let (first, next) = (
+        session.object.statements.first,
+        session.object.statements.next,
+    );
+    let total = next - first;
+    let (from, to) = (from.min(total), from.saturating_add(size).min(total));
+    let wanted = match is_newest_first {
+        true => next - to..next - from,
+        false => first + from..first + to,
+    };
+    let (mut items, mut bytes) = (Vec::new(), 0);
+    for start in wanted.clone().step_by(Action::STATEMENTS_MAX as usize) {
+        let action = Action::Inspect(start..wanted.end);
+        let report = super::act(service, client, session.object.clone(), action).await?;
+        for found in &report.statements {
+            let item = (client.patiently(|| describe(service, &report, found, true))).await?;
+            bytes += item.code.len() + item.output.as_ref().map_or(0, |json| json.get().len());
+            if bytes > PAGE_BYTES_MAX && !items.is_empty() {
+                return Err(Error::Invalid(format!(
+                    "these statements have more than {PAGE_BYTES_MAX} bytes: ask for fewer with `size`"
+                )));
+            }
+            items.push(item);
+        }
+    }
+    if is_newest_first {
+        items.reverse();
+    }
+    let total = total as usize;
+    Ok(Page { total, items })
+}
+
+/// Does not wait for the end. A statement that has ended or does not exist stays so.
+pub(crate) async fn cancel(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    number: &str,
+) -> Result<(), Error> {
+    client.caller.require(Permission::JobsDelete)?;
+    let action = number.parse().map_or(Action::Get(0..0), Action::Cancel);
+    sessions::act(service, client, id, action).await.map(drop)
+}
+
+/// The names that continue the end of the code. It waits for a statement that runs.
+pub(crate) async fn complete(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    code: String,
+    kind: Option<&str>,
+) -> Result<Vec<String>, Error> {
+    #[derive(Deserialize)]
+    struct Completion {
+        candidates: Vec<String>,
+    }
+    client.caller.require(Permission::JobsStart)?;
+    let session = super::find(service, client, Kind::Session, id).await?;
+    let session = ready(service, client, session).await?;
+    let kind = language(&Details::of(&session), kind)?;
+    let job = Checked {
+        main_class: MAIN_CLASS,
+        class_path: Vec::new(),
+        config: config(&session, statement::Action::Complete { kind, code }),
+        memory: None,
+        user: &session.owner,
+        context_name: session.context_name.clone(),
+        pin: Some(session.context.clone()),
+        adhoc: None,
+        sync: true,
+        timeout: Some(client.time_left()),
+        key: None,
+        callback: None,
+    };
+    let (Taken::Accepted(job) | Taken::Ended(job)) = submit::send(service, job).await?.outcome?;
+    let result = result_of(service, &job).await?.unwrap_or_default();
+    let found = serde_json::from_str::<Completion>(&result).map_err(|_| {
+        let why = error_of(&job).map_or(result, |error| error.message);
+        Error::Invalid(format!("session {id} cannot complete this code: {why}"))
+    });
+    Ok(found?.candidates)
+}
+
+/// The client's newest sessions in a context. This is no heartbeat.
+pub(crate) async fn overview(
+    service: &Service,
+    client: &Client<'_>,
+    context: &ContextId,
+) -> Result<Page<Overview>, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let folder = service.layout()?.livy_objects(Kind::Session);
+    let own = |record: ObjectRecord| {
+        (record.context == *context && client.may_access(&record)).then_some(record)
+    };
+    let records = service.read_pages(vec![folder], "a session", own).await?;
+    let records: Vec<ObjectRecord> = records.into_iter().flatten().collect();
+    let (total, mut items) = (records.len(), Vec::new());
+    for record in records.into_iter().rev().take(SESSIONS_SHOWN) {
+        let next = record.statements.next;
+        let action = Action::Inspect(next.saturating_sub(STATEMENTS_SHOWN)..next);
+        let report = match super::act(service, client, record, action).await {
+            // It was deleted just now.
+            Err(Error::NotFound(_)) => continue,
+            report => report?,
+        };
+        let mut statements = Vec::new();
+        for found in report.statements.iter().rev() {
+            statements.push(describe(service, &report, found, false).await?);
+        }
+        items.push(Overview {
+            state: SessionState::of(&report.state, true),
+            record: report.object,
+            statements,
+        });
+    }
+    Ok(Page { total, items })
+}
+
+/// The current record of a session that takes statements.
+async fn ready(
+    service: &Service,
+    client: &Client<'_>,
+    session: ObjectRecord,
+) -> Result<ObjectRecord, Error> {
+    let report = super::act(service, client, session, Action::Get(0..0)).await?;
+    match &report.state {
+        State::Idle | State::Busy => Ok(report.object),
+        state => Err(not_ready(&report.object.id.number.to_string(), state)),
+    }
+}
+
+fn not_ready(id: &str, state: &State) -> Error {
+    Error::Invalid(match state {
+        State::Ended(end) => format!("session {id} is dead: {}", end.cause),
+        State::Stopping => format!("session {id} is shutting down"),
+        _ => format!("session {id} is still starting: wait until it is idle"),
+    })
+}
+
+fn language(details: &Details, kind: Option<&str>) -> Result<Language, Error> {
+    let language = sessions::language(kind)?.or(details.language);
+    language.ok_or_else(|| {
+        let text = "the session's kind is shared, so `kind` must be spark, pyspark or sql";
+        Error::Invalid(text.to_owned())
+    })
+}
+
+fn config(session: &ObjectRecord, action: statement::Action) -> String {
+    let statement = statement::Statement {
+        session: session.token.clone(),
+        driver: session.driver,
+        attached: !session.owns_context,
+        action,
+    };
+    json!(statement).to_string()
+}
+
+/// Without `reads_objects`, long code and large outputs are left out.
+async fn describe(
+    service: &Service,
+    report: &Report,
+    found: &livy::Statement,
+    reads_objects: bool,
+) -> Result<Statement, Error> {
+    let is_read = |payload: &Payload| reads_objects || matches!(payload, Payload::Inline(_));
+    let config = match is_read(&found.planned.config) {
+        true => payload::load(service, &found.planned.config).await?,
+        false => None,
+    };
+    let config = config.and_then(|text| serde_json::from_str::<statement::Statement>(&text).ok());
+    let (language, code) = match config.map(|config| config.action) {
+        Some(statement::Action::Run { kind, code, .. }) => (Some(kind), code),
+        _ => (None, String::new()),
+    };
+    let job = found.job.as_ref();
+    let (state, output) = match (found.state, &report.state) {
+        (StatementState::Cancelled, _) => ("cancelled", None),
+        (StatementState::Ended, _)
+            if !job.and_then(|job| job.result.as_ref()).is_none_or(is_read) =>
+        {
+            ("available", None)
+        }
+        (StatementState::Ended, state) => {
+            ("available", Some(output_of(service, job, state).await?))
+        }
+        // Clients wait for `available`.
+        (_, State::Ended(end)) => ("available", Some(lost(&end.cause))),
+        (StatementState::Waiting, _) => ("waiting", None),
+        (StatementState::Running, _) => ("running", None),
+        (StatementState::Cancelling, _) => ("cancelling", None),
+    };
+    let progress = match job {
+        Some(job) if state == "running" => progress_of(service, job).await?,
+        _ => f64::from(u8::from(matches!(state, "available" | "cancelled"))),
+    };
+    Ok(Statement {
+        number: found.number,
+        job: found.planned.id.clone(),
+        code,
+        language,
+        state,
+        output: output
+            .map(|text| numbered(&text, found.number))
+            .transpose()?,
+        progress,
+        started: job.filter(|_| state != "waiting").map(|job| job.started),
+        completed: job.and_then(|job| job.ended),
+    })
+}
+
+async fn progress_of(service: &Service, job: &JobRecord) -> Result<f64, Error> {
+    let progress = jobs::progress(service, std::slice::from_ref(job)).await?;
+    let count = |count: u64| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
+    let tasks = progress.get(&job.id).map(|progress| progress.tasks);
+    Ok(tasks.map_or(0.0, |tasks| {
+        count(tasks.completed) / count(tasks.total.max(1))
+    }))
+}
+
+/// The output of a statement whose job has ended.
+async fn output_of(
+    service: &Service,
+    job: Option<&JobRecord>,
+    session: &State,
+) -> Result<String, Error> {
+    let result = match job {
+        Some(job) if job.state == JobState::Finished => result_of(service, job).await?,
+        _ => None,
+    };
+    Ok(match (result, job.and_then(error_of), session) {
+        (Some(result), ..) => result,
+        (None, Some(error), State::Ended(end)) if error.error_class.is_empty() => lost(&end.cause),
+        (None, Some(error), _) => failed(&error),
+        (None, None, _) => failed(&JobError::new("", "its job is no longer in the history")),
+    })
+}
+
+/// A driver keeps no result above its limit, so this fits into memory.
+async fn result_of(service: &Service, job: &JobRecord) -> Result<Option<String>, Error> {
+    Ok(match jobs::result(service, job).await? {
+        None => None,
+        Some(JobResult::Small(text)) => Some(text.to_owned()),
+        Some(JobResult::Large(content)) => {
+            let bytes = content.map_ok(Vec::from).try_concat().await;
+            let bytes = bytes.map_err(|error| Error::StoreUnavailable(error.to_string()))?;
+            String::from_utf8(bytes).ok()
+        }
+    })
+}
+
+fn lost(cause: &str) -> String {
+    let message = format!("the session is dead: {cause}");
+    failed(&JobError::new(SESSION_LOST, message))
+}
+
+fn failed(error: &JobError) -> String {
+    let name = Some(&*error.error_class).filter(|name| !name.is_empty());
+    let traceback: Vec<&str> = error.stack.split_inclusive('\n').collect();
+    let name = name.unwrap_or("Error");
+    json!({"status": "error", "ename": name, "evalue": error.message, "traceback": traceback})
+        .to_string()
+}
+
+/// Adds `execution_count` without parsing the output into a tree.
+fn numbered(output: &str, number: u32) -> Result<Box<RawValue>, Error> {
+    let fields = output.strip_prefix('{').unwrap_or(output);
+    RawValue::from_string(format!("{{\"execution_count\":{number},{fields}")).map_err(|error| {
+        Error::Internal(format!("statement {number} has no valid output: {error}"))
+    })
+}
