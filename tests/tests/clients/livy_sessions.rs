@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 const QUICK: &str = "spark.context-settings {\n  context-init-timeout = 120s\n  \
                      spark.sql.shuffle.partitions = 2\n  \
@@ -112,6 +113,22 @@ async fn many_statements_keep_their_order(sessions: &[Session; 2], user: &User) 
     assert_eq!(statements[19]["id"], first + 131);
 }
 
+/// The cancels come later and later, until one meets the process while it attaches to Spark.
+async fn a_cancel_spares_a_python_that_starts(session: &Session) {
+    for round in 0..6 {
+        let long = session
+            .post("pyspark", "import time; time.sleep(600)")
+            .await;
+        let long = long.unwrap();
+        tokio::time::sleep(Duration::from_millis(100 * round)).await;
+        session.cancel(long).await.unwrap();
+        let ended = session
+            .statement_in(long, &["cancelled", "available"])
+            .await;
+        assert_eq!(ended.unwrap()["output"], json!(null));
+    }
+}
+
 async fn a_cancel_keeps_the_session(session: &Session) {
     let long = session.post("pyspark", "time.sleep(600)").await.unwrap();
     session.statement_in(long, &["running"]).await.unwrap();
@@ -146,6 +163,7 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
     let own = Session::create(&api, &request).await.unwrap();
     let sessions = [own, Session::numbered(&cluster.api(1), 0)];
     let [session, _] = &sessions;
+    a_cancel_spares_a_python_that_starts(session).await;
     let code = "import helper, os, time\nfrom pyspark import SparkFiles\n\
                 read = lambda name: open(SparkFiles.get(name)).read()\n\
                 work = lambda n: (helper.add(n), read('my table.txt'), read('data/inner.txt'))\n\

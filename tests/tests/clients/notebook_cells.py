@@ -72,7 +72,7 @@ def with_livy() -> None:
 
     attach = {"doyen.context": requests.get(f"{URL}/contexts", timeout=60).json()[0]}
     with LivySession.create(URL, spark_conf=attach) as session:
-        session.run("frame = spark.range(2); frame.createGlobalTempView('two')")
+        session.run("frame = spark.range(2).toDF('id'); frame.createGlobalTempView('two')")
         assert list(session.download("frame")["id"]) == [0, 1]
     with LivySession.create(URL, kind=SessionKind.SQL, spark_conf=attach) as session:
         assert list(session.download_sql("SELECT * FROM global_temp.two")["id"]) == [0, 1]

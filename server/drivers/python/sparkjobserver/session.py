@@ -1,7 +1,7 @@
 """The Python interpreter of a session: a job's process that stays for statement after statement.
 
-Each line of its input is a statement. It writes the output to the statement's result file and
-reports ``done``. SIGINT interrupts the statement that runs, and does nothing between two.
+Each line of its input is a statement. It reports ``running``, writes the output to the statement's
+result file and reports ``done``. SIGINT interrupts a statement, and does nothing between two.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class _Copy(io.TextIOBase):
         self._log = log
         self._parts: list[str] = []
         self._room = 0
-        self.dropped = 0
+        self._dropped = 0
+        self.was_cut = False
 
     @property
     def buffer(self) -> Any:
@@ -53,17 +54,17 @@ class _Copy(io.TextIOBase):
         if kept:
             self._parts.append(kept)
             self._room -= len(kept)
-        self.dropped += len(text) - len(kept)
+        self._dropped += len(text) - len(kept)
         return len(text)
 
     def begin(self, characters_max: int) -> None:
-        self._parts, self._room, self.dropped = [], characters_max, 0
+        self._parts, self._room, self._dropped = [], characters_max, 0
 
     def end(self) -> str:
-        self._room = 0
-        text = "".join(self._parts)
-        if self.dropped:
-            text += f"\n[doyen: {self.dropped} more characters are not shown; see the job's log]\n"
+        dropped, self._room = self._dropped, 0
+        text, self.was_cut = "".join(self._parts), dropped > 0
+        if dropped:
+            text += f"\n[doyen: {dropped} more characters are not shown; see the job's log]\n"
         return text
 
 
@@ -75,6 +76,7 @@ class Session:
     ) -> None:
         self._job = first["job"]
         self._is_running = False
+        signal.signal(signal.SIGINT, self._interrupt)
         self._jvm = attachment.entry.statements(first["session"], first["attached"])
         join_threads(lambda: self._jvm.join(self._job))
         self._streams = [_Copy(sys.stdout), _Copy(sys.stderr)]
@@ -96,7 +98,7 @@ class Session:
         process = os.getpid()
         with open(driver, "rb", closefd=False) as lines:
             while True:
-                output = self._output(task)
+                output = self._output(task, events)
                 if os.getpid() != process:
                     os._exit(0)  # The cell has forked.
                 events.send("done", ok=_keep(output, task))
@@ -105,8 +107,7 @@ class Session:
                     return
                 task = json.loads(line)
 
-    def _output(self, task: dict[str, Any]) -> dict[str, Any]:
-        signal.signal(signal.SIGINT, self._interrupt)
+    def _output(self, task: dict[str, Any], events: Events) -> dict[str, Any]:
         self._job = task["job"]
         self._jvm.begin(self._job)
         for stream in self._streams:
@@ -114,6 +115,7 @@ class Session:
         try:
             try:
                 self._is_running = True
+                events.send("running")
                 if task["action"] == "complete":
                     return {"candidates": self._cells.complete(task["code"])}
                 data = self._cells.run(task["code"])
@@ -123,11 +125,13 @@ class Session:
             self._is_running = False
             return error_output(error)
         finally:
+            # The code may have set a handler of its own.
+            signal.signal(signal.SIGINT, self._interrupt)
             printed = "".join(stream.end() for stream in self._streams)
         if data is not None:
             return {"status": "ok", "data": data}
         output: dict[str, Any] = {"status": "ok", "data": {"text/plain": printed.rstrip()}}
-        if any(stream.dropped for stream in self._streams):
+        if any(stream.was_cut for stream in self._streams):
             output["truncated"] = True
         return output
 

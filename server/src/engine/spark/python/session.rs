@@ -30,6 +30,8 @@ pub(in crate::engine::spark) struct PythonSession {
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 enum Event {
+    /// From now on SIGINT interrupts the statement. Before its first one, it would end the process.
+    Running,
     /// The output is in the result file.
     Done { ok: bool },
     /// The interpreter itself has failed.
@@ -66,6 +68,15 @@ impl PythonSession {
         let mut process = process.map_err(ended)?;
         let begun = process.begin(job, task, &files.log).await;
         begun.map_err(|error| lost(format!("a statement could not be prepared: {error}")))?;
+        let overdue = async {
+            raised(&mut kill).await;
+            sleep(CANCEL_WITHIN).await;
+        };
+        tokio::select! {
+            biased;
+            running = next(&mut process) => running?,
+            () = overdue => return Err(killed()),
+        };
         let end = tokio::select! {
             biased;
             is_ok = done(&mut process) => is_ok.map(|_| JobEnd::Returned)?,
@@ -79,9 +90,19 @@ impl PythonSession {
 /// Waits for the end of the statement; whether its code succeeded.
 async fn done(process: &mut PythonProcess) -> Result<bool, JobError> {
     loop {
+        if let Some(is_ok) = next(process).await? {
+            return Ok(is_ok);
+        }
+    }
+}
+
+/// The same, but `None` as soon as the statement runs.
+async fn next(process: &mut PythonProcess) -> Result<Option<bool>, JobError> {
+    loop {
         match process.next().await {
             Some(ChildEvent::Line(line)) => match serde_json::from_str(&line) {
-                Ok(Event::Done { ok }) => return Ok(ok),
+                Ok(Event::Running) => return Ok(None),
+                Ok(Event::Done { ok }) => return Ok(Some(ok)),
                 Ok(Event::Failed { error }) => {
                     let message = format!("its Python interpreter failed: {}", error.message);
                     return Err(JobError { message, ..error });
@@ -114,18 +135,21 @@ async fn cancel(process: &mut PythonProcess) -> Result<JobEnd, JobError> {
             }
         }
     };
-    let is_ok = timeout(CANCEL_WITHIN, interrupting).await.map_err(|_| {
-        lost(format!(
-            "its Python process was killed, since a statement ignored its cancellation for \
-             {CANCEL_WITHIN:?}"
-        ))
-    })??;
+    let is_ok = timeout(CANCEL_WITHIN, interrupting).await;
+    let is_ok = is_ok.map_err(|_| killed())??;
     if is_ok {
         return Ok(JobEnd::Returned);
     }
     // An interrupt ends only the wait for a Spark job that began after the last look.
     process.cancel().await;
     Ok(JobEnd::Killed("interrupted"))
+}
+
+fn killed() -> JobError {
+    lost(format!(
+        "its Python process was killed, since a statement ignored its cancellation for \
+         {CANCEL_WITHIN:?}"
+    ))
 }
 
 fn ended(exit: Exit) -> JobError {
