@@ -214,7 +214,7 @@ async fn a_notebook_keeps_its_variables_when_servers_are_killed() {
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
     let proxy = HaProxy::start(address, &servers, cluster.path(), &mut |_| ()).await;
-    let _proxy = proxy.unwrap();
+    let proxy = proxy.unwrap();
     let mut command = user.script(&Need::Notebook.python(), "notebook_cells.py");
     command
         .env("NO_PROXY", "*")
@@ -243,7 +243,9 @@ async fn a_notebook_keeps_its_variables_when_servers_are_killed() {
     has(&session.wait_for("dead").await.unwrap()["log"], "has ended");
     user.write("driver", "");
     notebook.end().await.ok();
-    assert!(cluster.stop_all().await.unwrap().is_empty());
+    drop(proxy);
+    let left = cluster.stop_all().await.unwrap();
+    assert!(left.is_empty(), "left over: {left:?}");
 }
 
 const PROJECT: [(&str, &str); 4] = [

@@ -81,8 +81,11 @@ fn row(statement: &Statement) -> [Markup; 7] {
     let end = statement.completed.unwrap_or_else(widgets::now);
     let duration =
         (statement.started).map(|start| widgets::duration(end.0.saturating_sub(start.0)));
-    let excerpt =
-        |all: &str| html! { code class="clamp cell" { (cut(all.trim(), CHARACTERS_SHOWN)) } };
+    let excerpt = |all: &str| {
+        html! {
+            @if !all.trim().is_empty() { code class="clamp cell" { (cut(all.trim(), CHARACTERS_SHOWN)) } }
+        }
+    };
     [
         match statement.started {
             Some(_) => {
