@@ -3,7 +3,7 @@
 use super::support::{Started, User};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{SOON, cluster_with, drivers};
+use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
 use doyen_tests::running::Fault;
@@ -182,7 +182,7 @@ async fn a_site_without_batches_answers_as_livy_does() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_succeed_fail_and_are_deleted_and_their_lines_keep_their_numbers() {
     needs!(Spark);
-    let (mut cluster, user) = site(1).await;
+    let (cluster, user) = site(1).await;
     let api = cluster.api(0);
     let created = start(&api, &user, "good", 250, 0).await;
     let (mut batch, location) = (created.json(), &created.headers["location"]);
@@ -235,7 +235,7 @@ async fn batches_succeed_fail_and_are_deleted_and_their_lines_keep_their_numbers
 
     check_deletions(&api, &user).await;
     assert_eq!((runs(&user, "good"), runs(&user, "bad")), (1, 1));
-    assert!(cluster.stop_all().await.unwrap().is_empty());
+    stop_clean(cluster, &[]).await;
 }
 
 async fn check_deletions(api: &Api, user: &User) {
@@ -312,7 +312,7 @@ async fn airflow_does_not_notice_that_the_server_of_its_batch_is_killed() {
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
     let proxy = HaProxy::start(address, &servers, cluster.path(), &mut |_| ()).await;
-    let _proxy = proxy.unwrap();
+    let proxy = proxy.unwrap();
     let client = |client: &str, gate: &str, more: &[&str]| {
         let mut command = user.script(&Need::Airflow.python(), "livy_batch_calls.py");
         command.env("NO_PROXY", "*").env("PYTHONUNBUFFERED", "1");
@@ -374,5 +374,6 @@ async fn airflow_does_not_notice_that_the_server_of_its_batch_is_killed() {
         ["first", "second", "third"].map(|gate| runs(&user, gate)),
         [1; 3]
     );
-    assert!(cluster.stop_all().await.unwrap().is_empty());
+    drop(proxy);
+    stop_clean(cluster, &[]).await;
 }
