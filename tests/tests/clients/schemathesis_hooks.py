@@ -10,6 +10,8 @@ import schemathesis
 
 # The only program that jobs may run. The test uploads it.
 JOB = "quick"
+# A binary that is never uploaded.
+MISSING = "missing.py"
 # What could make a server fetch a URL, call one, or start Spark.
 REACHES_OUT = re.compile(r"(?i)callbackUrl|engine|\bcp\b|dependent-jar-uris|_method")
 
@@ -46,14 +48,15 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
     elif case.operation.label == "POST /contexts/{name}/sql":
         _allow_time(query)
         case.query = query
-    # A batch would start Spark, which fetches what it is told to.
+    # A batch or an application would start Spark, which fetches what it is told to.
     file = case.body.get("file") if isinstance(case.body, dict) else None
-    if case.path == "/batches" and isinstance(file, (str, int, float)):
-        case.body["file"] = "missing.py"
+    if case.path in ("/applications", "/batches") and isinstance(file, (str, int, float)):
+        case.body["file"] = MISSING
     if case.path == "/sessions" and isinstance(case.body, dict):
         case.body["conf"] = {"doyen.context": "missing"}
     if case.path.startswith("/binaries/"):
-        if case.method.upper() != "GET" and (case.path_parameters or {}).get("name") == JOB:
+        binary = (case.path_parameters or {}).get("name")
+        if case.method.upper() != "GET" and binary in (JOB, MISSING):
             case.path_parameters["name"] = "other"
     elif case.path.startswith(("/jobs", "/contexts")) and REACHES_OUT.search(str(case.body)):
         case.body = {}
