@@ -4,7 +4,7 @@
 //! process of the host can connect to that, so a request begins with a secret from the job's environment.
 //! Request and response are one line of JSON each.
 
-use crate::engine::driver_launcher::BinaryFetcher;
+use crate::engine::driver_setup::BinaryFetcher;
 use crate::engine::environment::DATA_FILES;
 use crate::support::hex::random_secret;
 use crate::support::retry::RetryPolicy;

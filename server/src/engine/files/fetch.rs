@@ -4,7 +4,7 @@
 //! ever for an object that a store which answers cannot give.
 
 use super::url::Downloader;
-use crate::engine::driver_launcher::{BinaryFetcher, NotFetched, ResultStore};
+use crate::engine::driver_setup::{BinaryFetcher, NotFetched, ResultStore};
 use crate::storage::binaries::cache::BinaryCache;
 use crate::storage::binaries::checked::name_of;
 use crate::support::retry::RetryPolicy;

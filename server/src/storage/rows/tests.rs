@@ -1,3 +1,5 @@
+//! Stored pieces are decoded and written in each format, also when they are damaged.
+
 use super::encoder::{CHUNK_BYTES, Encoder, Format};
 use super::piece::decode;
 use arrow_array::{
