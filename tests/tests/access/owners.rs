@@ -191,6 +191,11 @@ async fn an_adhoc_context_runs_as_its_proxy_user() {
     assert!(name.starts_with("a~~b~"), "{name}");
     let config = get(&user, &format!("/contexts/{name}/config")).await;
     assert_eq!(config["settings"]["spark"]["proxy"]["user"], "a~b");
+
+    let created = user.create_context("c", &[("spark", "x")]).await;
+    created.unwrap().expect(&[200]).unwrap();
+    let config = get(&user, "/contexts/c/config").await;
+    assert_eq!(config["settings"]["spark.proxy.user"], "a~b", "{config}");
 }
 
 #[tokio::test]

@@ -242,11 +242,14 @@ impl Layer {
     }
 
     /// Nested as written. Spark has keys that are prefixes of others, as `spark.authenticate`; no
-    /// object can hold both, so the shorter one becomes one key with dots.
+    /// object can hold both, so the shorter one becomes one key with dots. If it has one part, the
+    /// longer ones do: a setting `spark` must not replace the object that has the proxy user.
     fn to_json(&self) -> Value {
         let mut root = Map::new();
         for (path, (keys, value)) in self.values.iter().rev() {
-            if !insert(&mut root, keys, value) && !value.is_object() {
+            let top = keys.first().and_then(|first| self.get(first));
+            let is_below_value = keys.len() > 1 && top.is_some_and(|top| !top.is_object());
+            if (is_below_value || !insert(&mut root, keys, value)) && !value.is_object() {
                 root.insert(path.clone(), value.clone());
             }
         }
