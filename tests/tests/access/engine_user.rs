@@ -91,6 +91,28 @@ async fn a_job_cannot_read_what_the_server_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
+    needs!(Root);
+    let mut options = Options::new(find_doyen(), 1);
+    options.extra = "spark.context-settings.python.executable = /usr/bin/python3".to_owned();
+    let cluster = isolated(options).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (module, mark) = (
+        folder.path().join("sitecustomize.py"),
+        folder.path().join("ran"),
+    );
+    fs::write(module, format!("open({mark:?}, 'w')")).unwrap();
+    let api = cluster.api(0);
+    let file = applications::upload(&api, "a.py", "").await.unwrap();
+    let application = json!({"file": file, "conf": {"python.paths": folder.path()}});
+    let refusal = applications::submit(&api, &application).await.unwrap_err();
+    let refusal = refusal.to_string();
+    assert!(refusal.contains("PySpark is not there"), "{refusal}");
+    assert!(!mark.exists());
+    stop_clean(cluster, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_is_killed() {
     needs!(Root);
     let cluster = isolated(Options::new(find_doyen(), 1)).await;

@@ -1,6 +1,7 @@
 //! Which Python a context uses, on the driver and on executors.
 
 use super::package;
+use crate::auth::engine_user;
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::spark::host::Ready;
@@ -57,7 +58,11 @@ impl Python {
         &self,
         base: &EngineBase,
     ) -> Result<Installation, String> {
-        let environment = self.environment_of_jvm(&base.environment);
+        let mut environment = self.environment_of_jvm(&base.environment);
+        if engine_user::current().is_some() {
+            // This Python runs as root, and would run a `sitecustomize` of a request's `python.paths`.
+            environment.remove("PYTHONPATH");
+        }
         let found = Installation::find(&base.settings, &self.driver, &environment).await;
         found.map_err(|error| error.to_string())
     }
