@@ -10,7 +10,6 @@
 use doyen_core::records::job::{JobError, JobRecord, JobState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use utoipa::ToSchema;
 
 /// How the `main_class` of an application begins.
 pub(crate) const PREFIX: &str = "main:";
@@ -20,6 +19,14 @@ pub(crate) const ENGINE: &str = "application";
 const FAILED: &str = "doyen.ApplicationFailed";
 const EXIT_CODE: &str = "the application ended with exit code ";
 const NAME_BYTES_MAX: usize = 200;
+/// For these classes `spark-submit` takes options among the application's arguments, such as another
+/// `--proxy-user` and `--class`.
+const SPARKS_TOOLS: [&str; 4] = [
+    "org.apache.spark.repl.Main",
+    "org.apache.spark.sql.connect.service.SparkConnectServer",
+    "org.apache.spark.sql.hive.thriftserver.HiveThriftServer2",
+    "org.apache.spark.sql.hive.thriftserver.SparkSQLCLIDriver",
+];
 
 /// What to run. No `Debug`: arguments and settings may hold secrets.
 #[derive(Clone, Serialize, Deserialize)]
@@ -59,16 +66,14 @@ pub(crate) struct Resource {
 }
 
 /// The Spark application that a job has started, or runs in.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SparkApplication {
     /// Spark's application id, once a SparkContext exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub(crate) application_id: Option<String>,
     /// The address of Spark's UI, if it is on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub(crate) url: Option<String>,
 }
 
@@ -150,6 +155,9 @@ impl Spec {
             )),
             Some(class) if class.is_empty() || class.contains(char::is_whitespace) => Err(format!(
                 "`{class}` is not the name of a class, as com.example.Main is"
+            )),
+            Some(class) if SPARKS_TOOLS.contains(&class.as_str()) => Err(format!(
+                "{class} is one of Spark's shells and servers, and no application: use a context"
             )),
             _ => Ok(()),
         }

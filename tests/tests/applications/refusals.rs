@@ -18,6 +18,7 @@ fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)
         (json!({"file": "upload:../a.py"}), 400, "not what an upload returns"),
         (json!({"file": "hdfs:///a.txt"}), 400, "must end in .jar or .py"),
         (json!({"file": script, "class": "C"}), 400, "has no class"),
+        (json!({"file": "file:///a.jar", "class": "org.apache.spark.repl.Main"}), 400, "Spark's shells"),
         (json!({"file": script, "pyFiles": [other]}), 400, "two different files"),
         (json!({"file": script, "files": ["file:///x#../y"]}), 400, "no slash"),
         (json!({"file": script, "jars": ["file:///x.jar#y"]}), 400, "has a #alias"),

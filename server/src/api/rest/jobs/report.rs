@@ -57,8 +57,14 @@ pub(crate) struct JobReport<'a> {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct ApplicationState {
-    #[serde(flatten)]
-    spark: SparkApplication,
+    /// Spark's application id, once a SparkContext exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    application_id: Option<String>,
+    /// The address of Spark's UI, if it is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    url: Option<String>,
     /// Once it has ended by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -94,7 +100,11 @@ impl<'a> JobReport<'a> {
     ) -> Self {
         let exit_code = exit_code(&job.record);
         Self {
-            application: spark.map(|spark| ApplicationState { spark, exit_code }),
+            application: spark.map(|spark| ApplicationState {
+                application_id: spark.application_id,
+                url: spark.url,
+                exit_code,
+            }),
             callback: job.callback.clone().map(CallbackState::from),
             progress,
             ..Self::of(&job.record)
