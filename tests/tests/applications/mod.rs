@@ -168,6 +168,7 @@ async fn scripts_in_a_shared_context(site: &Site) {
         ];
         end(api, &job).await.unwrap().has(0, &texts);
     }
+    files_that_a_script_leaves(api).await;
     let file = upload(api, "main.py", "raise KeyError('k')").await.unwrap();
     let mut application = json!({"file": file, "context": SHARED});
     let raised = run(api, &application).await.unwrap();
@@ -178,6 +179,23 @@ async fn scripts_in_a_shared_context(site: &Site) {
         refusal.contains("renamed.txt with other content"),
         "{refusal}"
     );
+}
+
+/// They are whole though it has not closed them, and never pass for another application's.
+async fn files_that_a_script_leaves(api: &Api) {
+    let writes = "out = open('kept.txt', 'w')\ndef say(text): out.write(text)\nsay('unclosed')";
+    let reads = "print('it has', open('kept.txt').read())";
+    let mut application = json!({"context": SHARED, "conf": {"memory-per-node": "9g"}});
+    for (script, text) in [
+        (writes, "memory-per-node has no effect"),
+        (reads, "it has unclosed"),
+    ] {
+        application["file"] = json!(upload(api, "main.py", script).await.unwrap());
+        run(api, &application).await.unwrap().has(0, &[text]);
+    }
+    application["files"] = json!([upload(api, "kept.txt", "mine").await.unwrap()]);
+    let refusal = submit(api, &application).await.unwrap_err().to_string();
+    assert!(refusal.contains("left a file named kept.txt"), "{refusal}");
 }
 
 async fn in_a_shared_context(site: &Site) {

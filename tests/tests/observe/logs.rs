@@ -160,6 +160,37 @@ async fn the_log_of_a_killed_driver_keeps_what_was_stored_and_says_that_its_end_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_an_application_waits_for_its_output_while_the_store_is_away() {
+    let cluster = prepared(1, "").await;
+    let (api, gate) = (cluster.api(0), cluster.path().join("gate-a"));
+    let script = format!(
+        "#!/bin/sh\necho begun; until [ -e {gate:?} ]; do sleep 0.1; done; seq 100000; echo null >&3"
+    );
+    api.upload_executable("late", script).await.unwrap();
+    // The class alone makes it count as an application, so this needs no Spark.
+    let input = serde_json::json!({});
+    let job = api.start_job(CONTEXT, "late", "main:late", &input).await;
+    let job = job.unwrap();
+    let path = format!("/jobs/{job}/log");
+    let followed = Follower::open(&api, &format!("{path}?follow=true")).await;
+    followed.unwrap().read_until("begun\n").await.unwrap();
+    let (store, away) = (
+        cluster.data_dir().join("binaries"),
+        cluster.data_dir().join("away"),
+    );
+    std::fs::rename(&store, &away).unwrap();
+    std::fs::write(&store, "").unwrap();
+    open_gate(&cluster, "a");
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(api.job(&job).await.unwrap()["status"], "RUNNING");
+    std::fs::remove_file(&store).unwrap();
+    std::fs::rename(&away, &store).unwrap();
+    api.wait_job(&job, "FINISHED", SOON).await.unwrap();
+    assert!(get(&api, path).await.text().ends_with("\n100000\n"));
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_of_a_restarted_job_holds_both_attempts() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);

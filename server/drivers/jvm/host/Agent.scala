@@ -21,6 +21,17 @@ object Agent {
         sys.exit(1)
       })
     SparkWatch.start(new File(task.text("report")))
+    sys.addShutdownHook(ScriptOutput.await())
+  }
+}
+
+/** `PythonRunner` returns when the script has ended, and not when its output is copied. */
+private[doyen] object ScriptOutput {
+  private val EndsWithinMs = 5000L
+
+  def await(): Unit = {
+    val threads = Thread.getAllStackTraces.keySet.asScala
+    threads.filter(_.getName == "redirect output").foreach(_.join(EndsWithinMs))
   }
 }
 

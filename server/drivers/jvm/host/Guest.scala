@@ -72,7 +72,9 @@ private[doyen] object Guest {
 
   /** Families of settings that Spark reads at its start and does not declare one by one. */
   private val OfContext = ("spark\\.(master|jars|files|hadoop|hive|driver|executor|executorEnv|" +
-    "task|yarn|kubernetes|submit|ui|local|metrics|ssl)(\\..*)?|(doyen|python|hadoop)\\..*").r
+    "task|yarn|kubernetes|submit|ui|local|metrics|ssl)(\\..*)?|" +
+    "(doyen|python|hadoop|launcher|passthrough)\\..*|" +
+    "num-cpu-cores|mem(ory)?-per-node|cp|dependent-jar-uris|context-factory").r
 
   /** The content behind each name that applications have added. Spark never replaces one. */
   private val contents = mutable.Map.empty[String, String]
@@ -95,6 +97,11 @@ private[doyen] object Guest {
         throw Refusal.loading(
           s"a file named $taken with other content was already added to this context: give " +
             "this one another name, or run the application without a context")
+      }
+      if (!contents.contains(seen) && new File(work, seen).exists) {
+        throw Refusal.loading(
+          s"a job has left a file named $seen in this context's working folder: give this one " +
+            "another name, or run the application without a context")
       }
       if (!names.forall(contents.contains)) {
         val uri = stored.fold(content)(copy(_, fetched).toURI.toString)

@@ -22,7 +22,6 @@ import org.apache.spark.util.MutableURLClassLoader
 private[doyen] final class PlacedMain(channel: Channel, start: Message) {
   private val ChunkBytes = 32 * 1024
   private val SparkStopsWithinMs = 7000L
-  private val OutputEndsWithinMs = 2000L
   private val Killed = Ending(143)
 
   private val loader = getClass.getClassLoader.asInstanceOf[MutableURLClassLoader]
@@ -131,10 +130,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     val pyspark = Option(new File(task.text("pyspark")).listFiles).toList.flatMap(_.toList)
     val path = packages ++ pyspark.map(_.getPath).filter(_.endsWith(".zip"))
     try PythonRunner.main((script.getPath :: path.mkString(",") :: task.texts("args")).toArray)
-    finally {
-      // It returns when the process has ended, and not when its output is copied.
-      Internals.threads.filter(_.getName == "redirect output").foreach(_.join(OutputEndsWithinMs))
-    }
+    finally ScriptOutput.await()
   }
 
   private def download(uri: String): Seq[File] = {

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import atexit
+import gc
 import inspect
+import io
+import logging
 import os
 import runpy
 import shutil
@@ -11,6 +14,7 @@ import sys
 import tempfile
 import threading
 import traceback
+from contextlib import suppress
 from typing import Any, Iterable, Mapping
 
 from pyspark import SparkContext
@@ -74,6 +78,7 @@ def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
     sys.path.insert(0, folder)
     # The fork server's handlers are not the script's.
     atexit._clear()
+    atexit.register(logging.shutdown)
     outcome: dict[str, object] = {"exitCode": 0}
     try:
         runpy.run_path(script, run_name="__main__")
@@ -85,7 +90,16 @@ def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
     # What an interpreter does at its end: it waits for threads, and then calls the handlers.
     threading._shutdown()  # type: ignore[attr-defined]
     atexit._run_exitfuncs()
+    _flush_files()
     return outcome
+
+
+def _flush_files() -> None:
+    """This process ends without finalizers, which would write what open files have buffered."""
+    for found in gc.get_objects():
+        if issubclass(type(found), (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)):
+            with suppress(ValueError, OSError):  # As a finalizer does.
+                found.flush()
 
 
 def _of_exit(code: object) -> dict[str, object]:

@@ -1,13 +1,15 @@
 //! A driver's launcher that also publishes logs, progress and named objects ([`crate::storage::logs`]).
 //!
 //! The report of a job's end is held back until its log and objects are stored, so a client that
-//! sees the end finds both. A slow store delays the report by [`HOLD_MAX`] at most.
+//! sees the end finds both. A slow store delays the report by [`HOLD_MAX`] at most, and that of an
+//! application by [`OUTPUT_HOLD_MAX`] more.
 
 mod files;
 mod publisher;
 pub(crate) mod relay;
 mod shipper;
 
+use super::application::is_application;
 use super::driver_launcher::DriverLauncher;
 use super::held;
 use super::paths::{DriverFolder, plain_name};
@@ -23,7 +25,7 @@ use doyen_runtime::launcher::Launcher;
 use files::{ChildOutput, ContextOutput, Source};
 use publisher::Publisher;
 use relay::Relay;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -31,6 +33,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 const HOLD_MAX: Duration = Duration::from_secs(2);
+/// An application's output is its result, and the driver of its own context ends with the report.
+const OUTPUT_HOLD_MAX: Duration = Duration::from_secs(60);
 /// How often the JVM is asked for progress and objects.
 const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
 /// A job has two reports at most, and an engine too.
@@ -62,6 +66,8 @@ struct Shared {
     context_log: Mutex<Option<Shipping>>,
     /// The way of each job's reports, until its last one has been passed on.
     jobs: watch::Sender<BTreeMap<JobId, Reports>>,
+    /// Applications, until a kill or the engine's end makes their report urgent.
+    unhurried: watch::Sender<BTreeSet<JobId>>,
     /// Each task that ships a log holds a receiver.
     shippers: watch::Sender<()>,
 }
@@ -81,6 +87,7 @@ impl ObservedLauncher {
             context_output: Mutex::new(Some(ContextOutput::new(&publication.folder))),
             context_log: Mutex::default(),
             jobs: watch::Sender::default(),
+            unhurried: watch::Sender::default(),
             shippers: watch::Sender::default(),
             launcher,
             publication,
@@ -101,6 +108,12 @@ impl Launcher for ObservedLauncher {
     }
 
     async fn begin(&self, effect: Effect, reports: Reports) {
+        self.0.unhurried.send_if_modified(|jobs| match &effect {
+            Effect::StartJob { job } => is_application(job) && jobs.insert(job.id.clone()),
+            Effect::KillJob { job } => jobs.remove(job),
+            Effect::StopEngine => !std::mem::take(jobs).is_empty(),
+            _ => false,
+        });
         let reports = match &effect {
             Effect::StartEngine { context } => {
                 self.0.start_relay(context, reports.clone());
@@ -147,6 +160,7 @@ impl Shared {
         tokio::spawn(async move {
             while let Some(report) = received.recv().await {
                 if matches!(report, EffectReport::EngineEnded { .. }) {
+                    this.unhurried.send_modify(BTreeSet::clear);
                     let mut jobs = this.jobs.subscribe();
                     let reported = async { drop(jobs.wait_for(BTreeMap::is_empty).await) };
                     // With the engine gone, this deletes the records of progress and objects.
@@ -172,9 +186,8 @@ impl Shared {
             while let Some(report) = received.recv().await {
                 let is_end = !has_ended && !matches!(report, EffectReport::JobRunning { .. });
                 if is_end {
-                    let stored =
-                        async { tokio::join!(close(log.take()), this.publisher.after_job()) };
-                    let _ = timeout(HOLD_MAX, stored).await;
+                    let objects = timeout(HOLD_MAX, this.publisher.after_job());
+                    let _ = tokio::join!(this.hold_for_log(&job, log.take()), objects);
                 }
                 let _ = reports.send(report).await;
                 if is_end {
@@ -184,6 +197,22 @@ impl Shared {
             }
         });
         sender
+    }
+
+    /// Returns when the log is stored, or the report of the job's end can wait no longer.
+    async fn hold_for_log(&self, job: &JobId, log: Option<Shipping>) {
+        let mut unhurried = self.unhurried.subscribe();
+        let waited = async {
+            sleep(HOLD_MAX).await;
+            let urgent = async { drop(unhurried.wait_for(|jobs| !jobs.contains(job)).await) };
+            let _ = timeout(OUTPUT_HOLD_MAX, urgent).await;
+        };
+        tokio::select! {
+            biased;
+            () = close(log) => {}
+            () = waited => {}
+        }
+        self.unhurried.send_if_modified(|jobs| jobs.remove(job));
     }
 
     fn ship(&self, owner: &str, source: impl Source) -> Option<Shipping> {
