@@ -116,6 +116,7 @@ pub async fn run(api: &Api, application: &Value) -> Outcome<Ended> {
 /// They do not compile, or the server does not store them.
 pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Outcome<String> {
     let mut files = job_api.compile(SOURCES)?;
+    files.extend(job_api.compile("tests/jobs/ExitByReference.java")?);
     let manifest = "Manifest-Version: 1.0\nMain-Class: apps.Sum\n\n";
     // Spark reads the jar as a stream, which finds a manifest only at its start.
     files.insert(0, ("META-INF/MANIFEST.MF".to_owned(), manifest.into()));

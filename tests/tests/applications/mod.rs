@@ -120,6 +120,11 @@ async fn classes_in_a_shared_context(site: &Site) {
     let late = late.map(|key| format!("the setting {key} has no effect"));
     let texts = ["scala 3", "java 4", &late[0], &late[1], &late[2]];
     run(api, &old).await.unwrap().has(0, &texts);
+    for args in [json!([]), json!(["runtime"])] {
+        let mut by_reference = of_class("apps.ExitByReference");
+        by_reference["args"] = args;
+        run(api, &by_reference).await.unwrap().has(6, &[]);
+    }
     let thrown = run(api, &of_class("apps.Throws")).await.unwrap();
     thrown.has(
         1,

@@ -12,7 +12,8 @@ import org.apache.spark.{SparkConf, SparkContext}
 import org.apache.spark.api.java.JavaSparkContext
 import org.apache.spark.sql.SparkSession
 import org.apache.spark.sql.doyen.Internals
-import org.apache.xbean.asm9.{ClassReader, ClassVisitor, ClassWriter, MethodVisitor, Opcodes, Type}
+import org.apache.xbean.asm9.{ClassReader, ClassVisitor, ClassWriter, Handle}
+import org.apache.xbean.asm9.{MethodVisitor, Opcodes, Type}
 
 /**
  * What an application calls in place of `System.exit` and of starting or stopping Spark, in a JVM
@@ -24,6 +25,8 @@ object Redirects {
   @volatile private[host] var onExit: Int => Unit = code => System.exit(code)
 
   def exit(code: Int): Unit = onExit(code)
+
+  def exitOf(runtime: Runtime, code: Int): Unit = onExit(code)
 
   def stop(): Unit = System.err.println("doyen: stop() has no effect: the context is shared")
 
@@ -137,6 +140,31 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
       val isRedirected = exit(owner, name, descriptor) ||
         sharesSpark && owner != parent && spark(opcode, owner, name, descriptor)
       if (!isRedirected) next.visitMethodInsn(opcode, owner, name, descriptor, isInterface)
+    }
+
+    /** A method reference, such as `System::exit`, is a handle among the arguments. */
+    override def visitInvokeDynamicInsn(
+        name: String,
+        descriptor: String,
+        bootstrap: Handle,
+        arguments: AnyRef*): Unit = {
+      val redirected = arguments.map {
+        case handle: Handle => exitHandle(handle)
+        case other => other
+      }
+      next.visitInvokeDynamicInsn(name, descriptor, bootstrap, redirected: _*)
+    }
+
+    private def exitHandle(handle: Handle): Handle = {
+      def own(name: String, descriptor: String) = {
+        isChanged = true
+        new Handle(H_INVOKESTATIC, "doyen/host/Redirects", name, descriptor, false)
+      }
+      (handle.getOwner, handle.getName) match {
+        case ("java/lang/System", "exit") => own("exit", "(I)V")
+        case ("java/lang/Runtime", "exit" | "halt") => own("exitOf", "(Ljava/lang/Runtime;I)V")
+        case _ => handle
+      }
     }
 
     private def exit(owner: String, name: String, descriptor: String): Boolean =

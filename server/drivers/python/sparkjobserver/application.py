@@ -85,7 +85,10 @@ def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
     except SystemExit as exit:
         outcome = _of_exit(exit.code)
     except BaseException as error:
-        traceback.print_exc()
+        frames = error.__traceback__
+        while frames is not None and frames.tb_frame.f_code.co_filename != script:
+            frames = frames.tb_next
+        traceback.print_exception(type(error), error, frames)
         outcome = {"exitCode": 1, "error": errors.describe(error)}
     # What an interpreter does at its end: it waits for threads, and then calls the handlers.
     threading._shutdown()  # type: ignore[attr-defined]

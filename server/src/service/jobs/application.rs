@@ -30,6 +30,8 @@ pub(crate) use crate::engine::application::{SparkApplication, exit_code, is_appl
 /// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
 const UPLOAD: &str = "upload:";
 const PROXY_USER: &str = "spark.proxy.user";
+/// A binary store that hangs must not hold up a job's state.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What `spark-submit` takes. No `Debug`: arguments and settings may hold secrets.
 #[derive(Default)]
@@ -218,7 +220,8 @@ pub(crate) async fn spark_application(
 ) -> Result<SparkApplication, Error> {
     // A context of its own is ready before Spark starts, so its record has neither.
     let object = Payload::Object(settings_object(&job.context));
-    let reported = payload::load(service, &object).await?;
+    let loaded = tokio::time::timeout(REPORT_TIMEOUT, payload::load(service, &object));
+    let reported = loaded.await.unwrap_or(Ok(None))?;
     let reported = reported.and_then(|text| serde_json::from_str::<SparkApplication>(&text).ok());
     if let Some(reported) = reported.filter(|found| found.application_id.is_some()) {
         return Ok(reported);

@@ -16,6 +16,8 @@ const CAUSE_CHARACTERS_MAX: usize = 1_000;
 const STACK_CHARACTERS_MAX: usize = 4_000;
 const TRACEBACK: &str = "Traceback (most recent call last):";
 const UNCAUGHT: &str = "Exception in thread \"main\" ";
+/// The JVM follows it with two general lines that begin with `Error: `.
+const BAD_HEAP: &str = "Invalid maximum heap size: ";
 const OUT_OF_MEMORY: &str = "Terminating due to java.lang.OutOfMemoryError";
 
 /// What the JVM or a Python process leaves in the result file.
@@ -106,7 +108,13 @@ fn cause(code: i32, output: &str) -> Option<(String, &str)> {
                 .into_iter()
                 .chain(python)
                 .min_by_key(|(_, stack)| stack.len());
-            let other = ["SyntaxError: ", "IndentationError: ", "Error: ", "Invalid "];
+            let other = [
+                BAD_HEAP,
+                "SyntaxError: ",
+                "IndentationError: ",
+                "Error: ",
+                "Invalid ",
+            ];
             let other = || other.into_iter().find_map(from_last);
             last.or_else(|| other().map(|stack| (first_line(stack), stack)))
         }
@@ -157,7 +165,9 @@ mod tests {
             format!("{survived}{TRACEBACK}\n  File \"a.py\"\nValueError: new\nINFO stop\n");
         let java = format!("{survived}{UNCAUGHT}java.io.IOException: full\n\tat A.main\n");
         let quoted = format!("it said {UNCAUGHT}x\n");
+        let heap = format!("{BAD_HEAP}-Xmxlots\nError: A fatal exception has occurred.\n");
         for (code, output, expected) in [
+            (1, &heap, Some("Invalid maximum heap size: -Xmxlots")),
             (1, &python, Some("ValueError: new")),
             (1, &java, Some("java.io.IOException: full")),
             (3, &survived, None),
