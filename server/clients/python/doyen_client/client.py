@@ -161,7 +161,7 @@ class Client:
     def submit_application(
         self,
         file: StrPath,
-        args: Sequence[str] = (),
+        args: Sequence[StrPath] = (),
         *,
         main_class: str | None = None,
         conf: Mapping[str, Any] | None = None,
@@ -185,7 +185,7 @@ class Client:
         body: dict[str, object] = {
             "file": applications.name_at_server(self._transport, file),
             "class": main_class,
-            "args": list(args),
+            "args": [os.fspath(argument) for argument in args],
             "conf": {
                 name: str(value).lower() if isinstance(value, bool) else str(value)
                 for name, value in _flattened(conf or {})
