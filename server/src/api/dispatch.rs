@@ -187,7 +187,8 @@ async fn route(
             return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
         }
         Ok(()) => {
-            if operation.needs_cluster() {
+            // Livy's routes wait by themselves, until their own deadline.
+            if operation.needs_cluster() && !operation.is_of_livy() {
                 app.service
                     .wait_until_joined(request.method != Method::GET)
                     .await;

@@ -52,8 +52,8 @@ async fn post(api: &Api, batch: &Value) -> Reply {
 /// Starts the script as a batch with the name `gate`.
 async fn start(api: &Api, user: &User, gate: &str, lines: u32, code: u32) -> Reply {
     let args = json!([user.path(gate), lines, code]);
-    let batch =
-        json!({"file": user.path("jobs/app.py"), "name": gate, "args": args, "queue": null});
+    let batch = json!({"file": user.path("jobs/app.py"), "name": gate, "args": args,
+        "queue": null, "conf": {"python.paths": user.path("jobs")}});
     post(api, &batch).await.expect(&[201]).unwrap()
 }
 
@@ -120,7 +120,6 @@ async fn bad_requests_get_livys_errors_and_start_nothing() {
             "`numExecutors` must be",
         ),
         (json!({"file": script, "name": ""}), "`name` must have"),
-        (json!({"file": script, "className": "Main"}), "has no class"),
         (json!({"file": "unknown.py"}), "binary unknown.py not found"),
         (json!({"file": user.path("jobs/none.py")}), "cannot be read"),
         (json!({"file": private}), outside),
@@ -134,6 +133,10 @@ async fn bad_requests_get_livys_errors_and_start_nothing() {
         (with_conf("spark.files"), outside),
         (with_conf("passthrough.spark.submit.pyFiles"), outside),
         (with_conf("spark.yarn.dist.files"), outside),
+        (
+            json!({"file": script, "conf": {"python.paths": user.path("jobs/..")}}),
+            outside,
+        ),
         (
             json!({"file": script, "proxyUser": "a", "conf": {"spark.proxy.user": "b"}}),
             "leave out one",

@@ -1,11 +1,15 @@
 //! Livy's batches in states that are hard to reach with real servers. Whole-program tests cover the rest.
 
-use super::support::{World, context};
+use super::support::{THEN, World, context, job};
 use crate::storage::logs::log::LogRecord;
-use doyen_core::records::context::ContextState;
-use doyen_core::records::job::JobError;
+use doyen_core::identity::Incarnation;
+use doyen_core::records::context::{ContextState, IntentNumber};
+use doyen_core::records::job::{JobError, JobState};
 use doyen_core::records::livy::{Kind, ObjectRecord};
+use doyen_core::records::reports::Segment;
 use doyen_core::store::encode;
+use doyen_core::store::transaction::{Transaction, TransactionId};
+use doyen_core::time::Stamp;
 use serde_json::json;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -78,4 +82,69 @@ async fn a_batch_whose_context_did_not_start_is_dead_only_once_its_log_is_comple
         assert_eq!(json!(shown["log"].as_array().unwrap()[1..]), json!(lines));
         assert_eq!(shown["state"], if closed { "dead" } else { "starting" });
     }
+}
+
+#[tokio::test]
+async fn the_wait_for_a_server_that_never_joins_counts_against_the_same_deadline() {
+    let world = World::with(|settings| {
+        settings.request_timeout = Duration::from_secs(3);
+        settings.gateway_hold = Duration::from_secs(30);
+    });
+    world.change_view(|view| (view.takes_calls, view.cluster) = (false, None));
+    let reply = world.get("/batches/0/state").await;
+    assert!(
+        reply.status == 503 && reply.body.starts_with(r#"{"msg":"#),
+        "{reply:?}"
+    );
+}
+
+/// A batch whose job has finished a minute before the store learned of that. Its log is as old.
+fn put_batch_after_an_outage(world: &World, log: &LogRecord) {
+    let key = world.layout.livy_object(Kind::Batch.id(0));
+    let mut store = world.store.model.lock().unwrap();
+    let stored = store.get(&key).cloned().unwrap();
+    let mut batch: ObjectRecord = stored.value.read().unwrap();
+    let mut finished = job(&context("own", ContextState::Running), JobState::Finished);
+    let before = Stamp(THEN - 60_000);
+    finished.ended = Some(before);
+    (batch.driver, batch.job) = (Some(Incarnation(1)), Some(finished.id.clone()));
+    let launch = Transaction::new(TransactionId("launch".to_owned()))
+        .put(key, encode(&batch), stored.version)
+        .create(world.layout.log(finished.id.as_str()), encode(log));
+    store.commit(&launch, before);
+    drop(store);
+    world.put_job(&finished);
+}
+
+#[tokio::test]
+async fn a_batch_that_ends_during_an_outage_runs_until_its_driver_has_closed_the_log() {
+    for (closed, state) in [(false, "running"), (true, "success")] {
+        let world = World::new();
+        world.send("POST /batches", &[], BATCH).await;
+        // The state does not depend on the binary store, which lacks this segment.
+        let log = LogRecord {
+            segments: vec![Segment::new(IntentNumber::default(), 0, 10)],
+            tail_start: 10,
+            closed,
+            ..LogRecord::default()
+        };
+        put_batch_after_an_outage(&world, &log);
+        assert_eq!(world.get("/batches/0/state").await.json()["state"], state);
+    }
+}
+
+#[tokio::test]
+async fn what_livy_passes_on_to_spark_is_accepted() {
+    let batch = json!({
+        "file": "hdfs:///app.py",
+        "className": "org.apache.spark.deploy.PythonRunner",
+        "files": ["hdfs:///site/metrics.properties"],
+        "conf": {"spark.metrics.conf": "metrics.properties"},
+    });
+    let world = World::new();
+    let reply = world.send("POST /batches", &[], batch.to_string()).await;
+    assert!(
+        reply.status == 201 && reply.body.contains("does not use className"),
+        "{reply:?}"
+    );
 }

@@ -19,6 +19,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::store::transaction::Query;
+use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryError, Content};
 use locate::locate;
 use serde::de::IgnoredAny;
@@ -195,6 +196,15 @@ pub(crate) async fn kill(service: &Service, caller: &Caller, id: &str) -> Result
 /// The job of any user.
 pub(super) async fn find(service: &Service, id: &str) -> Result<Option<JobRecord>, Error> {
     Ok(locate(service, id).await?.and_then(|found| found.decode()))
+}
+
+/// The same, with the store's time of its last write.
+pub(super) async fn find_stamped(
+    service: &Service,
+    id: &str,
+) -> Result<Option<(JobRecord, Stamp)>, Error> {
+    let found = locate(service, id).await?;
+    Ok(found.and_then(|found| Some((found.decode()?, found.stored.modified))))
 }
 
 pub(super) async fn find_own(

@@ -5,7 +5,8 @@ use super::log::{LineRange, Log, LogPage};
 use super::{Client, Page};
 use crate::auth::Permission;
 use crate::service::jobs::application::{self, Application, Place, SparkApplication};
-use crate::service::logs::Owner;
+use crate::service::logs::lines::Lines;
+use crate::service::logs::{LogState, Owner};
 use crate::service::{Error, Service, jobs, payload};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, State};
@@ -54,9 +55,12 @@ pub(crate) struct Batch {
 pub(crate) async fn create(
     service: &Arc<Service>,
     client: &Client<'_>,
-    batch: NewBatch,
+    mut batch: NewBatch,
 ) -> Result<Batch, Error> {
     client.caller.require(Permission::JobsStart)?;
+    // `spark-submit` ignores it too, and some clients always send one.
+    let is_script = (batch.file.trim().rsplit_once('.')).is_some_and(|(_, ending)| ending == "py");
+    let unused_class = batch.class.take_if(|_| is_script);
     let prepare = || async {
         let checked = (batch.launch.clone()).check(service, client, Some(batch.file.clone()));
         let (checked, _open) = checked.await?;
@@ -81,6 +85,7 @@ pub(crate) async fn create(
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
     let mut notes = vec![format!("this batch runs as job {id}")];
     notes.extend(batch.launch.notes());
+    notes.extend(unused_class.map(|_| "a Python script does not use className".to_owned()));
     let object = NewObject {
         kind: Kind::Batch,
         token: id.to_string(),
@@ -97,8 +102,10 @@ pub(crate) async fn create(
         }),
         timeouts: Timeouts::default(),
     };
-    let report = super::create(service, client, object).await?;
-    (client.patiently(|| describe(service, client, &report))).await
+    let mut report = super::create(service, client, object).await?;
+    // As it was created, so that nothing more is read, and no failure can hide a batch that exists.
+    report.object.job = None;
+    describe(service, client, &report).await
 }
 
 pub(crate) async fn list(
@@ -130,8 +137,13 @@ pub(crate) async fn state(
 ) -> Result<(u32, BatchState), Error> {
     client.caller.require(Permission::JobsRead)?;
     let report = act(service, client, id, Action::Get(0..0)).await?;
-    let is_complete = match report.state {
-        State::Ended(_) => (client.patiently(|| open_log(service, &report)).await?).is_complete,
+    let is_complete = match (&report.state, log_owner(&report)) {
+        (State::Ended(_), Some(owner)) => {
+            (client
+                .patiently(|| Lines::state_of(service, &owner))
+                .await?)
+                != LogState::Open
+        }
         _ => false,
     };
     Ok((report.object.id.number, state_of(&report, is_complete)))
@@ -167,15 +179,18 @@ async fn act(
 }
 
 /// The log of its job. If it ends without one, that of the context which did not start.
-async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+fn log_owner(report: &Report) -> Option<Owner> {
     let record = &report.object;
-    let owner = match (&record.job, &report.state) {
+    match (&record.job, &report.state) {
         (Some(job), _) => Some(Owner::Job(job.clone())),
         (None, State::Ended(_)) => Some(Owner::Context(record.context.clone())),
         (None, _) => None,
-    };
-    let details = Details::deserialize(&record.details).unwrap_or_default();
-    Log::open(service, report, &details.notes, owner).await
+    }
+}
+
+async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+    let details = Details::deserialize(&report.object.details).unwrap_or_default();
+    Log::open(service, report, &details.notes, log_owner(report)).await
 }
 
 fn state_of(report: &Report, is_log_complete: bool) -> BatchState {

@@ -1,12 +1,14 @@
 //! The fields that the requests for a batch and for a session share.
 
 use super::Client;
-use super::local_files::LocalFiles;
+use super::local_files::{LocalFiles, name_of};
 use crate::config::spark_settings::spark_key;
+use crate::engine::application::check_name;
 use crate::service::jobs::application::{Application, Source};
 use crate::service::{Error, Service, class_path};
 use crate::support::text::cut;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 const PROXY_USER: &str = "spark.proxy.user";
 /// The most files of one request: each local one stays open until it is copied.
@@ -15,8 +17,7 @@ const FILES_MAX: usize = 256;
 const NAMED_MAX: usize = 10;
 
 /// Settings whose files Spark or a driver reads where they are.
-const READ_IN_PLACE: [&str; 16] = [
-    "python.paths",
+const READ_IN_PLACE: [&str; 15] = [
     "spark.jars.ivySettings",
     "spark.kerberos.keytab",
     "spark.kubernetes.driver.podTemplateFile",
@@ -111,7 +112,7 @@ impl Launch {
         mut local: LocalFiles,
         file: Option<String>,
     ) -> Result<(Application, OpenFiles), Error> {
-        let mut count = 0;
+        let (mut count, mut names) = (0, BTreeSet::new());
         let mut sources = |launch: &mut Self, mut entries: Vec<String>, setting: &str| {
             let of_conf = launch.take_setting(setting);
             entries.extend(of_conf.iter().flat_map(|list| class_path::split(list)));
@@ -121,6 +122,7 @@ impl Launch {
                     "a request names at most {FILES_MAX} files"
                 )));
             }
+            names.extend(entries.iter().map(|entry| name_of(entry).to_owned()));
             let sources = entries.iter().map(|entry| local.source(entry));
             sources.collect::<Result<Vec<Source>, Error>>()
         };
@@ -136,19 +138,8 @@ impl Launch {
         let files = sources(&mut self, files, "spark.files")?;
         let archives = sources(&mut self, archives, "spark.archives")?;
         let file = file.map(|file| local.source(&file)).transpose()?;
-        for (name, list) in &self.conf {
-            let key = spark_key(name).map_or_else(|| name.clone(), |found| found.key);
-            if name.starts_with("spark.context-settings.") || name == "doyen.class-path" {
-                return Err(Error::Invalid(format!("`conf` cannot have the key {name}")));
-            }
-            let takes_names = matches!(key.as_str(), "cp" | "dependent-jar-uris");
-            if READ_IN_PLACE.contains(&key.as_str()) {
-                let entries = class_path::split(list);
-                (entries
-                    .iter()
-                    .try_for_each(|entry| local.check(entry, takes_names)))
-                .map_err(|error| Error::Invalid(format!("{name} in `conf`: {error}")))?;
-            }
+        for (name, value) in &self.conf {
+            check_setting(&local, &names, name, value)?;
         }
         let application = Application {
             file: file.unwrap_or_default(),
@@ -169,4 +160,29 @@ impl Launch {
         };
         Ok((application, OpenFiles { _files: local }))
     }
+}
+
+/// Checks the files that a key of `conf` names. `own` has the names of the request's own files.
+fn check_setting(
+    local: &LocalFiles,
+    own: &BTreeSet<String>,
+    name: &str,
+    value: &str,
+) -> Result<(), Error> {
+    if name.starts_with("spark.context-settings.") || name == "doyen.class-path" {
+        return Err(Error::Invalid(format!("`conf` cannot have the key {name}")));
+    }
+    let key = spark_key(name).map_or_else(|| name.to_owned(), |found| found.key);
+    let checked = match key.as_str() {
+        // One path, mostly of a folder.
+        "python.paths" => local.check_every_host(Path::new(value)),
+        key if READ_IN_PLACE.contains(&key) => {
+            let is_own = |entry: &str| own.contains(entry) && check_name(entry).is_ok();
+            let takes_names = matches!(key, "cp" | "dependent-jar-uris");
+            let entries = class_path::split(value);
+            (entries.iter()).try_for_each(|entry| local.check(entry, takes_names || is_own(entry)))
+        }
+        _ => Ok(()),
+    };
+    checked.map_err(|error| Error::Invalid(format!("{name} in `conf`: {error}")))
 }

@@ -1,6 +1,7 @@
 //! The files that a request names. Those on a server's disk must lie in the folders that the operator lists.
 
 use crate::config::features::livy::LOCAL_FOLDERS;
+use crate::engine::application::check_name;
 use crate::service::jobs::application::Source;
 use crate::service::{Error, class_path};
 use rustix::fs::{Mode, OFlags};
@@ -54,14 +55,24 @@ fn locate(text: &str) -> Result<Location, Error> {
     })
 }
 
-fn split_alias(text: &str) -> (&str, Option<&str>) {
+/// An alias must be a plain name: Spark would take what follows a comma in it for another file.
+fn split_alias(text: &str) -> Result<(&str, Option<&str>), Error> {
     let text = text.trim();
-    (text.split_once('#')).map_or((text, None), |(text, alias)| (text, Some(alias)))
+    let Some((text, alias)) = text.split_once('#') else {
+        return Ok((text, None));
+    };
+    check_name(alias).map_err(Error::Invalid)?;
+    Ok((text, Some(alias)))
+}
+
+/// The name under which an application finds this file in its working folder.
+pub(super) fn name_of(entry: &str) -> &str {
+    entry.trim().rsplit(['/', '#']).next().unwrap_or_default()
 }
 
 impl LocalFiles {
     pub(super) fn new(listed: &[PathBuf]) -> Self {
-        let resolved = listed.iter().filter_map(|path| path.canonicalize().ok());
+        let resolved = listed.iter().filter_map(|path| resolve_links(path));
         Self {
             folders: listed.iter().cloned().chain(resolved).collect(),
             opened: Vec::new(),
@@ -71,7 +82,7 @@ impl LocalFiles {
     /// A file of an application. One on this server is copied when the application is prepared, which
     /// must happen before this value is dropped.
     pub(super) fn source(&mut self, entry: &str) -> Result<Source, Error> {
-        let (text, alias) = split_alias(entry);
+        let (text, alias) = split_alias(entry)?;
         match locate(text)? {
             Location::Disk(path) => {
                 let file = self.open(&path)?;
@@ -90,9 +101,9 @@ impl LocalFiles {
         Ok(Source::Named(entry.trim().to_owned()))
     }
 
-    /// A file that Spark reads in place. `takes_names`: a relative text is the name of a binary.
+    /// A file that Spark reads in place. `takes_names`: a relative text is no path on this server.
     pub(super) fn check(&self, entry: &str, takes_names: bool) -> Result<(), Error> {
-        let (text, _) = split_alias(entry);
+        let (text, _) = split_alias(entry)?;
         match locate(text)? {
             Location::Disk(path) => self.open(&path).map(drop),
             Location::EveryHost(path) => self.check_every_host(&path),
@@ -106,9 +117,9 @@ impl LocalFiles {
         is_plain && self.folders.iter().any(|folder| path.starts_with(folder))
     }
 
-    /// It need not exist on this host.
-    fn check_every_host(&self, path: &Path) -> Result<(), Error> {
-        let resolved = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    /// A file or folder that need not exist on this host.
+    pub(super) fn check_every_host(&self, path: &Path) -> Result<(), Error> {
+        let resolved = resolve_links(path).unwrap_or_default();
         (self.contains(&resolved).then_some(())).ok_or_else(|| outside(path))
     }
 
@@ -135,6 +146,19 @@ impl LocalFiles {
         }
         File::open(descriptor_path(&found)).map_err(|error| unreadable(&error))
     }
+}
+
+/// Resolves the part of an absolute path that exists.
+fn resolve_links(path: &Path) -> Option<PathBuf> {
+    let resolve = |part: &Path| {
+        Some(
+            part.canonicalize()
+                .ok()?
+                .join(path.strip_prefix(part).ok()?),
+        )
+    };
+    let resolved = path.ancestors().find_map(resolve);
+    resolved.filter(|_| path.is_absolute())
 }
 
 fn descriptor_path(file: &File) -> PathBuf {
@@ -168,6 +192,7 @@ mod tests {
         symlink(at("jobs-private/b.py"), at("jobs/out.py")).unwrap();
         symlink(at("jobs/a.py"), at("jobs/in.py")).unwrap();
         symlink(at("jobs"), at("current")).unwrap();
+        symlink(at("jobs-private"), at("jobs/other")).unwrap();
         let mut files = LocalFiles::new(&[at("current")]);
         let outside = Some("is not in a folder");
         for (text, error) in [
@@ -185,6 +210,11 @@ mod tests {
             (" ROOT/jobs/../jobs-private/b.py", outside),
             ("file:ROOT/jobs/%2e%2e/jobs-private/b.py", outside),
             ("local:ROOT/jobs/out.py", outside),
+            ("local:ROOT/jobs/other/*", outside),
+            (
+                "hdfs:///a#b,ROOT/jobs-private/b.py",
+                Some("no slash, comma"),
+            ),
             ("local:ROOT/jobs/sub/../a.py", Some("not a file's URI")),
             ("file://host/ROOT/jobs/a.py", Some("not a file's URI")),
             (

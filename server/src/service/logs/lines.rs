@@ -38,6 +38,11 @@ impl Lines {
         })
     }
 
+    /// The state of a log, without a read of the binary store.
+    pub(crate) async fn state_of(service: &Service, owner: &Owner) -> Result<LogState, Error> {
+        Ok(view::view(service, owner).await?.state)
+    }
+
     pub(crate) fn state(&self) -> LogState {
         self.view.state
     }

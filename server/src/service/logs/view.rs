@@ -62,6 +62,7 @@ pub(super) struct LogView {
 /// How a job or context ended.
 #[derive(Clone, Copy, Default)]
 struct End {
+    /// Not before the store got it: an outage that has delayed it has delayed the log too.
     at: Stamp,
     /// Its driver may have died with output that it had not stored.
     was_abrupt: bool,
@@ -129,8 +130,8 @@ pub(super) async fn poll(
 /// The owner is read first: a log that is closed after its owner's end cannot be opened again.
 pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView>, Error> {
     let end = match owner {
-        Owner::Job(id) => match jobs::find(service, id.as_str()).await? {
-            Some(job) => end_of_job(&job),
+        Owner::Job(id) => match jobs::find_stamped(service, id.as_str()).await? {
+            Some((job, stored)) => end_of_job(&job, stored),
             None => Some(End::default()),
         },
         Owner::Context(id) => end_of_context(service, id).await?,
@@ -155,11 +156,11 @@ pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView
     Ok(Arc::new(LogView { record, state }))
 }
 
-fn end_of_job(job: &JobRecord) -> Option<End> {
+fn end_of_job(job: &JobRecord, stored: Stamp) -> Option<End> {
     let lost = || job.refused(&JobRefusal::ContextGone).message;
     let was_lost = || (job.error.as_ref()).is_some_and(|error| error.message == lost());
     job.state.is_final().then(|| End {
-        at: job.ended.unwrap_or_default(),
+        at: stored.max(job.ended.unwrap_or_default()),
         was_abrupt: job.state == JobState::Error && !job.never_ran && was_lost(),
     })
 }
@@ -174,7 +175,7 @@ async fn end_of_context(service: &Service, id: &ContextId) -> Result<Option<End>
     let found = service.read(Query::keys([ended.clone()])).await?;
     let context = record::<ContextRecord>(&found, &ended, "a context");
     Ok(Some(context.map_or_else(End::default, |context| End {
-        at: context.value.ended.unwrap_or_default(),
+        at: (context.modified).max(context.value.ended.unwrap_or_default()),
         was_abrupt: context.value.state != ContextState::Finished,
     })))
 }
