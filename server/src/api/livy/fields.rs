@@ -8,10 +8,10 @@ use crate::api::http::request::ApiRequest;
 use crate::config::BODY_MAX;
 use crate::service::Error;
 use crate::service::livy::launch::Launch;
+use crate::support::encoding;
 use crate::support::text::cut;
 use axum::body::Body;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 
 /// The fields that were not taken yet.
 pub(super) struct Fields {
@@ -39,7 +39,9 @@ impl Fields {
         if body.bytes.len() > BODY_MAX {
             return Err(reply::too_large(BODY_MAX as u64, "for Livy's API").into());
         }
-        let left = serde_json::from_slice(&body.bytes)
+        let text = encoding::text(&body.bytes);
+        encoding::check(&text).map_err(|why| Error::Invalid(format!("the body: {why}")))?;
+        let left = serde_json::from_str(&text)
             .map_err(|error| Error::Invalid(format!("the body is no JSON object: {error}")))?;
         let known = Vec::new();
         Ok(Self { left, known })
@@ -76,13 +78,20 @@ impl Fields {
 
     /// The fields that batches and sessions share.
     pub(super) fn launch(&mut self) -> Result<Launch, Error> {
-        let setting = |(key, value)| Some((key, as_text(value)?));
-        let conf = self.take("conf", "an object of strings", |value| match value {
-            Value::Object(conf) => conf.into_iter().map(setting).collect(),
-            _ => None::<BTreeMap<String, String>>,
+        let conf = self.take("conf", "an object", |value| match value {
+            Value::Object(conf) => Some(conf),
+            _ => None,
         });
+        let setting = |(key, value): (String, Value)| match as_text(value) {
+            Some(text) => Ok((key, text)),
+            None => Err(Error::Invalid(format!(
+                "{} in `conf` must be a string, a number or a boolean",
+                cut(&key, 100)
+            ))),
+        };
+        let conf = conf?.into_iter().flatten().map(setting);
         Ok(Launch {
-            conf: conf?.unwrap_or_default(),
+            conf: conf.collect::<Result<_, _>>()?,
             name: self.text("name")?,
             proxy_user: self.text("proxyUser")?,
             queue: self.text("queue")?,

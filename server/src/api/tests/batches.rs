@@ -142,9 +142,27 @@ async fn what_livy_passes_on_to_spark_is_accepted() {
         "conf": {"spark.metrics.conf": "metrics.properties"},
     });
     let world = World::new();
-    let reply = world.send("POST /batches", &[], batch.to_string()).await;
+    let with_mark = format!("\u{feff}{batch}");
+    let reply = world.send("POST /batches", &[], with_mark).await;
     assert!(
         reply.status == 201 && reply.body.contains("does not use className"),
         "{reply:?}"
     );
+    for (user, status) in [("anonymous", 200), ("bob", 404)] {
+        let reply = world.get(&format!("/batches/0/state?doAs={user}")).await;
+        assert_eq!(reply.status, status, "{user}");
+    }
+}
+
+#[tokio::test]
+async fn a_setting_that_cannot_apply_is_refused_by_name() {
+    for (key, value) in [
+        ("doyen.context", json!("etl")),
+        ("spark.a", json!(null)),
+        ("spark.metrics.conf", json!("metrics.properties")),
+    ] {
+        let batch = json!({"file": "hdfs:///app.py", "conf": {key: value}}).to_string();
+        let reply = World::new().send("POST /batches", &[], batch).await;
+        assert!(reply.status == 400 && reply.body.contains(key), "{reply:?}");
+    }
 }

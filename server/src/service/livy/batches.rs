@@ -2,6 +2,7 @@
 
 use super::launch::Launch;
 use super::log::{LineRange, Log, LogPage};
+use super::session_context::ATTACH;
 use super::{Client, Page};
 use crate::auth::Permission;
 use crate::service::jobs::application::{self, Application, Place, SparkApplication};
@@ -58,6 +59,11 @@ pub(crate) async fn create(
     mut batch: NewBatch,
 ) -> Result<Batch, Error> {
     client.caller.require(Permission::JobsStart)?;
+    if batch.launch.conf.contains_key(ATTACH) {
+        return Err(Error::Invalid(format!(
+            "a batch has a context of its own: leave out {ATTACH}, or use POST /applications"
+        )));
+    }
     // `spark-submit` ignores it too, and some clients always send one.
     let is_script = (batch.file.trim().rsplit_once('.')).is_some_and(|(_, ending)| ending == "py");
     let unused_class = batch.class.take_if(|_| is_script);
@@ -83,7 +89,9 @@ pub(crate) async fn create(
         unreachable!("a batch names no context");
     };
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
-    let mut notes = vec![format!("this batch runs as job {id}")];
+    let mut notes = vec![format!(
+        "once its context is up, this batch runs as job {id}"
+    )];
     notes.extend(batch.launch.notes());
     notes.extend(unused_class.map(|_| "a Python script does not use className".to_owned()));
     let object = NewObject {

@@ -134,6 +134,9 @@ impl LocalFiles {
         // This opens no device, and waits for no pipe.
         let found = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
         let found = File::from(found.map_err(|error| match self.contains(path) {
+            true if path.to_string_lossy().contains(['*', ',']) => {
+                unreadable(&"patterns and lists are not expanded, so name each file")
+            }
             true => unreadable(&error),
             false => outside(path),
         })?);
@@ -203,6 +206,7 @@ mod tests {
             ("local://ROOT/jobs/on-the-workers.py", None),
             ("hdfs://host:8020/a.py", None),
             ("ROOT/jobs/none.py", Some("cannot be read")),
+            ("ROOT/jobs/*.py", Some("name each file")),
             ("ROOT/jobs/sub", Some("not a regular file")),
             ("ROOT/jobs/out.py", outside),
             ("ROOT/jobs-private/b.py", outside),

@@ -150,7 +150,7 @@ impl<'a> Client<'a> {
     fn may_access(&self, object: &ObjectRecord) -> bool {
         let runs_as = |user: &str| match (&object.proxy_user, self.caller.proxy_user()) {
             (Some(proxy), Some(_)) => self.caller.is(proxy),
-            (proxy, _) => proxy.as_deref() == Some(user),
+            (proxy, _) => proxy.as_ref().unwrap_or(&object.owner) == user,
         };
         self.caller.may_access(&object.owner) && self.do_as.is_none_or(runs_as)
     }
