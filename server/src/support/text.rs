@@ -26,7 +26,7 @@ pub fn fail(code: u8, message: &dyn Display) -> ExitCode {
 }
 
 /// Names come from anybody, and a terminal obeys what is no text.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let is_command = |c: char| c.is_control() && c != '\n' && c != '\t';
     text.replace(is_command, "\u{fffd}")
 }

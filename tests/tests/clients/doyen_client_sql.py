@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import sys
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -40,6 +41,27 @@ frame = rows.to_pandas()
 assert frame.shape == (25000, 3)
 assert frame["big"].isna().sum() == 1 and frame["big"][24999] == 2**63 - 25000
 assert frame["nested"][7] == [(7, [7])]
+
+frame = client.sql("select '007' as a, 1 as a", context="sql").to_pandas()
+assert (list(frame.columns), frame.values.tolist()) == (["a", "a"], [["007", 1]]), frame
+
+# Nested values and nulls in several pieces, and in pages that begin within a piece.
+rows = client.sql(
+    "select if(id % 3 = 0, null, array(named_struct('m', map(string(id), array(id, null))), null)),"
+    " if(id % 5 = 0, null, named_struct('b', id % 2 = 0, 'n', null)),"
+    " make_dt_interval(0, 0, 0, id), array(cast(array() as array<array<int>>)), map()"
+    " from range(12000)",
+    context="sql",
+)
+table = rows.to_arrow()
+table.validate(full=True)
+assert table.column(0).num_chunks > 1
+for n, row in enumerate(zip(*(column.to_pylist() for column in table.columns))):
+    nested = [{"m": [(str(n), [n, None])]}, None] if n % 3 else None
+    flags = {"b": n % 2 == 0, "n": None} if n % 5 else None
+    assert row == (nested, flags, timedelta(seconds=n), [[]], []), row
+page = client._transport.call(rows._request(format="arrow", offset=1001, limit=9001))
+assert importlib.import_module("pyarrow").ipc.open_stream(page.body).read_all() == table[1001:10002]
 
 empty = client.sql("select 1 as a where false", context="sql").to_arrow()
 assert (empty.num_rows, empty.column_names) == (0, ["a"])

@@ -46,7 +46,12 @@ class Rows:
 
     def to_pandas(self) -> Any:
         """A `pandas.DataFrame` with Arrow's types, since NumPy's round integers beside nulls."""
-        return self.to_arrow().to_pandas(types_mapper=_optional("pandas").ArrowDtype)
+        table = self.to_arrow()
+        # pyarrow would cast all columns of one name to the type of the last.
+        numbered = table.rename_columns([str(index) for index in range(table.num_columns)])
+        frame = numbered.to_pandas(types_mapper=_optional("pandas").ArrowDtype)
+        frame.columns = table.column_names
+        return frame
 
     def batches(self) -> Iterator[Any]:
         """Yields `pyarrow.RecordBatch`es of about a mebibyte; at least one, which may be empty."""

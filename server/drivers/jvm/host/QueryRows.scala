@@ -3,8 +3,10 @@ package org.apache.spark.sql.doyen
 import java.io.{ByteArrayOutputStream, DataOutputStream}
 import java.nio.ByteBuffer
 import java.util.concurrent.LinkedBlockingQueue
+import java.util.concurrent.atomic.AtomicLong
 
 import scala.collection.mutable
+import scala.concurrent.Promise
 import scala.reflect.classTag
 import scala.util.{Failure, Success, Try}
 
@@ -168,26 +170,33 @@ object QueryRows {
     private def read(partitions: Range): Unit = {
       val arrivals = new LinkedBlockingQueue[Try[(Int, Output)]]
       val returnedMax = ReturnedBytesMax / partitions.size
+      val (spooledBytes, overLimit) = (new AtomicLong, Promise[Unit]())
+      // Tasks go on while this thread waits for the store, and must not fill the executors' disks.
+      def arrive(index: Int, output: Output): Unit = {
+        // With a `LIMIT`, partitions have rows that are not part of the result.
+        val bytes = if (end == Long.MaxValue) spooledBytes.addAndGet(output.bytes) else 0L
+        arrivals.put(Success(index -> output))
+        if (bytes > limit.bytes) overLimit.trySuccess(())
+      }
       val job = context.submitJob[InternalRow, Output, Unit](
         rdd,
         new Spool(rdd.id, end - position, limit.bytes, returnedMax),
         partitions,
-        (index, output) => arrivals.put(Success(index -> output)),
+        (index, output) => arrive(index, output),
         ())
+      overLimit.future.foreach(_ => job.cancel())(ThreadUtils.sameThread)
       val fail = (error: Throwable) => arrivals.put(Failure(error))
       job.onComplete(_.failed.foreach(fail))(ThreadUtils.sameThread)
       val arrived = mutable.Map.empty[Int, Output]
-      var (received, receivedBytes) = (0, 0L)
+      var received = 0
       try {
         for (index <- partitions.indices if position < end) {
-          while (!arrived.contains(index)) {
+          while (!arrived.contains(index) || end == Long.MaxValue && !arrivals.isEmpty) {
             val (at, output) = arrivals.take().get
             arrived(at) = output
             received += 1
-            receivedBytes += output.bytes
             mayHaveBlocks |= output.chunks.isEmpty
-            // With a `LIMIT`, partitions have rows that are not part of the result.
-            limit.check(if (end == Long.MaxValue) receivedBytes else output.bytes)
+            limit.check(output.bytes.max(spooledBytes.get))
           }
           arrived.remove(index).flatMap(_.chunks) match {
             case Some(chunks) => readChunks(chunks.iterator)

@@ -36,7 +36,7 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     if (statements.size > 1) parseAll()
     // What a query sets, uses or creates for a session must not reach other jobs.
     val changesSession = !statements.forall(statement => QueryKeywords(statement.keyword))
-    val session = if (changesSession) QueryRows.copy(shared.session) else shared.session
+    val session = if (changesSession || mustAskForBinding) ownSession() else shared.session
     for (index <- statements.indices) {
       if (Thread.interrupted() || job.isCancelled) throw new InterruptedException
       try QueryRows.within(session)(execute(session, index))
@@ -46,9 +46,22 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     }
   }
 
+  /**
+   * Unless it is asked to bind them, Spark 4.1 writes parameters into the text. There `5-:n` with
+   * -1 begins a comment, and a timestamp loses its offset.
+   */
+  private def mustAskForBinding: Boolean =
+    parameters.nonEmpty && shared.session.conf.isModifiable(BindParameters)
+
+  private def ownSession(): SparkSession = {
+    val session = QueryRows.copy(shared.session)
+    if (mustAskForBinding) session.conf.set(BindParameters, "true")
+    session
+  }
+
   /** Finds syntax errors before anything has run. A `SET` may change how later statements parse. */
   private def parseAll(): Unit = {
-    val session = QueryRows.copy(shared.session)
+    val session = ownSession()
     val parser = session.sessionState.sqlParser
     for ((statement, index) <- statements.zipWithIndex) {
       try QueryRows.within(session)(parser.parsePlan(statement.text)) match {
@@ -123,7 +136,10 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
       // Without the plan, and without the line within the statement.
       case analysis: AnalysisException if !analysis.isInstanceOf[ParseException] =>
         analysis.getSimpleMessage.replaceFirst(";( line \\d+)?( pos \\d+)?$", "")
-      case _ => Errors.describe(error, _ => false)("message")
+      case _ =>
+        val message = Errors.describe(error, _ => false)("message")
+        if (!error.isInstanceOf[ParseException]) message
+        else message.replaceFirst(" ?\\(line \\d+, pos(ition)? \\d+\\)", "")
     }
     new doyen.QueryFailed(s"$place$before: ${reason.trim}", error)
   }
@@ -134,6 +150,7 @@ private[doyen] object SqlQuery {
 
   private val Json = new ObjectMapper
   private val WarningsMax = 9
+  private val BindParameters = "spark.sql.legacy.parameterSubstitution.constantsOnly"
 
   /** How statements begin that leave their session as it is. */
   private val QueryKeywords = Set("SELECT", "WITH", "VALUES", "TABLE", "FROM", "(")

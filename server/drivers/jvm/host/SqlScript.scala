@@ -44,7 +44,8 @@ private[doyen] object SqlScript {
     def endStatement(): Unit = if (tokens.nonEmpty) {
       val (first, last) = (tokens.head, tokens.last)
       val markers = tokens.zip(tokens.tail).collect {
-        case (colon, name) if colon.getText == ":" => name.getText.replace("`", "")
+        case (colon, name) if colon.getText == ":" =>
+          name.getText.replace("`", "").toUpperCase(Locale.ROOT)
       }
       statements += SqlStatement(
         new String(codePoints, first.getStartIndex, last.getStopIndex + 1 - first.getStartIndex),

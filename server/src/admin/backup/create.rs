@@ -134,6 +134,10 @@ impl<W: Write> Backup<'_, W> {
                 if !self.copy_object(&name)? {
                     missing.push(name);
                 }
+                // A job's own code can make its result name any number of pieces of rows.
+                if missing.len() == PROBLEMS_MAX {
+                    break;
+                }
             }
             if missing.is_empty() {
                 break record;

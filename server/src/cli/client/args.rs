@@ -373,6 +373,7 @@ pub(crate) struct SubmitArgs {
 pub(crate) struct SqlArgs {
     /// Statements, separated by semicolons
     #[arg(required_unless_present_any = ["file", "job"], conflicts_with = "file")]
+    #[arg(allow_hyphen_values = true, value_parser = statements)]
     pub(super) sql: Option<String>,
     /// Read the statements from this file; - is standard input
     #[arg(long, short)]
@@ -398,6 +399,14 @@ pub(crate) struct SqlArgs {
     /// Repeating the command with this key does not run the query again (default: a random key)
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub(super) idempotency_key: Option<String>,
+}
+
+/// SQL may begin with a comment. One line that begins with a hyphen is a misspelt option.
+fn statements(text: &str) -> Result<String, String> {
+    match text.starts_with('-') && !text.contains(['\n', '\r']) {
+        true => Err("no such option".to_owned()),
+        false => Ok(text.to_owned()),
+    }
 }
 
 fn parameter(text: &str) -> Result<(String, Value), String> {

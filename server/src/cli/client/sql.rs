@@ -201,5 +201,5 @@ fn tables(batch: &RecordBatch) -> io::Result<Vec<u8>> {
         }
         text.extend([&text::rendered(&table), "\n"]);
     }
-    Ok(text.into_bytes())
+    Ok(text::plain(&text).into_bytes())
 }

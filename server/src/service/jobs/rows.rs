@@ -15,7 +15,7 @@ use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::records::rows::{PIECES_MAX, QUERY_CLASS, RowObjects};
 use doyen_runtime::store::{BinaryDao, BinaryError};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,6 +26,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const MEMORY_BYTES: usize = 20 * 1024 * 1024;
 /// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection may buffer so much without a share of that memory: more than a usual piece.
+const BUFFERED_BYTES_MAX: usize = 2 * 1024 * 1024;
 const INDEX_BYTES_MAX: usize = 64 * PIECES_MAX as usize;
 
 /// The memory for pieces. A reader gives its share back after each piece, so readers take turns.
@@ -55,7 +57,7 @@ pub(crate) struct Rows {
 
 struct Loaded {
     batch: RecordBatch,
-    _memory: Option<OwnedSemaphorePermit>,
+    memory: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 struct Pieces {
@@ -136,12 +138,14 @@ impl Rows {
             let Some((mut rows, encoder)) = state else {
                 return Ok::<_, Error>(None);
             };
-            let mut encoder = rows.write_some(encoder).await?;
-            let chunk = Bytes::from(encoder.take());
+            let loaded = rows.next_piece().await?;
+            let memory = loaded.memory.clone();
+            let mut encoder = rows.write_some(loaded, encoder).await?;
+            let chunks = in_chunks(encoder.take(), memory);
             let state = (!rows.range.is_empty()).then_some((rows, encoder));
-            Ok(Some((chunk, state)))
+            Ok(Some((chunks, state)))
         });
-        Ok(chunks)
+        Ok(chunks.try_flatten())
     }
 
     /// The rows as text for people; `None` for a null.
@@ -163,8 +167,7 @@ impl Rows {
         Ok(table)
     }
 
-    async fn write_some(&mut self, mut encoder: Encoder) -> Result<Encoder, Error> {
-        let loaded = self.next_piece().await?;
+    async fn write_some(&mut self, loaded: Loaded, mut encoder: Encoder) -> Result<Encoder, Error> {
         let (batch, before) = (loaded.batch.clone(), loaded.batch.num_rows());
         let is_last_piece = self.range.start + before as u64 == self.range.end;
         let write = move || {
@@ -193,6 +196,24 @@ impl Rows {
     }
 }
 
+/// A large row keeps its share of the memory until its reader has taken it.
+fn in_chunks(
+    encoded: Vec<u8>,
+    memory: Option<Arc<OwnedSemaphorePermit>>,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send {
+    if encoded.len() <= BUFFERED_BYTES_MAX {
+        return stream::iter([Ok(Bytes::from(encoded))]).left_stream();
+    }
+    let starts = (0..encoded.len()).step_by(CHUNK_BYTES);
+    let chunks = starts.map(move |start| {
+        let _held = &memory;
+        // A slice would keep the whole row in the connection's buffer.
+        let end = encoded.len().min(start + CHUNK_BYTES);
+        Ok(Bytes::copy_from_slice(&encoded[start..end]))
+    });
+    stream::iter(chunks).right_stream()
+}
+
 impl Loaded {
     /// The rows in `range` of a piece that begins with the row `first`.
     fn part(
@@ -207,7 +228,7 @@ impl Loaded {
         });
         Self {
             batch: batch.slice(start, end - start),
-            _memory: memory,
+            memory: memory.map(Arc::new),
         }
     }
 }

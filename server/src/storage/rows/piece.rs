@@ -34,13 +34,21 @@ pub(crate) fn decode(piece: Vec<u8>, rows: u64) -> Result<RecordBatch, String> {
     let body = piece.slice(body_start);
     check_sizes(&batch, body.len() as u64, rows)?;
     let (schema, version) = (Arc::new(schema), second.version());
-    let decoded =
-        arrow_ipc::reader::read_record_batch(&body, batch, schema, &HashMap::new(), None, &version);
-    decoded.map_err(|error| match error.to_string() {
-        text if text.contains("UTF8") => {
-            format!("{text}; cast a string that is not UTF-8 to binary in the query")
+    let read = |columns: Option<&[usize]>| {
+        let (schema, dictionaries) = (Arc::clone(&schema), HashMap::new());
+        arrow_ipc::reader::read_record_batch(&body, batch, schema, &dictionaries, columns, &version)
+            .map_err(|error| error.to_string())
+    };
+    read(None).map_err(|error| {
+        let is_not_utf8 = |error: &str| error.contains("UTF8");
+        let mut columns = (schema.fields().iter().enumerate()).take_while(|_| is_not_utf8(&error));
+        match columns.find(|(at, _)| read(Some(&[*at])).is_err_and(|why| is_not_utf8(&why))) {
+            Some((_, column)) => format!(
+                "the column {} has a string that is not UTF-8: cast it to binary in the query",
+                column.name()
+            ),
+            None => error.clone(),
         }
-        text => text,
     })
 }
 

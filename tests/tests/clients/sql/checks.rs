@@ -1,6 +1,6 @@
 //! What holds on every version of Spark. All checks share one context, whose limit is 8 MiB.
 
-use super::{SPARK_SOON, Site, refused};
+use super::{SPARK_SOON, Site, refused, url};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
 use doyen_tests::wait;
@@ -76,8 +76,10 @@ pub(super) async fn values(site: &Site) {
     assert_eq!(site.rows(vectors).await, json!([[stored]]));
     let twice = "select named_struct('a', 1, 'a', 2) as s";
     site.fails(twice, &["column s", "two fields named a"]).await;
-    let id = site.run("select string(x'ff')").await;
-    refused(&site.read(&id, "").await, 500, "to binary");
+    let latin = "select 'a', map(1, 2), array(string(x'ff')) as bad, 'b'";
+    let id = site.run(latin).await;
+    let words = "column bad has a string that is not UTF-8";
+    refused(&site.read(&id, "").await, 500, words);
 }
 
 pub(super) async fn parameters(site: &Site) {
@@ -98,6 +100,15 @@ pub(super) async fn parameters(site: &Site) {
         "2023-12-31T22:00:00.000001Z", "AP8=",
     ]);
     assert_eq!(site.rows(body).await, json!([row]));
+
+    // Written into the text, -1 would begin a comment, and this hour occurs twice in Berlin.
+    let at = json!({"type": "timestamp", "value": "2024-10-27T02:30:00+01:00"});
+    let parameters = json!({"ñ": -1, "at": at});
+    let select = "select 5-:`ñ`, :at";
+    for sql in [select, &format!("set time zone 'Europe/Berlin'; {select}")] {
+        let rows = site.rows(json!({"sql": sql, "parameters": parameters}));
+        assert_eq!(rows.await, json!([[6, "2024-10-27T01:30:00Z"]]), "{sql}");
+    }
 
     let with = |value: Value| json!({"sql": "select :a", "parameters": {"a": value}});
     for (kind, value, words) in [
@@ -218,6 +229,8 @@ pub(super) async fn limit_and_kill(site: &Site) {
     let words = ["larger than 8 MiB", "doyen.sql.max-result-size"];
     let endless = "select id, repeat('x', 200) from range(0, 1000000000000, 1, 1)";
     site.fails(endless, &words).await;
+    let many = "select id, repeat('x', 200) from range(0, 10000000, 1, 1000)";
+    site.fails(many, &words).await;
     // With a `LIMIT`, pieces are stored before the size is known.
     let late = "select id, repeat('x', 200) from range(0, 60000, 1, 6) limit 59999";
     site.fails(late, &words).await;
@@ -249,6 +262,18 @@ pub(super) async fn limit_and_kill(site: &Site) {
     assert_eq!(site.api.call(once).await.unwrap().json(), first);
 }
 
+/// Two such rows fit into the memory for readers, and none into the buffers of a connection.
+pub(super) async fn stalled_readers(site: &Site) {
+    let id = site.run("select repeat('x', 8000000) from range(1)").await;
+    let address = format!("{}/jobs/{id}/rows?format=arrow", url(&site.cluster, 0));
+    let first = reqwest::get(&address).await.unwrap();
+    let _second = reqwest::get(&address).await.unwrap();
+    refused(&site.read(&id, "").await, 503, "too many clients");
+    assert!(first.bytes().await.unwrap().len() > 8_000_000);
+    let rows = site.read(&id, "").await.json();
+    assert!(rows["rows"][0][0] == "x".repeat(8_000_000));
+}
+
 pub(super) async fn command(site: &Site) {
     let user = &site.user;
     let query = ["select :a as a, :n + 1 as n, null as z"];
@@ -267,6 +292,12 @@ pub(super) async fn command(site: &Site) {
         .json();
     assert_eq!(json["rows"], json!([["007", 2, null]]));
 
+    let commented = ["-- a comment\nselect concat('a', char(27), 'c') as s"];
+    let table = user.run_with("sql --context sql", &commented).await;
+    assert!(table.ok().ends_with("a\u{fffd}c"), "{}", table.ok());
+    let misspelt = user.run("sql --context sql --fiel").await;
+    misspelt.fails(2, "no such option");
+
     let text = "-- für\r\nset a=1;\r\n\u{feff}select 'ü\r\n' as s; -- end";
     let utf16 = format!("\u{feff}{text}");
     let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -281,4 +312,5 @@ pub(super) async fn command(site: &Site) {
     printed.fails(1, "line 2 is not valid UTF-8");
     let printed = user.run_with("sql --context sql", &["selec 1"]).await;
     printed.fails(3, "statement 1 of 1, line 1");
+    assert!(!printed.stderr.contains("(line 1"), "{}", printed.stderr);
 }

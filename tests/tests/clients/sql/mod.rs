@@ -126,6 +126,7 @@ async fn check_all(python: PathBuf) -> Site {
     checks::statements(&site).await;
     checks::pieces(&site).await;
     checks::limit_and_kill(&site).await;
+    checks::stalled_readers(&site).await;
     checks::command(&site).await;
     let python = Need::Clients.python();
     site.user.install_client(&python).await;
@@ -151,6 +152,10 @@ async fn queries_run_on_spark_4() {
     let others = "set spark.sql.timeType.enabled = true; \
                   select time'01:02:03.5', 'a' collate utf8_lcase";
     assert_eq!(site.rows(others).await, json!([["01:02:03.500000", "a"]]));
+    let spliced = "set spark.sql.legacy.parameterSubstitution.constantsOnly = false; \
+                   begin select :a; end";
+    let spliced = json!({"sql": spliced, "parameters": {"a": 1}});
+    assert_eq!(site.rows(spliced).await, json!([[1]]));
     site.stop().await;
 }
 
@@ -171,6 +176,7 @@ async fn what_is_no_query_is_refused_with_its_cause() {
         ("work/sql", r#"{"parameters": {}}"#, 400, "missing field `sql`"),
         ("work/sql", r#"{"sql": "select :a", "parameters": {"a": [1]}}"#, 400, "parameter a"),
         ("work/sql", r#"{"sql": "select :a", "parameters": {"a": {"typ": 1}}}"#, 400, "`typ`"),
+        ("work/sql", r#"{"sql": "select :a", "parameters": {"a": 1, "a": 2}}"#, 400, "given twice"),
     ];
     for (path, body, status, words) in requests {
         let call = Call::post(format!("/contexts/{path}"), body.to_owned());

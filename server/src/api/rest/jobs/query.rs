@@ -12,10 +12,12 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use doyen_core::records::rows::QUERY_CLASS;
-use serde::{Deserialize, Serialize};
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// Spark's parser needs some hundred times the size of a query.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -24,8 +26,34 @@ const BODY_BYTES_MAX: usize = 1024 * 1024;
 #[serde(deny_unknown_fields)]
 struct Posted {
     sql: String,
-    #[serde(default)]
-    parameters: BTreeMap<String, Box<RawValue>>,
+    #[serde(default, deserialize_with = "each_once")]
+    parameters: Given,
+}
+
+type Given = BTreeMap<String, Box<RawValue>>;
+
+/// A map would keep the last of two values in silence.
+fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Given, D::Error> {
+    struct EachOnce;
+    impl<'de> Visitor<'de> for EachOnce {
+        type Value = Given;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("an object of parameters")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Given, A::Error> {
+            let mut given = Given::new();
+            while let Some((name, value)) = entries.next_entry::<String, _>()? {
+                if given.insert(name.clone(), value).is_some() {
+                    let twice = format!("the parameter {name} is given twice");
+                    return Err(de::Error::custom(twice));
+                }
+            }
+            Ok(given)
+        }
+    }
+    deserializer.deserialize_map(EachOnce)
 }
 
 #[derive(Deserialize)]
