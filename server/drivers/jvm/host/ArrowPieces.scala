@@ -34,17 +34,19 @@ final class ArrowPieces(columns: StructType, pieceBytesMax: Long, send: ArrowPie
       if (input.dataType == wanted) input else Cast(input, wanted, Some(Zone))
     })
 
-  private val schema = new Schema(columns.fields.toList.zip(types).map { case (column, dataType) =>
-    val field = ArrowUtils.toArrowField(column.name, dataType, true, Zone, false)
-    val metadata = Map(TypeKey -> column.dataType.catalogString).asJava
-    new Field(field.getName, new FieldType(true, field.getType, null, metadata), field.getChildren)
-  }.asJava)
+  private val schema = schemaWith(identity)
+
+  /** Spark 3.5 does not grow a vector of durations. One of longs has the same bytes. */
+  private val writerSchema = schemaWith {
+    case _: DayTimeIntervalType => LongType
+    case other => other
+  }
 
   /** A null takes less room in Spark's row than in Arrow. */
   private val rowBytesMin = types.map(width).sum.max(8)
 
   private val allocator = ArrowUtils.rootAllocator.newChildAllocator("doyen", 0, Long.MaxValue)
-  private val root = VectorSchemaRoot.create(schema, allocator)
+  private val root = VectorSchemaRoot.create(writerSchema, allocator)
   private val writer = ArrowWriter.create(root)
   private val output = new ByteArrayOutputStream
   private var (rows, bytes) = (0, 0L)
@@ -64,6 +66,15 @@ final class ArrowPieces(columns: StructType, pieceBytesMax: Long, send: ArrowPie
     root.close()
     allocator.close()
   }
+
+  private def schemaWith(leaf: DataType => DataType): Schema =
+    new Schema(columns.fields.toList.zip(types).map { case (column, dataType) =>
+      val mapped = mapLeaves(column.name, dataType)(leaf)
+      val field = ArrowUtils.toArrowField(column.name, mapped, true, Zone, false)
+      val metadata = Map(TypeKey -> column.dataType.catalogString).asJava
+      val fieldType = new FieldType(true, field.getType, null, metadata)
+      new Field(field.getName, fieldType, field.getChildren)
+    }.asJava)
 
   private def flush(isLast: Boolean): Unit = {
     writer.finish()

@@ -42,6 +42,10 @@ pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(
         Error::TimedOut(_) => Error::TimedOut(format!(
             "job {id} has not ended yet; use `doyen sql --job {id}` to keep waiting, or `doyen kill`"
         )),
+        // Whoever takes this for a refusal would run the query twice.
+        Error::Denied(why) if args.job.is_none() => Error::Denied(format!(
+            "job {id} was submitted and goes on, but following it needs jobs:read: {why}"
+        )),
         other => other,
     })?;
     client.progress.clear();
