@@ -122,6 +122,7 @@ private[doyen] final class ConnectService(shared: Shared) {
       "doyen-token",
       constant(s"$GrpcPackage.Metadata", "ASCII_STRING_MARSHALLER"))
     private val peerKey = constant(s"$GrpcPackage.Grpc", "TRANSPORT_ATTR_REMOTE_ADDR")
+    private val serviceKey = constant(s"$GrpcPackage.Grpc", "TRANSPORT_ATTR_LOCAL_ADDR")
     private val valueOf = load(s"$GrpcPackage.Metadata").getMethod("get", load(KeyClass))
     private val startCall =
       load(s"$GrpcPackage.ServerCallHandler").getMethods.filter(_.getName == "startCall").head
@@ -141,11 +142,14 @@ private[doyen] final class ConnectService(shared: Shared) {
         }
       }
 
-    private def isWorker(request: AnyRef): Boolean =
-      call(attributesOf.invoke(request), "get", peerKey) match {
-        case peer: InetSocketAddress => StreamingWorkers.own(peer.getPort)
+    private def isWorker(request: AnyRef): Boolean = {
+      val attributes = attributesOf.invoke(request)
+      (call(attributes, "get", peerKey), call(attributes, "get", serviceKey)) match {
+        case (peer: InetSocketAddress, service: InetSocketAddress) =>
+          StreamingWorkers.own(peer, service)
         case _ => false
       }
+    }
   }
 }
 
@@ -183,8 +187,8 @@ private object ConnectService {
 private object StreamingWorkers {
   private val Module = "pyspark.sql.connect.streaming.worker."
 
-  /** Whether such a child of this JVM has connected from this port to the service. */
-  def own(port: Int): Boolean = {
+  /** Whether such a child of this JVM holds the connection from `peer` to `service`. */
+  def own(peer: InetSocketAddress, service: InetSocketAddress): Boolean = {
     val self = new File("/proc/self").getCanonicalFile.getName
     def isChild(process: File) =
       text(new File(process, "status")).split('\n').contains(s"PPid:\t$self")
@@ -195,18 +199,22 @@ private object StreamingWorkers {
     val open = workers.flatMap(process => files(new File(process, "fd"))).flatMap { descriptor =>
       Try(Files.readSymbolicLink(descriptor.toPath).toString).toOption
     }
-    // Other sockets may have the same port, with another address or peer.
-    lazy val sockets = socketsAt(port)
-    open.nonEmpty && sockets.nonEmpty && sockets.forall(open.contains)
+    open.nonEmpty && sockets(inTable(peer), inTable(service)).exists(link => open.contains(link))
   }
 
-  /** The sockets with this local port, as the links in `fd` name them. */
-  private def socketsAt(port: Int): Seq[String] =
+  /** An IPv4 address and port as in `/proc/net/tcp`. In `tcp6` a prefix comes before it. */
+  private def inTable(address: InetSocketAddress): String = {
+    val bytes = address.getAddress.getAddress.toList.takeRight(4).reverse
+    bytes.map(byte => f"${byte & 0xff}%02X").mkString + f":${address.getPort}%04X"
+  }
+
+  /** The sockets with these two ends, as the links in `fd` name them. */
+  private def sockets(local: String, remote: String): Seq[String] =
     for {
       table <- Seq("tcp", "tcp6")
       line <- text(new File(s"/proc/self/net/$table")).split('\n').toSeq
       columns = line.trim.split("\\s+")
-      if columns.length > 9 && columns(1).endsWith(f":$port%04X")
+      if columns.length > 9 && columns(1).endsWith(local) && columns(2).endsWith(remote)
     } yield s"socket:[${columns(9)}]"
 
   private def files(folder: File): Seq[File] = Option(folder.listFiles).toSeq.flatten
