@@ -7,6 +7,7 @@
 //! addition as its own content. So the top level of each message is checked while it passes.
 
 use super::grpc::{Code, Framing, Piece, Status};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 const USER_ID: u8 = 1;
 const USER_NAME: u8 = 2;
@@ -14,6 +15,17 @@ const USER_CONTEXT: u8 = 2;
 /// Java cuts a longer tag or length to 32 bits, and would then see other fields than this check.
 const VARINT_32_BYTES_MAX: u8 = 5;
 const VARINT_64_BYTES_MAX: u8 = 10;
+/// Spark puts a `user_id` into job tags, which take no comma, and unescaped into the URL with which a
+/// streaming worker calls back.
+const ESCAPED_IN_ID: &AsciiSet = &CONTROLS
+    .add(b',')
+    .add(b';')
+    .add(b'=')
+    .add(b'/')
+    .add(b'?')
+    .add(b'#')
+    .add(b'%')
+    .add(b'~');
 
 /// Rewrites the messages of one call.
 pub(super) struct Binding {
@@ -43,8 +55,11 @@ struct Varint {
 impl Binding {
     /// On a server without logins there is no user, and messages stay as they are.
     pub(super) fn new(user: Option<&str>, message_bytes_max: u32) -> Self {
-        let context = |user: &str| [USER_ID, USER_NAME].map(|id| field(id, user.as_bytes()));
-        let addition = user.map(|user| field(USER_CONTEXT, &context(user).concat()));
+        let addition = user.map(|user| {
+            let id = field(USER_ID, user_id(user).as_bytes());
+            let name = field(USER_NAME, user.as_bytes());
+            field(USER_CONTEXT, &[id, name].concat())
+        });
         Self {
             addition: addition.unwrap_or_default(),
             message_bytes_max,
@@ -159,6 +174,12 @@ impl Varint {
     }
 }
 
+/// Different users get different ids. The escape is `~`, since the worker would decode a `%`.
+fn user_id(user: &str) -> String {
+    let escaped = utf8_percent_encode(user, ESCAPED_IN_ID).to_string();
+    escaped.replace('%', "~")
+}
+
 /// A field of the wire type 2: a string or a message.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     let (mut bytes, mut length) = (vec![(number << 3) | 2], content.len());
@@ -225,6 +246,16 @@ mod tests {
                 "{message:x?}"
             );
         }
+    }
+
+    #[test]
+    fn a_user_id_fits_into_a_job_tag_and_a_url() {
+        assert_eq!(user_id("al.b@example.org"), "al.b@example.org");
+        assert_eq!(user_id("a;user_id=b%41"), "a~3Buser_id~3Db~2541");
+        assert_eq!(user_id("a~2Cb"), "a~7E2Cb");
+        let bound = Binding::new(Some("a,b"), 1000).rewrite(&framed(b""));
+        let expected = framed(b"\x12\x0c\x0a\x05a~2Cb\x12\x03a,b");
+        assert_eq!(bound.unwrap(), expected);
     }
 
     #[test]
