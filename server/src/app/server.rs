@@ -196,6 +196,7 @@ fn launcher(
         settings: settings.clone(),
         snapshot: Arc::clone(&features.snapshot),
         own: features.cluster_mode.clone(),
+        has_connect: features.connect.is_some(),
         data_dir: data_dir.to_owned(),
         metadata: Arc::clone(metadata),
         surroundings,

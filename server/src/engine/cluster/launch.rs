@@ -259,8 +259,9 @@ impl Launch {
     fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
         let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
         let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
-        let part = &prepared.part;
-        let mut files = by_name(part.libraries.iter().chain(&part.connect_jar).cloned());
+        let (part, has_connect) = (&prepared.part, self.mode.setup.has_connect);
+        let connect_jar = part.connect_jar.iter().filter(|_| has_connect);
+        let mut files = by_name(part.libraries.iter().chain(connect_jar).cloned());
         let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip");
         let package = Package {
             libraries: checksums(&files)?,

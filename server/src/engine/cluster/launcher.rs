@@ -41,6 +41,8 @@ pub(crate) struct ClusterSetup {
     pub(crate) settings: ServerSettings,
     pub(crate) snapshot: Arc<crate::config::Snapshot>,
     pub(crate) own: ClusterModeSettings,
+    /// Whether the Spark Connect gateway is on.
+    pub(crate) has_connect: bool,
     pub(crate) data_dir: PathBuf,
     pub(crate) metadata: Arc<dyn MetaDataDao>,
     pub(crate) surroundings: watch::Receiver<Surroundings>,
