@@ -193,10 +193,16 @@ async fn all_languages(context: &Context) {
         .await;
     let words = json!({"input": {"strings": ["a b", "b"]}});
     context
-        .result("examples", "examples.WordCount", words)
+        .result("examples", "examples.WordCount", words.clone())
         .await;
     let code = "spark.table('`word-counts`').count()";
     other.prints("pyspark", code, "2").await;
+    let own = "spark.range(77).createOrReplaceTempView('`word-counts`')";
+    other.data("pyspark", own, "text/plain").await;
+    context
+        .result("examples", "examples.WordCount", words)
+        .await;
+    other.prints("pyspark", code, "77").await;
 
     let code = "var big = new Object\n\
                 System.getProperties.put(\"big\", new java.lang.ref.WeakReference(big))";

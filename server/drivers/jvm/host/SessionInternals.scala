@@ -32,6 +32,10 @@ object SessionInternals {
     ofRows.head.invoke(null, session, plan).asInstanceOf[Dataset[_]]
   }
 
+  /** The definition of a temporary view: another object once the view is replaced. */
+  def view(session: SparkSession, name: String): Option[AnyRef] =
+    session.sessionState.catalog.getRawTempView(name)
+
   /** Unlike the public method, it leaves the view's data in the cache, which sessions share. */
   def forgetView(session: SparkSession, name: String): Unit =
     session.sessionState.catalog.dropTempView(name)

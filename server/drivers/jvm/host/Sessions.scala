@@ -2,6 +2,7 @@ package doyen.host
 
 import java.util.concurrent.ConcurrentHashMap
 
+import scala.collection.mutable
 import scala.util.control.NonFatal
 
 import org.apache.spark.sql.{Dataset, SparkSession}
@@ -29,6 +30,9 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   /** The named data frames that it has as views. */
   private var views = Map.empty[String, Dataset[_]]
 
+  /** The definitions of those views. One that its user has made under such a name stays. */
+  private val definitions = mutable.Map.empty[String, AnyRef]
+
   lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
 
   /** Starts a statement on the calling thread. */
@@ -55,11 +59,17 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
       NamedStore.frameIn(value).map(name -> _)
     }.toMap[String, Dataset[_]]
     for ((name, old) <- views if !frames.get(name).exists(_ eq old)) {
-      SessionInternals.forgetView(spark, name)
+      for (made <- definitions.remove(name)) {
+        if (SessionInternals.view(spark, name).exists(_ eq made)) {
+          SessionInternals.forgetView(spark, name)
+        }
+      }
     }
     for ((name, frame) <- frames if !views.get(name).exists(_ eq frame)) {
-      try SessionInternals.inSession(frame, spark).createTempView(s"`${name.replace("`", "``")}`")
-      catch {
+      try {
+        SessionInternals.inSession(frame, spark).createTempView(s"`${name.replace("`", "``")}`")
+        for (made <- SessionInternals.view(spark, name)) definitions.update(name, made)
+      } catch {
         case NonFatal(error) =>
           System.err.println(s"doyen: the named data frame $name is no view: ${Errors.title(error)}")
       }
