@@ -237,7 +237,9 @@ private[doyen] object Ownership {
     if (before != owner.tag || !tags.contains(owner.tag)) {
       properties.setProperty(JobProperty, owner.tag)
       if (before != null && before != owner.tag) setClassPath(properties, owner)
-      val kept = tags.filter(_ != before)
+      // A pool's thread that a session has made must not take another job's work down with it.
+      val hasMoved = before != owner.tag && owner.candidates.nonEmpty
+      val kept = tags.filter(tag => tag != before && !(hasMoved && tag.startsWith(Session.TagPrefix)))
       properties.setProperty(TagsKey, (kept :+ owner.tag).distinct.mkString(","))
       for (key <- GroupKeys if properties.getProperty(key) == before) {
         properties.setProperty(key, owner.tag)

@@ -25,7 +25,7 @@ private[doyen] final class Sessions(shared: Shared) {
  *   the context is not its own, so it keeps its settings, views and functions apart
  */
 final class Session private[host] (shared: Shared, number: Long, isAttached: Boolean) {
-  private val tag = s"doyen-session-$number"
+  private val tag = s"${Session.TagPrefix}$number"
 
   /** The named data frames that it has as views. */
   private var views = Map.empty[String, Dataset[_]]
@@ -79,6 +79,9 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
 }
 
 private[doyen] object Session {
+
+  /** Begins the tag of the Spark jobs that end with a session. */
+  val TagPrefix = "doyen-session-"
 
   /** Later statements may use the threads that it started, even if it was cancelled. */
   def end(id: String): Unit = for (job <- Jobs.find(id)) {
