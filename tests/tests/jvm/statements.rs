@@ -94,7 +94,10 @@ async fn python_has_livy_s_outputs(session: &Session<'_>) {
     }
     let code = "spark.stop(); spark.range(3).createTempView('three')";
     session.prints("pyspark", code, "no effect").await;
-    let long = session.output("pyspark", "print('x' * 3000000)").await;
+    let rows = session.output("pyspark", "print('x' * 2000000)").await;
+    assert_eq!(rows["status"], "ok");
+    assert!(rows.get("truncated").is_none());
+    let long = session.output("pyspark", "print('x' * 9000000)").await;
     assert_eq!(long["truncated"], true);
     has(&long, "more characters are not shown");
 }

@@ -30,7 +30,7 @@ class _Copy(io.TextIOBase):
 
     def __init__(self, log: TextIO) -> None:
         self._log = log
-        self._parts: list[str] = []
+        self._kept = io.StringIO()
         self._room = 0
         self._dropped = 0
         self.was_cut = False
@@ -52,17 +52,17 @@ class _Copy(io.TextIOBase):
         self._log.write(text)
         kept = text[: max(self._room, 0)]
         if kept:
-            self._parts.append(kept)
+            self._kept.write(kept)
             self._room -= len(kept)
         self._dropped += len(text) - len(kept)
         return len(text)
 
     def begin(self, characters_max: int) -> None:
-        self._parts, self._room, self._dropped = [], characters_max, 0
+        self._kept, self._room, self._dropped = io.StringIO(), characters_max, 0
 
     def end(self) -> str:
         dropped, self._room = self._dropped, 0
-        text, self.was_cut = "".join(self._parts), dropped > 0
+        text, self.was_cut = self._kept.getvalue(), dropped > 0
         if dropped:
             text += f"\n[doyen: {dropped} more characters are not shown; see the job's log]\n"
         return text

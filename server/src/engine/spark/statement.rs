@@ -25,8 +25,8 @@ pub(crate) const MAIN_CLASS: &str = "doyen:statement";
 const ROWS_DEFAULT: u32 = 1000;
 pub(crate) const ROWS_MAX: u32 = 1_000_000;
 
-/// How much of what a statement prints is in its output.
-const PRINTED_MAX: usize = 1024 * 1024;
+/// How much of what a statement prints is in its output. Clients fetch rows by printing them.
+const PRINTED_MAX: usize = 8 * 1024 * 1024;
 /// The sessions of one context. Each may have a process and a compiler.
 const SESSIONS_MAX: usize = 100;
 /// How many ended sessions a driver remembers, so that a late statement does not begin one again.
