@@ -126,6 +126,8 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
     val files = urls.filter(_.getProtocol == "file").map(url => new File(url.toURI).getPath)
     val settings = new Settings
     settings.processArguments(List("-Yrepl-class-based", "-Yrepl-outdir", folder.getPath), true)
+    // Clients parse what their code prints, and Scala 2.13 warns of their `collect` without `()`.
+    settings.processArguments(List("-Wconf:cat=deprecation:s"), true)
     settings.usejavacp.value = true
     settings.classpath.value = files.mkString(File.pathSeparator)
     settings.embeddedDefaults(jars.view)
