@@ -12,6 +12,8 @@ const DOYEN_VERBS: &[&str] = &[
     "binaries",
     "contexts",
     "submit",
+    "run",
+    "sql",
     "wait",
     "jobs",
     "logs",
