@@ -27,7 +27,7 @@ const SOURCE: &str = "The most frequent words of five letters and more in the De
 
 /// Binaries and classes of an engine.
 pub(super) struct Work {
-    engine: Engine,
+    pub(super) engine: Engine,
     /// The Scala examples; empty without Spark.
     jar: Vec<u8>,
     text: Vec<String>,

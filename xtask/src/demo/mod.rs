@@ -1,5 +1,6 @@
 //! `demo`: the whole system at work, and its oldest server killed while calls go on.
 
+mod commands;
 mod jobs;
 mod timeline;
 
@@ -133,6 +134,9 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Outcome<Findings> {
     say::line(format!("{}:", work.source()));
     for (word, count) in counts {
         say::line(format!("{count:>8}  {word}"));
+    }
+    if work.engine == Engine::Spark {
+        commands::script_and_query(cluster, MAIN)?;
     }
     api.create_process_context(QUICK).await?;
     let long_job = work.start_long_job(&api, MAIN, LONG_JOB_SECONDS).await?;

@@ -16,7 +16,7 @@ const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
 const JVM: &str = "share/doyen/jvm";
 
 /// Files and folders of the repository that are copied unchanged, and their places.
-const COPIED: [(&str, &str); 11] = [
+const COPIED: [(&str, &str); 12] = [
     (CONFIGURATION, "share/doyen/deploy/doyen.conf"),
     (
         "docs/deploy/haproxy-connect.cfg",
@@ -39,6 +39,10 @@ const COPIED: [(&str, &str); 11] = [
     (
         "server/drivers/examples/process",
         "share/doyen/examples/process",
+    ),
+    (
+        "server/drivers/examples/script",
+        "share/doyen/examples/script",
     ),
     ("server/clients/python", "share/doyen/python-client"),
     ("docs/src", "share/doc/doyen/manual"),
