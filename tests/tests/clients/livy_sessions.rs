@@ -187,13 +187,18 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
     let request = json!({"conf": {"doyen.context": context}, "idleTimeout": "3s"});
     let attached = Session::create(&api, &request).await.unwrap();
     let process = attached
-        .run("pyspark", "import os; print(os.getpid())")
+        .run("pyspark", "\u{feff}import os; print(os.getpid())")
         .await;
     let process = process.unwrap()["data"]["text/plain"].clone();
     has(
         &attached.wait_for("dead").await.unwrap()["log"],
         "idle timeout",
     );
+    // A stop returns once the session is released; its statements outlive that.
+    let stopped = api.call(Call::post("/sessions/1/stop", "")).await;
+    stopped.unwrap().expect(&[204]).unwrap();
+    let kept = attached.get("/statements/0").await.unwrap();
+    assert_eq!(kept["output"]["data"]["text/plain"], process, "{kept:#}");
     let code = format!("while os.path.exists('/proc/' + {process}): time.sleep(0.05)");
     assert_eq!(session.run("pyspark", &code).await.unwrap()["status"], "ok");
 

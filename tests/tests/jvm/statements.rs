@@ -81,6 +81,11 @@ async fn python_has_livy_s_outputs(session: &Session<'_>) {
     let headers = headers.map(|(name, kind)| json!({"name": name, "type": kind}));
     let table = json!({"headers": headers, "data": [[null, 1.5], ["x", 2.0]]});
     assert_eq!(session.data("pyspark", "%table v", TABLE).await, table);
+    let code = "try: exit()\nexcept SystemExit: pass";
+    session.prints("pyspark", code, "").await;
+    let code = "import sys; assert sys.stdin.read() == ''\n%table spark.range(20)";
+    let frame = session.data("pyspark", code, TABLE).await;
+    assert_eq!(frame["data"].as_array().map(Vec::len), Some(10), "{frame}");
     let found = session.act("complete", "pyspark", "y = sc.parall").await;
     assert_eq!(found["candidates"], json!(["parallelize"]));
     for (code, name, words) in [

@@ -140,10 +140,7 @@ impl Reader {
     /// Those of the wanted statements that the session has.
     pub(super) fn kept(&self, record: &ObjectRecord) -> Range<u32> {
         let (wanted, kept) = (&self.statements, &record.statements);
-        match record.released {
-            None => wanted.start.max(kept.first)..wanted.end.min(kept.next),
-            Some(_) => 0..0,
-        }
+        wanted.start.max(kept.first)..wanted.end.min(kept.next)
     }
 
     fn keys(&self, layout: &Layout) -> BTreeSet<Key> {
@@ -154,15 +151,15 @@ impl Reader {
         if record.starting_bytes > 0 || record.released.is_some() {
             keys.insert(layout.livy_counter(self.id.kind));
         }
-        if record.released.is_some() {
-            return keys;
-        }
-        keys.extend(context_keys(layout, record));
-        let statements = record.statements.upcoming().into_iter();
-        let statements = statements.chain(self.kept(record));
+        // Of a released object only the wanted statements are read.
+        let live = record.released.is_none().then_some(record);
+        keys.extend(live.into_iter().flat_map(|live| context_keys(layout, live)));
+        let upcoming = live.and_then(|live| live.statements.upcoming());
+        let statements = upcoming.into_iter().chain(self.kept(record));
         keys.extend(statements.map(|number| layout.livy_statement(self.id.number, number)));
         let submitted = self.statement_jobs.range(..record.statements.submitted);
-        for job in submitted.map(|(_, job)| job).chain(&record.job) {
+        let last = live.and_then(|live| live.job.as_ref());
+        for job in submitted.map(|(_, job)| job).chain(last) {
             keys.extend([layout.job(&record.context, job), layout.done(job)]);
         }
         keys

@@ -15,11 +15,16 @@ import traceback
 from contextlib import suppress
 from typing import Any
 
+from pyspark import RDD
+from pyspark.sql import DataFrame
+
 TABLE = "application/vnd.livy.table.v1+json"
 _CANDIDATES_MAX = 1000
 _ERROR_CHARACTERS_MAX = 64 * 1024
 # The reader of results takes 100 levels.
 _DEPTH_MAX = 90
+# What a magic shows of a DataFrame or an RDD, as in Scala.
+_ROWS_TAKEN = 10
 # A subclass comes before its base.
 _COLUMN_TYPES: list[tuple[Any, str]] = [
     (type(None), "NULL_TYPE"),
@@ -91,6 +96,8 @@ class Cells:
         if not argument:
             raise SyntaxError(f"%{magic} needs the name of a variable")
         value = eval(compile(argument.strip(), line, "eval", dont_inherit=True), self._namespace)
+        if magic != "matplot" and isinstance(value, (DataFrame, RDD)):
+            value = value.take(_ROWS_TAKEN)
         if magic == "json":
             return {"application/json": _plain(value)}
         if magic == "table":

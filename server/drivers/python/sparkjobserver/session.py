@@ -127,6 +127,9 @@ class Session:
         finally:
             # The code may have set a handler of its own.
             signal.signal(signal.SIGINT, self._interrupt)
+            # `exit()` closes it.
+            if getattr(sys.stdin, "closed", False):
+                sys.stdin = io.StringIO()
             printed = "".join(stream.end() for stream in self._streams)
         if data is not None:
             return {"status": "ok", "data": data}

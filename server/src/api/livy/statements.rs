@@ -63,7 +63,8 @@ impl From<Statement> for LivyStatement {
 }
 
 fn code(fields: &mut Fields) -> Result<String, Error> {
-    let code = fields.text("code")?;
+    // A client that reads its code from a file may pass the file's byte order mark on.
+    let code = (fields.text("code")?).map(|code| code.trim_start_matches('\u{feff}').to_owned());
     code.ok_or_else(|| Error::Invalid("the field `code` is required".to_owned()))
 }
 
