@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import faulthandler
+import gc
 import json
 import sys
 import time
@@ -144,3 +145,7 @@ try:
 finally:
     # Shows where a client hangs while it releases its sessions.
     faulthandler.dump_traceback_later(30, exit=True)
+    # At the interpreter's exit, gRPC would wait for ever for a release on a stopped daemon thread.
+    for session in gc.get_objects():
+        if type(session) is SparkSession:
+            session.client.close()

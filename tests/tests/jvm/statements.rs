@@ -124,7 +124,7 @@ async fn scala_classes_reach_the_tasks(session: &Session<'_>, factor: u32) {
 async fn scala_and_sql_have_livy_s_outputs(session: &Session<'_>) {
     let code = "println(spark.table(\"three\").count() + 100)";
     session.prints("spark", code, "103").await;
-    let download = "spark.range(1).toJSON.collect.foreach(println)";
+    let download = "spark.range(1).toDF().toJSON.collect.foreach(println)";
     let rows = session.data("spark", download, "text/plain").await;
     assert_eq!(rows.as_str().unwrap().trim(), r#"{"id":0}"#);
     let table = session

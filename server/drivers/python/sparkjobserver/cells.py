@@ -15,9 +15,6 @@ import traceback
 from contextlib import suppress
 from typing import Any
 
-from pyspark import RDD
-from pyspark.sql import DataFrame
-
 TABLE = "application/vnd.livy.table.v1+json"
 _CANDIDATES_MAX = 1000
 _ERROR_CHARACTERS_MAX = 64 * 1024
@@ -90,6 +87,10 @@ class Cells:
             exec(code, self._namespace)
 
     def _magic(self, line: str) -> dict[str, Any]:
+        # The fork server loads this module before PySpark is on its path.
+        from pyspark import RDD
+        from pyspark.sql import DataFrame
+
         magic, _, argument = line[1:].strip().partition(" ")
         if magic not in ("json", "table", "matplot"):
             raise UnknownMagic(f"unknown magic '{magic}': there are %json, %table and %matplot")
