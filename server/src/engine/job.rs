@@ -310,6 +310,28 @@ impl<P: JobProcess> JobChild<P> {
         }
     }
 
+    /// Follows a process whose start makes its job run, and whose exit decides the job's end.
+    pub(super) async fn run_to_exit(
+        &mut self,
+        running: impl AsyncFnOnce(),
+        end_of: impl FnOnce(Exit) -> JobEnd,
+    ) -> JobEnd {
+        let mut running = Some(running);
+        loop {
+            match self.step().await {
+                Step::Started => {
+                    if let Some(running) = running.take() {
+                        running().await;
+                    }
+                }
+                Step::Line(_) => {}
+                Step::NotStarted(reason) => return JobEnd::loading_failed(reason),
+                Step::Exited(exit) => return end_of(exit),
+                Step::Ended(end) => return end,
+            }
+        }
+    }
+
     /// The rungs of a kill, from the mildest that may work; says which one did.
     async fn kill(&mut self) -> &'static str {
         if self.handle.cancel().await && timeout(CANCEL_WITHIN, self.exited()).await.is_ok() {

@@ -59,20 +59,7 @@ pub(super) async fn run(
         handle: base.keeper.child(spec).await,
         control,
     };
-    let mut running = Some(running);
-    loop {
-        match child.step().await {
-            Step::Started => {
-                if let Some(running) = running.take() {
-                    running().await;
-                }
-            }
-            Step::Line(_) => {}
-            Step::NotStarted(reason) => return JobEnd::loading_failed(reason),
-            Step::Exited(exit) => return returned(exit),
-            Step::Ended(end) => return end,
-        }
-    }
+    child.run_to_exit(running, returned).await
 }
 
 fn returned(exit: Exit) -> JobEnd {

@@ -9,7 +9,7 @@ use crate::auth::engine_user::{Access, share};
 use crate::engine::base::EngineBase;
 use crate::engine::environment::UI_ADDRESS;
 use crate::engine::java_options::{java_property, kerberos_option};
-use crate::engine::job::{JobChild, JobControl, JobEnd, JobFiles, Step};
+use crate::engine::job::{JobChild, JobControl, JobEnd, JobFiles};
 use crate::engine::keeper::protocol::ChildSpec;
 use crate::engine::managers::spark_submit::properties_text;
 use crate::engine::spark::conf::SparkConf;
@@ -101,20 +101,8 @@ impl Submitter {
                 handle: base.keeper.child(spec).await,
                 control: control.clone(),
             };
-            let mut running = Some(running);
-            loop {
-                match child.step().await {
-                    Step::Started => {
-                        if let Some(running) = running.take() {
-                            running().await;
-                        }
-                    }
-                    Step::Line(_) => {}
-                    Step::NotStarted(reason) => return JobEnd::loading_failed(reason),
-                    Step::Exited(exit) => return outcome::of_exit(exit, files),
-                    Step::Ended(end) => return end,
-                }
-            }
+            let end_of = |exit| outcome::of_exit(exit, files);
+            child.run_to_exit(running, end_of).await
         };
         self.own.run(base, job, files, &control, submit).await
     }
