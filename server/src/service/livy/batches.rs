@@ -6,8 +6,7 @@ use super::session_context::ATTACH;
 use super::{Client, Page};
 use crate::auth::Permission;
 use crate::service::jobs::application::{self, Application, Place, SparkApplication};
-use crate::service::logs::lines::Lines;
-use crate::service::logs::{LogState, Owner};
+use crate::service::logs::Owner;
 use crate::service::{Error, Service, jobs, payload};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, State};
@@ -145,15 +144,8 @@ pub(crate) async fn state(
 ) -> Result<(u32, BatchState), Error> {
     client.caller.require(Permission::JobsRead)?;
     let report = act(service, client, id, Action::Get(0..0)).await?;
-    let is_complete = match (&report.state, log_owner(&report)) {
-        (State::Ended(_), Some(owner)) => {
-            (client
-                .patiently(|| Lines::state_of(service, &owner))
-                .await?)
-                != LogState::Open
-        }
-        _ => false,
-    };
+    let read = || super::log::is_complete(service, &report, log_owner(&report));
+    let is_complete = client.patiently(read).await?;
     Ok((report.object.id.number, state_of(&report, is_complete)))
 }
 

@@ -53,6 +53,19 @@ pub(crate) struct Log {
     pub(crate) is_complete: bool,
 }
 
+/// [`Log::is_complete`], without a read of the binary store.
+pub(super) async fn is_complete(
+    service: &Service,
+    report: &Report,
+    owner: Option<Owner>,
+) -> Result<bool, Error> {
+    Ok(match (&report.state, owner) {
+        (State::Ended(_), Some(owner)) => Lines::state_of(service, &owner).await? != LogState::Open,
+        (State::Ended(_), None) => true,
+        _ => false,
+    })
+}
+
 fn note(text: &str) -> String {
     format!("[doyen: {}]", text.replace(['\n', '\r'], " "))
 }

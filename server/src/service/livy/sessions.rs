@@ -274,10 +274,8 @@ pub(crate) async fn state(
 ) -> Result<(u32, SessionState), Error> {
     client.caller.require(Permission::JobsRead)?;
     let report = act(service, client, id, Action::Get(0..0)).await?;
-    let is_complete = match report.state {
-        State::Ended(_) => (client.patiently(|| open_log(service, &report)).await?).is_complete,
-        _ => false,
-    };
+    let read = || super::log::is_complete(service, &report, log_owner(&report));
+    let is_complete = client.patiently(read).await?;
     let state = SessionState::of(&report.state, is_complete);
     Ok((report.object.id.number, state))
 }
@@ -318,11 +316,15 @@ pub(super) async fn act(
 }
 
 /// The log of its own context. That of a shared one is not for everybody who may run a job there.
-async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+fn log_owner(report: &Report) -> Option<Owner> {
     let record = &report.object;
     let exists = report.context.is_some() || report.state != State::Starting;
-    let owner = (record.owns_context && exists).then(|| Owner::Context(record.context.clone()));
-    Log::open(service, report, &Details::of(record).notes, owner).await
+    (record.owns_context && exists).then(|| Owner::Context(record.context.clone()))
+}
+
+async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+    let notes = Details::of(&report.object).notes;
+    Log::open(service, report, &notes, log_owner(report)).await
 }
 
 async fn describe(
