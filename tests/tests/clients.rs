@@ -7,5 +7,6 @@ mod livy_sessions;
 mod logins;
 mod openapi;
 mod python;
+mod rerun;
 mod sql;
 mod support;

@@ -3,6 +3,7 @@
 use super::App;
 use super::console::{self, Page};
 use super::http::access::{Connection, streams};
+use super::http::error_code::ErrorCode;
 use super::http::operation;
 use super::http::reply::{self, Failure, Outcome, Refusal};
 use super::http::request::{ApiRequest, Params, check_escapes, segments};
@@ -64,10 +65,10 @@ fn failed(why: &dyn Display) -> Response {
 }
 
 fn timed_out() -> Response {
-    reply::error(
+    ErrorCode::RequestTimeout.mark(reply::error(
         StatusCode::INTERNAL_SERVER_ERROR,
         "Request timed out. Try using the /jobs/<jobID>, /jobs APIs to get status/results",
-    )
+    ))
 }
 
 /// Runs the handler as a task of its own. Its time counts from the end of the request, so that a
@@ -196,7 +197,8 @@ async fn route(
             rest::perform(app, operation, request, body, connection.peer).await
         }
     };
-    let mut response = outcome.unwrap_or_else(Failure::into_response);
+    let response = outcome.unwrap_or_else(Failure::into_response);
+    let mut response = Box::pin(rest::suggestions::add(app, request, response)).await;
     if operation.is_of_livy() {
         response = livy::with_livy_error(response).await;
     }

@@ -5,7 +5,7 @@ use crate::auth::caller::Forbidden;
 use doyen_core::records::job::JobError;
 
 /// Seconds after which a client asks again about something that is in progress.
-const IN_PROGRESS_RETRY: u32 = 2;
+pub(crate) const IN_PROGRESS_RETRY: u32 = 2;
 
 /// Nothing was changed, unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +55,9 @@ pub(crate) enum Error {
     /// The wait has ended, and the operation goes on.
     #[error("{0}")]
     TimedOut(String),
+    /// A context is still starting or stopping. A repeat with the same key waits on.
+    #[error("in progress: {0}")]
+    InProgress(String),
     /// Try again after so many seconds, at any server. A write may have been carried out.
     #[error("{reason}")]
     Unavailable { reason: String, retry_after: u32 },
@@ -96,7 +99,10 @@ impl Error {
 
     /// Whether the same request may succeed in a moment.
     pub(crate) const fn is_transient(&self) -> bool {
-        matches!(self, Self::Unavailable { .. } | Self::StoreUnavailable(_))
+        matches!(
+            self,
+            Self::InProgress(_) | Self::Unavailable { .. } | Self::StoreUnavailable(_)
+        )
     }
 }
 

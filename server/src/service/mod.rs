@@ -24,10 +24,11 @@ mod reads;
 mod rounds;
 pub(crate) mod selection;
 mod settings;
+pub(crate) mod suggestions;
 mod upload;
 pub(crate) mod workload;
 
-pub(crate) use error::Error;
+pub(crate) use error::{Error, IN_PROGRESS_RETRY};
 pub(crate) use followers::Followers;
 pub use gateway::Gateway;
 pub(crate) use settings::Settings;

@@ -14,6 +14,17 @@ pub(crate) struct Criteria {
     pub(crate) user: Option<String>,
 }
 
+/// A status in upper case, also for the words that people use for it.
+pub(crate) fn status_named(word: &str) -> String {
+    let word = word.to_uppercase();
+    match word.as_str() {
+        "FAILED" => "ERROR".to_owned(),
+        "SUCCEEDED" => "FINISHED".to_owned(),
+        "CANCELLED" | "CANCELED" => "KILLED".to_owned(),
+        _ => word,
+    }
+}
+
 /// What a caller wants to see and may see.
 pub(super) struct Selection {
     pub(super) caller: Caller,

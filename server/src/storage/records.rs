@@ -33,11 +33,26 @@ pub(crate) fn error_of(job: &JobRecord) -> Option<JobError> {
         JobState::Submitted | JobState::Running | JobState::Finished => None,
         JobState::Refused { refusal } => Some(job.refused(refusal)),
         JobState::Error => job.error.clone(),
-        JobState::Killed => job.error.clone().or_else(|| {
-            Some(JobError::new(
-                "spark.jobserver.JobManagerActor$JobKilledException",
-                format!("Job {} killed", job.id),
-            ))
-        }),
+        JobState::Killed => {
+            let mut error = job.error.clone().unwrap_or_else(|| {
+                let class = "spark.jobserver.JobManagerActor$JobKilledException";
+                JobError::new(class, format!("Job {} killed", job.id))
+            });
+            let how = how_killed(&error.stack);
+            error.message.extend(how.map(|how| format!(": {how}")));
+            Some(error)
+        }
     }
+}
+
+/// In plain words, the step of a kill that the `stack` of a killed job names.
+pub(crate) fn how_killed(stack: &str) -> Option<&'static str> {
+    Some(match stack.strip_prefix("rung: ")? {
+        "not started" => "it had not started yet",
+        "cancelled" => "it ended when its work was cancelled",
+        "interrupted" => "it ended when it was interrupted",
+        "terminated" => "it ended when it was asked to (SIGTERM)",
+        "killed" => "it did not end when it was asked to, and was ended by force (SIGKILL)",
+        _ => return None,
+    })
 }

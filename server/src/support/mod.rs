@@ -22,3 +22,5 @@ pub(crate) mod task_runner;
 pub mod text;
 #[cfg(feature = "server")]
 pub(crate) mod time;
+#[cfg(feature = "server")]
+pub(crate) mod typed_time;

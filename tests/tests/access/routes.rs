@@ -48,6 +48,7 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("POST /applications", "jobs:start", Missing(404), 400),
     ("GET /jobs/{id}", "jobs:read", Missing(404), 200),
     ("GET /jobs/{id}/config", "jobs:read", Missing(404), 200),
+    ("POST /jobs/{id}/rerun", "jobs:start", Missing(404), 202),
     ("GET /jobs/{id}/log", "jobs:log", Missing(404), 200),
     ("GET /jobs/{id}/rows", "jobs:read", Missing(404), 404),
     ("POST /contexts/{name}/sql", "jobs:start", Missing(404), 400),

@@ -13,13 +13,13 @@ use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-pub(super) struct Server {
+pub(crate) struct Server {
     pub(super) cluster: Cluster,
 }
 
 impl Server {
     /// One server with these further settings, when it is ready.
-    pub(super) async fn start(settings: &str) -> Self {
+    pub(crate) async fn start(settings: &str) -> Self {
         let mut options = Options::new(find_doyen(), 1);
         options.extra = format!("doyen.engine = process\n{settings}");
         options.environment = vec![("DOYEN_LOG".to_owned(), "info,doyen=trace".to_owned())];
@@ -47,7 +47,7 @@ impl Server {
         Api::new(self.stranger().client().clone().authorized(authorization))
     }
 
-    pub(super) fn bearer(&self, token: &str) -> Api {
+    pub(crate) fn bearer(&self, token: &str) -> Api {
         self.with(&format!("Bearer {token}"))
     }
 

@@ -45,7 +45,8 @@ def before_call(context: object, case: schemathesis.Case, kwargs: dict[str, Any]
     if case.operation.label == "POST /jobs":
         _prepare_job(query)
         case.query = query
-    elif case.operation.label == "POST /contexts/{name}/sql":
+    # A job that runs again is one that these guards have let through.
+    elif case.operation.label in ("POST /contexts/{name}/sql", "POST /jobs/{id}/rerun"):
         _allow_time(query)
         case.query = query
     # A batch or an application would start Spark, which fetches what it is told to.

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(super) mod body;
+pub(super) mod error_code;
 pub(super) mod guard;
 pub(super) mod large_texts;
 pub(super) mod operation;

@@ -1,7 +1,8 @@
 //! The forms of responses, and the response to each error of the service.
 
+use super::error_code::ErrorCode;
 use crate::auth::Permission;
-use crate::service::Error;
+use crate::service::{Error, IN_PROGRESS_RETRY};
 use axum::body::{Body, Bytes};
 use axum::http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
@@ -49,8 +50,21 @@ impl Failure {
     }
 }
 
-/// The statuses, labels and classes are spark-jobserver's.
 pub(crate) fn of_error(failure: Error) -> Response {
+    let (code, text) = (ErrorCode::of(&failure), failure.to_string());
+    let mut response = code.mark(without_code(failure));
+    if matches!(code, ErrorCode::NotFound) {
+        response.extensions_mut().insert(NotFound(text));
+    }
+    response
+}
+
+/// The message of a 404, kept beside it so that a suggestion can be added.
+#[derive(Clone)]
+pub(crate) struct NotFound(pub(crate) String);
+
+/// The statuses, labels and classes are spark-jobserver's.
+fn without_code(failure: Error) -> Response {
     let (bad, internal) = (StatusCode::BAD_REQUEST, StatusCode::INTERNAL_SERVER_ERROR);
     let text = failure.to_string();
     let thrown = |label, class| exception(internal, label, JobError::new(class, &*text));
@@ -74,6 +88,7 @@ pub(crate) fn of_error(failure: Error) -> Response {
         Error::LoadingFailed(cause) => exception(bad, "JOB LOADING FAILED", cause),
         Error::ContextFailed(cause) => exception(internal, "ERROR", cause),
         Error::TimedOut(_) => thrown("ERROR", "akka.pattern.AskTimeoutException"),
+        Error::InProgress(_) => unavailable("ERROR", &text, IN_PROGRESS_RETRY),
         Error::Unavailable { retry_after, .. } => unavailable("ERROR", &text, retry_after),
         Error::StoreUnavailable(_) => unavailable("ERROR", &text, 1),
         Error::UploadFailed(_) => thrown("Storage Failure", "java.io.IOException"),
@@ -224,8 +239,12 @@ pub(crate) fn unavailable(label: &'static str, message: &str, retry_after: u32) 
 }
 
 fn forbidden(lacking: Permission) -> Response {
-    let text = "The supplied authentication is not authorized to access this resource";
-    let mut response = self::text(StatusCode::FORBIDDEN, text);
+    let text = format!(
+        "The supplied authentication is not authorized to access this resource: it lacks the \
+         permission {}",
+        lacking.name()
+    );
+    let mut response = self::text(StatusCode::FORBIDDEN, &text);
     let name = HeaderValue::from_static(lacking.name());
     response
         .headers_mut()

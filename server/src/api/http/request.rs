@@ -3,7 +3,7 @@
 use super::reply::{self, Failure};
 use crate::auth::caller::Caller;
 use crate::service::idempotency;
-use crate::service::selection::Criteria;
+use crate::service::selection::{Criteria, status_named};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use doyen_core::input::RequestKey;
 use percent_encoding::percent_decode_str;
@@ -89,7 +89,7 @@ impl Params {
 
     /// The filters `status`, `context` and `user`.
     pub(crate) fn criteria(&self) -> Criteria {
-        let statuses = |list: &str| list.split(',').map(str::to_uppercase).collect();
+        let statuses = |list: &str| list.split(',').map(status_named).collect();
         Criteria {
             statuses: self.get("status").map(statuses),
             context: self.get("context").map(str::to_owned),

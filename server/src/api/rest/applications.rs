@@ -11,8 +11,10 @@ use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::jobs::application::{self, Application, Source};
 use crate::service::jobs::submit::Taken;
+use crate::service::suggestions::Names;
 use axum::body::Body;
 use axum::http::StatusCode;
+use doyen_core::input::RequestKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -100,7 +102,7 @@ impl From<Posted> for Application {
 }
 
 pub(super) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let (service, body) = (&app.service, body::text(app, &request.headers, body).await?);
+    let body = body::text(app, &request.headers, body).await?;
     if body.bytes.len() > BODY_BYTES_MAX {
         let text =
             format!("an application has at most {BODY_BYTES_MAX} bytes: pass data in a file");
@@ -110,8 +112,23 @@ pub(super) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     let posted: Posted = serde_json::from_slice(&body.bytes)
         .map_err(|error| Error::Invalid(format!("the body is no application: {error}")))?;
     drop(body);
-    let prepared = application::prepare(service, &request.caller, posted.into(), key.as_ref());
-    let submitted = application::submit(service, &prepared.await?, key, None).await?;
+    let names = Names {
+        binaries: [std::slice::from_ref(&posted.file), &posted.jars[..]].concat(),
+        context: posted.context.clone(),
+    };
+    let response = run(app, request, posted.into(), key).await;
+    let response = response.unwrap_or_else(reply::Failure::into_response);
+    Ok(super::suggestions::add_for(app, request, &names, response).await)
+}
+
+async fn run(
+    app: &App,
+    request: &ApiRequest,
+    posted: Application,
+    key: Option<RequestKey>,
+) -> Outcome {
+    let prepared = application::prepare(&app.service, &request.caller, posted, key.as_ref());
+    let submitted = application::submit(&app.service, &prepared.await?, key, None).await?;
     let mut response = match submitted.outcome {
         Ok(Taken::Accepted(job) | Taken::Ended(job)) => {
             reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job))

@@ -4,6 +4,7 @@ use crate::api::App;
 use crate::api::description::common::name;
 use crate::api::description::{Description, JSON, TEXT, array, binary, schema, string};
 use crate::api::http::body::Bounded;
+use crate::api::http::error_code::ErrorCode;
 use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
 use crate::service::{Error, data};
@@ -63,7 +64,7 @@ pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
     let name = request.segment(1);
     let missing = || {
         let text = format!("Unable to delete data file '{name}'. GET /data lists the names.");
-        reply::error(StatusCode::BAD_REQUEST, &text)
+        ErrorCode::NotFound.mark(reply::error(StatusCode::BAD_REQUEST, &text))
     };
     match data::delete(&app.service, &request.caller, name).await {
         // As in spark-jobserver: labelled as JSON, which it is not.

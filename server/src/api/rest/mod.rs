@@ -10,6 +10,7 @@ pub(super) mod jobs;
 mod logs;
 pub(crate) mod metrics;
 mod openapi;
+pub(super) mod suggestions;
 
 use super::App;
 use super::http::operation::Operation;
@@ -53,6 +54,7 @@ pub(super) async fn perform(
         Operation::SubmitJob => jobs::submit::submit(app, request, body).await,
         Operation::GetJob => read!(jobs::get),
         Operation::KillJob => jobs::kill(app, request).await,
+        Operation::RerunJob => jobs::rerun::rerun(app, request, body).await,
         Operation::GetJobConfig => read!(jobs::config),
         Operation::GetJobLog => logs::of_job(app, request).await,
         Operation::SubmitApplication => applications::submit(app, request, body).await,

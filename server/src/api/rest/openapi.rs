@@ -98,6 +98,7 @@ fn describe(operation: Operation) -> Description {
         Operation::SubmitJob => jobs::openapi::submit(),
         Operation::GetJob => jobs::openapi::get(),
         Operation::KillJob => jobs::openapi::kill(),
+        Operation::RerunJob => jobs::rerun::describe(),
         Operation::GetJobConfig => jobs::openapi::config(),
         Operation::GetJobLog => jobs::openapi::log(),
         Operation::SubmitApplication => applications::describe_submit(),

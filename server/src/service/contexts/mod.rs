@@ -174,8 +174,8 @@ pub(crate) async fn create(
         && context.id == *id
         && let Some(what) = service.gateway.waiting_for(&context).await
     {
-        return Err(Error::in_progress(format!(
-            "in progress: context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
+        return Err(Error::InProgress(format!(
+            "context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
         )));
     }
     match answer {
@@ -255,8 +255,8 @@ pub(super) fn failure(service: &Service, name: &str, answer: Answer) -> Error {
         Answer::Call(CallOutcome::Expired) => {
             Error::unavailable("no singleton holder decided the request in time; try again")
         }
-        Answer::CallInProgress { context } => Error::in_progress(format!(
-            "in progress: context {name} ({context}); ask GET /contexts/<name>"
+        Answer::CallInProgress { context } => Error::InProgress(format!(
+            "context {name} ({context}); ask GET /contexts/<name>"
         )),
         other => service.undecided(other),
     }

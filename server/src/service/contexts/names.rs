@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const CACHED_MAX: usize = 4_096;
 /// The names of contexts begin with a letter.
-const NO_CONTEXT: &str = "~";
+pub(in crate::service) const NO_CONTEXT: &str = "~";
 
 /// The owners of contexts by id. An owner never changes.
 #[derive(Default)]

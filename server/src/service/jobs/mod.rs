@@ -4,6 +4,7 @@ pub(crate) mod application;
 mod callback;
 pub(crate) mod list;
 mod locate;
+pub(crate) mod rerun;
 pub(crate) mod rows;
 pub(crate) mod submit;
 

@@ -282,9 +282,7 @@ impl Request<'_> {
                 // The context of an earlier request with this key has another name.
                 let is_ours = own.as_str() == context.as_str();
                 let name = if is_ours { name } else { context.as_str() };
-                Error::in_progress(format!(
-                    "in progress: ad-hoc context {name} is still starting"
-                ))
+                Error::InProgress(format!("ad-hoc context {name} is still starting"))
             }
             (Answer::Call(CallOutcome::ContextFailed { error, .. }), Some(_)) => {
                 // spark-jobserver wraps the cause.

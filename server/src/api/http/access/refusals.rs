@@ -1,5 +1,6 @@
-//! The responses to a login that has failed. The bodies of 401 are spark-jobserver's.
+//! The responses to a login that has failed. The bodies of 401 begin as spark-jobserver's do.
 
+use crate::api::http::error_code::ErrorCode;
 use crate::api::http::reply::{self, Refusal};
 use crate::auth::Rejection;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -30,10 +31,11 @@ pub(super) fn rejected(rejection: Rejection, takes_bearer_tokens: bool) -> Respo
             Refusal::mark(unauthorized(text, BEARER), "no credentials")
         }
         Rejection::Invalid(reason) => Refusal::mark(unauthorized(invalid, BEARER), reason),
-        Rejection::Expired => Refusal::mark(
-            unauthorized(invalid, BEARER_EXPIRED),
-            "the token has expired",
-        ),
+        Rejection::Expired => {
+            let text = "The supplied authentication is invalid: the token has expired";
+            let response = ErrorCode::TokenExpired.mark(unauthorized(text, BEARER_EXPIRED));
+            Refusal::mark(response, "the token has expired")
+        }
         Rejection::Throttled(wait) => {
             let seconds = wait.as_secs() + 1;
             let text = format!("too many failed logins; try again in {seconds} s");

@@ -20,7 +20,7 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::ListNamedObjects => Permission::ObjectsRead,
         Operation::DropNamedObject => Permission::ObjectsDelete,
         Operation::ListJobs | Operation::GetJob | Operation::GetJobConfig => Permission::JobsRead,
-        Operation::SubmitJob => Permission::JobsStart,
+        Operation::SubmitJob | Operation::RerunJob => Permission::JobsStart,
         Operation::KillJob => Permission::JobsDelete,
         Operation::SubmitQuery => Permission::JobsStart,
         Operation::GetJobRows => Permission::JobsRead,

@@ -6,12 +6,11 @@ use crate::api::http::reply::{self, Failure, Outcome, Remembered};
 use crate::api::http::request::ApiRequest;
 use crate::api::http::request::Params;
 use crate::service::jobs::list::{self, JobQuery};
+use crate::support::typed_time;
 use axum::http::header::LINK;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use doyen_core::time::Stamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
 
 const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
@@ -53,6 +52,7 @@ pub(crate) fn parse(query: &Params) -> Result<JobQuery, Failure> {
         criteria: query.criteria(),
         since: time(query, "since")?,
         until: time(query, "until")?,
+        id: query.parsed("idPrefix", "the beginning of a job's id")?,
         cursor: cursor(query)?,
         limit: limit.map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(0)),
     })
@@ -74,16 +74,6 @@ fn cursor(query: &Params) -> Result<Option<Uuid>, Failure> {
 }
 
 fn time(query: &Params, name: &str) -> Result<Option<Stamp>, Failure> {
-    let Some(text) = query.get(name) else {
-        return Ok(None);
-    };
-    // A `+` that was not escaped arrives as a space.
-    let forms = [text.replace(' ', "+"), format!("{text}T00:00:00Z")];
-    let parse = |form: &String| OffsetDateTime::parse(form, &Rfc3339).ok();
-    let Some(time) = forms.iter().find_map(parse) else {
-        let reason = format!("'{text}' is not a time like 2025-03-05T09:10:11Z or 2025-03-05");
-        return Err(reply::bad_parameter(name, &reason).into());
-    };
-    let millis = time.unix_timestamp_nanos() / 1_000_000;
-    Ok(Some(Stamp(u64::try_from(millis).unwrap_or(0))))
+    let moment = query.get(name).map(typed_time::moment).transpose();
+    moment.map_err(|reason| reply::bad_parameter(name, &reason).into())
 }

@@ -4,6 +4,7 @@ pub(crate) mod list;
 pub(super) mod openapi;
 pub(super) mod query;
 pub(super) mod report;
+pub(super) mod rerun;
 pub(super) mod rows;
 pub(super) mod submit;
 

@@ -14,7 +14,7 @@ fn of_existing(summary: &str) -> Description {
 
 pub(crate) fn list() -> Description {
     let limit = json!({"type": "integer", "format": "int32", "default": 50});
-    let time = json!({"type": "string", "anyOf": [{"format": "date-time"}, {"format": "date"}]});
+    let time = json!({"type": "string", "examples": ["2025-03-05T09:10:11Z", "2025-03-05", "24h"]});
     Description::new(TAG, "List jobs, newest first")
         .query(
             "limit",
@@ -24,8 +24,9 @@ pub(crate) fn list() -> Description {
         .query("status", &string(), "Statuses, separated by commas.")
         .query("context", &string(), "The name or id of a context.")
         .query("user", &string(), "Who submitted them.")
-        .query("since", &time, "Started at or after this time.")
-        .query("until", &time, "Started before this time.")
+        .query("idPrefix", &string(), "The first characters of their ids.")
+        .query("since", &time, "Started at or after this time, or age.")
+        .query("until", &time, "Started before this time, or age.")
         .query(
             "cursor",
             &string(),

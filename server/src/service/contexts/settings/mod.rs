@@ -4,6 +4,7 @@
 mod application;
 mod class_path;
 mod isolation;
+pub(in crate::service) mod reuse;
 
 use crate::auth::caller::Caller;
 use crate::config::Hidden;

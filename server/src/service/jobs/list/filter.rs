@@ -3,7 +3,7 @@
 //! A job's *position* is the name of its record, a UUID of version 7 that sorts by the time of the
 //! submission. Pages are cut by position, so a job is on exactly one page, whatever ends meanwhile.
 
-use super::JobQuery;
+use super::{IdPrefix, JobQuery};
 use crate::auth::caller::Caller;
 use crate::service::selection::Selection;
 use doyen_core::identity::ContextId;
@@ -35,6 +35,7 @@ struct StateName {
 pub(super) struct JobFilter {
     pub(super) selection: Selection,
     started: Range<Stamp>,
+    id: Option<IdPrefix>,
     /// Where wanted jobs can lie.
     pub(super) positions: Range<Uuid>,
 }
@@ -46,18 +47,20 @@ impl JobFilter {
         let latest = until.map(|until| position_at(until.0.saturating_add(CLOCK_SKEW_MS_MAX)));
         let end = query.cursor.into_iter().chain(latest).min();
         let start = position_at(started.start.0.saturating_sub(START_DELAY_MS_MAX));
+        let of_id = (query.id.as_ref()).map_or(Uuid::nil()..Uuid::max(), IdPrefix::positions);
         Self {
             selection: Selection {
                 caller: caller.clone(),
                 criteria: query.criteria.clone(),
             },
             started,
-            positions: start..end.unwrap_or(Uuid::max()),
+            id: query.id.clone(),
+            positions: start.max(of_id.start)..end.unwrap_or(Uuid::max()).min(of_id.end),
         }
     }
 
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
-        job.is_listed()
+        (self.id.as_ref()).map_or(job.is_listed(), |prefix| prefix.matches(job.id.as_str()))
             && !job.is_expired()
             && self.started.contains(&job.started)
             && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)

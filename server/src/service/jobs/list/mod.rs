@@ -3,8 +3,10 @@
 mod filter;
 mod history;
 mod index;
+mod prefix;
 
 pub(crate) use index::HistoryIndex;
+pub(crate) use prefix::IdPrefix;
 
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -34,6 +36,8 @@ pub(crate) struct JobQuery {
     pub(crate) since: Option<Stamp>,
     /// Started before this time.
     pub(crate) until: Option<Stamp>,
+    /// With it the list also has jobs that are visible only by their id (rule J3).
+    pub(crate) id: Option<IdPrefix>,
     /// From the previous page.
     pub(crate) cursor: Option<Uuid>,
     pub(crate) limit: usize,

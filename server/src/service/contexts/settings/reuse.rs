@@ -1,0 +1,60 @@
+//! The stored settings of an ad-hoc context, for a new one. The server's rules may have changed since.
+
+use super::{Layer, PROXY_USER, isolation};
+use crate::auth::caller::Caller;
+use crate::config::spark_settings::spark_key;
+use crate::service::{Error, Service};
+use doyen_core::records::job::{BinaryType, ClassPathEntry};
+use serde_json::Value;
+
+/// What the settings name.
+pub(in crate::service) struct Reused {
+    pub(in crate::service) proxy_user: Option<String>,
+    /// The versions of binaries on the context's class path.
+    pub(in crate::service) class_path: Vec<ClassPathEntry>,
+}
+
+/// Refuses settings that this caller would not get today.
+pub(in crate::service) fn check(
+    service: &Service,
+    caller: &Caller,
+    text: &str,
+) -> Result<Reused, Error> {
+    let settings: Value = serde_json::from_str(text)
+        .map_err(|error| Error::Internal(format!("a context's settings are damaged: {error}")))?;
+    let mut stored = Layer::default();
+    stored.add_all(&settings, &mut Vec::new());
+    let proxy_user = stored.get(PROXY_USER).and_then(Value::as_str);
+    let proxy_user = proxy_user.map(str::to_owned);
+    if let Some(own) = caller.proxy_user() {
+        let is_spelling = |path: &&String| spark_key(path).is_some_and(|it| it.key == PROXY_USER);
+        let spellings = stored.values.keys().filter(is_spelling).count();
+        if spellings > 1 || proxy_user.as_deref().is_none_or(|user| !caller.is(user)) {
+            return Err(Error::NotAllowed(format!(
+                "this server runs your contexts as {own}, and the job's context ran as another \
+                 user: submit it as a new job"
+            )));
+        }
+    }
+    let entries = stored.get("doyen.class-path").and_then(Value::as_array);
+    let class_path = entries.into_iter().flatten().filter_map(jar).collect();
+    if service.extras.has_engine_user {
+        let mut defaults = Layer::default();
+        defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
+        (stored.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
+        isolation::check(&stored, text).map_err(Error::Invalid)?;
+    }
+    Ok(Reused {
+        proxy_user,
+        class_path,
+    })
+}
+
+/// `None` for a URI.
+fn jar(entry: &Value) -> Option<ClassPathEntry> {
+    Some(ClassPathEntry {
+        name: entry["name"].as_str()?.to_owned(),
+        binary_type: BinaryType::Jar,
+        hash: Some(entry["hash"].as_str()?.to_owned()),
+    })
+}
