@@ -11,6 +11,8 @@ pub mod callback;
 pub mod catalog;
 mod contacts;
 pub mod driver;
+#[doc(hidden)]
+pub mod end_cause;
 mod gateway;
 #[doc(hidden)]
 pub mod livy;

@@ -62,7 +62,7 @@ const INTENT: Shape = Object(
 const RESTARTS: Shape = Object(&["total", "consecutive", "ready"], &[("cause", Text)]);
 pub(super) const CONTEXT: Shape = Object(
     &[
-        "id", "name", "adhoc", "state", "ending", "started", "ended", "key", "server",
+        "id", "name", "adhoc", "state", "ending", "started", "ended", "key", "server", "previous",
     ],
     &[
         ("settings", Settings),
@@ -73,6 +73,11 @@ pub(super) const CONTEXT: Shape = Object(
         ("application_id", Text),
         ("url", Text),
         ("restarts", RESTARTS),
+        ("stop", Object(&["cause"], &[("user", Text)])),
+        (
+            "past_attempts",
+            Object(&["attempt", "ended"], &[("cause", Text)]),
+        ),
     ],
 );
 const OWNERSHIP: Shape = Object(&["intent"], &[("owner", OWNER), ("given_up", GIVEN_UP)]);
@@ -101,6 +106,7 @@ pub(super) const JOB: Shape = Object(
         "rewritten",
         "key",
         "attempt",
+        "starts",
         "imported",
     ],
     &[

@@ -1,6 +1,6 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
-use super::{Rest, call, callback, expired, imported, placement, restart};
+use super::{Rest, call, callback, expired, history, imported, placement, restart};
 use serde::{Deserialize, Deserializer};
 
 pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
@@ -11,6 +11,9 @@ pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Erro
 pub(super) fn context<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
     restart::RESTARTS.check::<D::Error>(&rest)?;
+    history::STOP.check::<D::Error>(&rest)?;
+    history::PAST_ATTEMPTS.check::<D::Error>(&rest)?;
+    history::PREVIOUS.check::<D::Error>(&rest)?;
     placement::SERVER.check(&rest).map(|()| rest)
 }
 
@@ -23,6 +26,7 @@ pub(super) fn job<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error
     let rest = Rest::deserialize(fields)?;
     restart::ATTEMPT.check::<D::Error>(&rest)?;
     callback::REPORT.check::<D::Error>(&rest)?;
+    history::STARTS.check::<D::Error>(&rest)?;
     expired::FIELD.check::<D::Error>(&rest)?;
     imported::FIELD.check(&rest).map(|()| rest)
 }

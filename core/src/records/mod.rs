@@ -12,6 +12,8 @@ mod decoders;
 mod expired;
 mod extension;
 pub mod given_up;
+#[doc(hidden)]
+pub mod history;
 pub mod imported;
 pub mod job;
 pub mod layout;

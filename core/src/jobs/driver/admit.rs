@@ -232,6 +232,7 @@ impl Job {
     /// Under a restart policy the number of an attempt is stored before it starts, so that no two
     /// attempts have the same one (J6).
     fn take_slot(&mut self, env: &mut Env) {
+        self.slot_taken = Some(env.stamp());
         let is_numbered_first = env.policy.is_some();
         planted!(StartsUnnumbered => let is_numbered_first = false);
         if is_numbered_first {

@@ -111,10 +111,19 @@ impl Jobs {
     }
 }
 
+/// The job's record with the start of this attempt, which has no write of its own.
+fn with_start(job: &Job) -> JobRecord {
+    let mut record = job.record.clone();
+    if let Some(at) = job.slot_taken {
+        record.set_start(job.attempt, at);
+    }
+    record
+}
+
 fn put(job: &Job, state: JobState, fence: Version, env: &mut Env) -> Transaction {
     let record = JobRecord {
         state,
-        ..job.record.clone()
+        ..with_start(job)
     };
     let context = &env.launch.context;
     let key = env.layout.job(context, &record.id);
@@ -178,7 +187,7 @@ fn ended(job: &Job, outcome: Outcome) -> JobRecord {
         ended: Some(outcome.ended),
         error: outcome.error,
         result: outcome.result,
-        ..job.record.clone()
+        ..with_start(job)
     }
 }
 

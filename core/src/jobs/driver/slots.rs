@@ -129,6 +129,8 @@ pub(super) struct Job {
     pub(super) resumes: bool,
     /// The number of the attempt that this driver makes of it.
     pub(super) attempt: u32,
+    /// When that attempt got its slot.
+    pub(super) slot_taken: Option<Stamp>,
     pub(super) kill_sent: bool,
     /// It was accepted into the queue.
     pub(super) queues: bool,
@@ -154,6 +156,7 @@ impl Job {
             record,
             version,
             stage,
+            slot_taken: None,
             kill_sent: false,
             queues: false,
             write: None,

@@ -4,7 +4,8 @@ use super::Policy;
 use super::scene::{Attempt, Scene};
 use crate::identity::{CallId, JobId};
 use crate::records::Rest;
-use crate::records::call::{CallOperation, CallRecord, CallState, DeletionMode};
+use crate::records::call::{CallOperation, CallRecord, CallState};
+use crate::records::history::Stop;
 use crate::records::job::{JobContextRecord, JobRecord};
 use crate::records::layout::Layout;
 use crate::records::livy::{CounterRecord, Kind, ObjectRecord, PlannedJob};
@@ -120,7 +121,7 @@ impl Writer {
     ) -> Transaction {
         let name = record.context_name.clone();
         let operation = CallOperation::DeleteContext { name };
-        let mut call = self.call(id, record, DeletionMode::Graceful.route(), operation);
+        let mut call = self.call(id, record, Stop::LIVY_ROUTE, operation);
         call.set_pin(&record.context);
         self.open(transaction, &call)
     }

@@ -12,6 +12,7 @@ use crate::records::context::{
     ContextRecord, ContextState, DriverPhase, Intent, IntentKind, IntentNumber, LifeRecord,
     NameRecord, OwnerRecord,
 };
+use crate::records::history::Stop;
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
 use crate::store::key::Key;
@@ -217,6 +218,7 @@ impl Supervisor {
         let owner = self.view.owners.get(&context)?;
         let mut record = known.value.clone();
         record.state = ContextState::Stopping;
+        record.set_stop(&Stop::requested_by(&call.value));
         record.intent = Some(Intent {
             number: next_intent(&known.value, &owner.value),
             since: node.store_time(),

@@ -217,6 +217,9 @@ impl Supervisor {
         let known = found.records.get(&last);
         // One that cannot be read has nothing that could be kept (W7).
         let kept = known.and_then(|known| decode::<NameRecord>(&last, "a last name", known).ok());
+        if let Some(kept) = &kept {
+            context.set_previous(&kept.value.context);
+        }
         let named = encode(&NameRecord {
             context: id.clone(),
             rest: kept.map(|kept| kept.value.rest).unwrap_or_default(),

@@ -12,6 +12,7 @@ use crate::identity::ContextId;
 use crate::jobs::purpose::NodeHandle;
 use crate::planted::planted;
 use crate::records::context::{ContextRecord, ContextState};
+use crate::records::history::Stop;
 use crate::records::job::JobError;
 use crate::records::restart::{RestartPolicy, Restarts};
 use crate::time::Stamp;
@@ -44,6 +45,9 @@ pub(super) fn conclude_attempt(
         .as_ref()
         .map_or_else(|| state.name().to_owned(), |error| error.message.clone());
     context.intent = None;
+    if state == ContextState::Finished && context.state != ContextState::Stopping {
+        context.set_stop(&Stop::BY_DRIVER);
+    }
     let Some(policy) = applicable_policy(records, state) else {
         context.ending = Some(state);
         context.error = error.or(context.error.take());
@@ -53,6 +57,7 @@ pub(super) fn conclude_attempt(
         Sequel::Restart(mut restarts) => {
             restarts.application_id = context.application_id.take().or(restarts.application_id);
             context.state = ContextState::Restarting;
+            context.add_past_attempt(now, &why);
             context.set_restarts(&restarts);
             context.given_up.clone_from(&records.owner.value.given_up);
             context.url = None;

@@ -268,6 +268,7 @@ impl Restoration {
             url: None,
             ..old.clone()
         };
+        context.clear_past_attempts();
         context.set_restarts(&Restarts {
             cause: "the site was restored from a backup".to_owned(),
             ..Restarts::default()

@@ -199,10 +199,15 @@ fn unknown_fields_of_owner_life_and_job_are_kept() {
     job.rest = newer();
     world.submit(&job);
     world.running(1);
+    let running = world.open(1).unwrap();
+    let [(1, started)] = running.starts()[..] else {
+        panic!("{running:?}");
+    };
+    job.set_start(1, started);
     assert_eq!(
-        world.open(1).map(|one| (one.state, one.rest)),
-        Some((JobState::Running, newer()))
+        (running.state, &running.rest),
+        (JobState::Running, &job.rest)
     );
     world.finish(1, "1");
-    assert_eq!(world.done(1).unwrap().rest, newer());
+    assert_eq!(world.done(1).unwrap().rest, job.rest);
 }

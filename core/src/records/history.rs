@@ -1,0 +1,170 @@
+//! What records keep only for people to read: why a context was stopped, how its earlier attempts
+//! ended, which context had its name before, and when a job got its slot.
+//!
+//! No decision depends on any of it. Releases up to 0.3 keep these fields and write none of them.
+
+use super::call::CallRecord;
+use super::context::ContextRecord;
+use super::extension::Extension;
+use super::job::JobRecord;
+use crate::identity::ContextId;
+use crate::time::Stamp;
+use serde::{Deserialize, Serialize};
+
+pub(super) const STOP: Extension<Stop> = Extension::new("stop");
+pub(super) const PAST_ATTEMPTS: Extension<Vec<PastAttempt>> = Extension::new("past_attempts");
+pub(super) const PREVIOUS: Extension<ContextId> = Extension::new("previous");
+pub(super) const STARTS: Extension<Vec<(u32, Stamp)>> = Extension::new("starts");
+
+/// How many attempts of a context or a job are kept.
+const ATTEMPTS_MAX: usize = 10;
+const CAUSE_BYTES_MAX: usize = 200;
+
+/// Why a context was stopped. One that failed has an error instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum StopCause {
+    /// A user deleted it.
+    Deleted,
+    /// A user deleted it without waiting for its driver.
+    Forced,
+    /// A user reset all contexts.
+    Reset,
+    /// The Livy session or batch that it was created for has ended.
+    Livy,
+    /// Its driver stopped it: it was ad hoc, or reached its idle timeout or its maximum age.
+    Driver,
+    /// A cause of a newer release.
+    #[serde(other)]
+    Other,
+}
+
+/// The stop of a context.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stop {
+    /// Why it was stopped.
+    pub cause: StopCause,
+    /// Who asked for that.
+    pub user: Option<String>,
+}
+
+impl Stop {
+    /// The route of a deletion that is part of a reset.
+    pub const RESET_ROUTE: &str = "PUT /contexts";
+    pub(crate) const LIVY_ROUTE: &str = "DELETE /sessions";
+    pub(crate) const BY_DRIVER: Self = Self {
+        cause: StopCause::Driver,
+        user: None,
+    };
+
+    pub(crate) fn requested_by(call: &CallRecord) -> Self {
+        let cause = match call.route.as_str() {
+            CallRecord::FORCED_DELETE => StopCause::Forced,
+            Self::RESET_ROUTE => StopCause::Reset,
+            Self::LIVY_ROUTE => StopCause::Livy,
+            _ => StopCause::Deleted,
+        };
+        let user = (cause != StopCause::Livy).then(|| call.user.clone());
+        Self { cause, user }
+    }
+}
+
+/// An attempt of a context that was followed by a restart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PastAttempt {
+    /// Its number, from 1.
+    pub attempt: u32,
+    /// When it ended.
+    pub ended: Stamp,
+    /// The beginning of its error's message.
+    pub cause: String,
+}
+
+impl ContextRecord {
+    /// Why it is being stopped, or was.
+    #[must_use]
+    pub fn stop(&self) -> Option<Stop> {
+        STOP.get(&self.rest)
+    }
+
+    /// Its last attempts that were followed by a restart, oldest first.
+    #[must_use]
+    pub fn past_attempts(&self) -> Vec<PastAttempt> {
+        PAST_ATTEMPTS.get(&self.rest).unwrap_or_default()
+    }
+
+    /// Of a context that has ended: the one that had its name before.
+    #[must_use]
+    pub fn previous(&self) -> Option<ContextId> {
+        PREVIOUS.get(&self.rest)
+    }
+
+    pub(crate) fn set_stop(&mut self, stop: &Stop) {
+        STOP.set(&mut self.rest, stop);
+    }
+
+    /// Notes the end of the current attempt.
+    pub(crate) fn add_past_attempt(&mut self, ended: Stamp, cause: &str) {
+        let cause = cause.get(..cause.floor_char_boundary(CAUSE_BYTES_MAX));
+        let attempt = PastAttempt {
+            attempt: self.attempt(),
+            ended,
+            cause: cause.unwrap_or_default().to_owned(),
+        };
+        let attempts = with_last(self.past_attempts(), attempt);
+        PAST_ATTEMPTS.set(&mut self.rest, &attempts);
+    }
+
+    pub(crate) fn clear_past_attempts(&mut self) {
+        PAST_ATTEMPTS.clear(&mut self.rest);
+    }
+
+    pub(crate) fn set_previous(&mut self, context: &ContextId) {
+        PREVIOUS.set(&mut self.rest, context);
+    }
+}
+
+impl JobRecord {
+    /// The number of each of its last attempts and the time at which it got a slot, oldest first.
+    #[must_use]
+    pub fn starts(&self) -> Vec<(u32, Stamp)> {
+        STARTS.get(&self.rest).unwrap_or_default()
+    }
+
+    pub(crate) fn set_start(&mut self, attempt: u32, at: Stamp) {
+        let mut starts = self.starts();
+        starts.retain(|(earlier, _)| *earlier < attempt);
+        STARTS.set(&mut self.rest, &with_last(starts, (attempt, at)));
+    }
+}
+
+fn with_last<T>(mut attempts: Vec<T>, last: T) -> Vec<T> {
+    attempts.push(last);
+    attempts.split_off(attempts.len().saturating_sub(ATTEMPTS_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::JobId;
+
+    #[test]
+    fn a_job_keeps_one_start_for_each_of_its_last_attempts() {
+        let mut job = JobRecord::new(JobId::new("j"), ContextId::new("c"), "n", "Main", Stamp(1));
+        for attempt in 1..=12 {
+            job.set_start(attempt, Stamp(1));
+            job.set_start(attempt, Stamp(2));
+        }
+        let expected: Vec<_> = (3..=12).map(|attempt| (attempt, Stamp(2))).collect();
+        assert_eq!(job.starts(), expected);
+    }
+
+    #[test]
+    fn a_cause_of_a_newer_release_is_readable() {
+        let stop: Stop = serde_json::from_str(r#"{"cause":"evicted"}"#).unwrap();
+        assert_eq!((stop.cause, stop.user), (StopCause::Other, None));
+    }
+}
