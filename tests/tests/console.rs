@@ -1,5 +1,7 @@
 //! The web console in a real browser. With `DOYEN_TEST_SCREENSHOTS=FOLDER`, pages are saved there.
 
+mod history;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use doyen_tests::api::{Api, encode, path};
 use doyen_tests::browser::Browser;
@@ -266,7 +268,10 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
     visitor.delete().await;
     visitor.sees("#jobs", "No jobs").await;
     visitor.open("/console/jobs?since=yesterday").await;
-    visitor.sees("#failure", "'yesterday' is not a time").await;
+    visitor
+        .sees("#bad-filter", "'yesterday' is not a time")
+        .await;
+    visitor.inspect("bad-filter").await;
     visitor.browser.close().await.unwrap();
     stop_clean(cluster, &["etl"]).await;
 }
@@ -343,11 +348,12 @@ class Waits(SparkJob):
         return None
 
     def run_job(self, context, runtime, data):
+        runtime.namedObjects.get_or_else_create("<b>/é", lambda: context.range(1))
         return context.sparkContext.parallelize([0, 0, 3600], 3).foreach(lambda n: time.sleep(n))
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spark_job_shows_its_progress_and_its_context_links_to_the_spark_ui() {
+async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_the_spark_ui() {
     needs!(Heavy, Spark, Browser);
     let mut options = Options::new(find_doyen(), 1);
     options.extra = "spark.context-settings.context-init-timeout = 300s".to_owned();
@@ -370,7 +376,12 @@ async fn a_spark_job_shows_its_progress_and_its_context_links_to_the_spark_ui() 
     visitor.open("/console/contexts/etl").await;
     visitor.sees("#context", "2 of 3 tasks").await;
     visitor.sees("a[href^='http']", "Spark UI").await;
+    visitor.sees("#objects", "<b>/é").await;
     visitor.inspect("spark-context").await;
+    let drop = visitor.browser.click_and_confirm("#objects [data-delete]");
+    drop.await.unwrap();
+    let is_gone = "document.querySelector('#objects') == null";
+    visitor.browser.wait_for(is_gone).await.unwrap();
     visitor.browser.close().await.unwrap();
     stop_clean(cluster, &["etl"]).await;
 }

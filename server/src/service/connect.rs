@@ -61,9 +61,9 @@ async fn locate(
     caller: &Caller,
     name: &str,
 ) -> Result<Option<(EndpointRecord, TunnelKey)>, Error> {
-    let (context, status) = names::find(service, caller, name, Usage::Write).await?;
+    let (context, status) = names::find_live(service, caller, name).await?;
     let state = context.state;
-    if state.is_final() || state == ContextState::Stopping {
+    if state == ContextState::Stopping {
         return Err(Usage::Write.not_found(name));
     }
     if let Some(why) = unsuitable(&context) {

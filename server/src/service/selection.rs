@@ -25,6 +25,24 @@ pub(crate) fn status_named(word: &str) -> String {
     }
 }
 
+/// A part of a name, in any case. An empty one matches every name.
+#[derive(Clone, Default)]
+pub(crate) struct Search(String);
+
+impl Search {
+    pub(crate) fn new(text: Option<&str>) -> Self {
+        Self(text.unwrap_or_default().trim().to_lowercase())
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.is_empty() || name.to_lowercase().contains(&self.0)
+    }
+}
+
 /// What a caller wants to see and may see.
 pub(super) struct Selection {
     pub(super) caller: Caller,

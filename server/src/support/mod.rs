@@ -19,6 +19,8 @@ pub(crate) mod script;
 #[cfg(feature = "server")]
 pub(crate) mod task_runner;
 #[cfg(feature = "server")]
+pub(crate) mod terminal;
+#[cfg(feature = "server")]
 pub mod text;
 #[cfg(feature = "server")]
 pub(crate) mod time;

@@ -5,6 +5,7 @@ use doyen_tests::api::Api;
 use doyen_tests::browser::Browser;
 use doyen_tests::fixtures::{SOON, executable};
 use doyen_tests::http::Call;
+use doyen_tests::wait;
 use serde_json::json;
 
 /// The id of a running job in the context `private`.
@@ -29,7 +30,9 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
     alice.delete_context("private-2").await.unwrap();
     let ended = alice.wait_context("private-2", &["FINISHED"], SOON).await;
     ended.unwrap();
-    let groups = ["cluster", "contexts", "jobs", "binaries"];
+    let groups = ["cluster", "contexts", "jobs", "binaries", "data"];
+    let upload = alice.call(Call::post("/data/private", "x")).await;
+    upload.unwrap().expect(&[200]).unwrap();
     let bob = server.bearer(&tokens.add("bob", &groups));
     let job_page = format!("/console/jobs/{job}");
     for (page, permission, for_bob) in [
@@ -40,6 +43,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
         ("/console/jobs", "jobs:read", 200),
         (job_page.as_str(), "jobs:read", 404),
         ("/console/binaries", "binaries:read", 200),
+        ("/console/data", "data:read", 200),
     ] {
         let reply = server.stranger().get(page).await.unwrap();
         assert_eq!(reply.status, 401, "{page}");
@@ -59,7 +63,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
             "{page}"
         );
 
-        let unrelated = server.bearer(&tokens.add("alice", &["data"]));
+        let unrelated = server.bearer(&tokens.add("alice", &["metrics"]));
         let reply = unrelated.get(page).await.unwrap();
         if permission.is_empty() {
             let text = reply.text();
@@ -108,4 +112,99 @@ async fn a_browser_logs_in_with_a_token_and_its_actions_are_audited() {
     assert_eq!(kill.unwrap()["user"], "<b>alice");
     browser.close().await.unwrap();
     alice.delete_context("private").await.unwrap();
+}
+
+/// The message of the 404 that a job for the context `etl` gets.
+async fn refusal_of_job(api: &Api) -> String {
+    let query = [("context", "etl"), ("appName", "job"), ("classPath", "m")];
+    let reply = api.submit(&query, &json!({})).await.unwrap();
+    assert_eq!(reply.status, 404, "{}", reply.text());
+    reply.json()["result"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let groups = ["contexts", "jobs", "binaries"];
+    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
+    let submitter = server.bearer(&tokens.add("alice", &["jobs"]));
+    let admin = server.bearer(&tokens.add("admin", &["*"]));
+    admin
+        .upload_executable("job", executable("quick_job").unwrap())
+        .await
+        .unwrap();
+    let delete = |path: &str| Some(Call::post(format!("{path}_method=DELETE"), ""));
+    let reset = Some(Call::post("/contexts?reset=reboot&_method=PUT", ""));
+    let (idle, old) = (("doyen.idle-timeout", "1s"), ("doyen.max-age", "1s"));
+    let lasting = ("doyen.idle-timeout", "1h");
+    for (setting, stop, cause, message) in [
+        (idle, None, "idle-timeout", "It was idle for 1 s"),
+        (old, None, "max-age", "maximum age of 1 s"),
+        (
+            lasting,
+            delete("/contexts/etl?"),
+            "deleted",
+            "stopped by admin",
+        ),
+        (
+            lasting,
+            delete("/contexts/etl?force=true&"),
+            "forced",
+            "by admin with force",
+        ),
+        (lasting, reset, "reset", "reset of all contexts by admin"),
+    ] {
+        let created = alice
+            .create_context("etl", &[("doyen.engine", "process"), setting])
+            .await;
+        created.unwrap().expect(&[200]).unwrap();
+        let stopped_by = json!(stop.as_ref().map(|_| "admin"));
+        if let Some(stop) = stop {
+            admin.call(stop).await.unwrap().expect(&[200]).unwrap();
+        }
+        alice
+            .wait_context("etl", &["FINISHED"], SOON)
+            .await
+            .unwrap();
+        let report = alice.get("/contexts/etl").await.unwrap().json();
+        assert_eq!(
+            (&report["endCause"], &report["stoppedBy"]),
+            (&json!(cause), &stopped_by)
+        );
+        assert!(
+            report["endMessage"].as_str().unwrap().contains(message),
+            "{report}"
+        );
+        for reader in [&alice, &admin] {
+            let text = refusal_of_job(reader).await;
+            assert!(
+                text.starts_with("context etl not found: ") && text.contains(message),
+                "{text}"
+            );
+        }
+        for other in [&bob, &submitter] {
+            assert_eq!(refusal_of_job(other).await, "context etl not found");
+        }
+    }
+    assert_history_and_charts_keep_to_owners([&admin, &alice, &bob]).await;
+}
+
+/// Bob takes the name of alice's contexts.
+async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]) {
+    bob.create_process_context("etl").await.unwrap();
+    bob.run_job("etl", "job", "m", &json!({})).await.unwrap();
+    for (reader, sees_history, jobs) in [(admin, true, 1), (bob, false, 1), (alice, false, 0)] {
+        let page = reader.get("/console/contexts/etl").await.unwrap().text();
+        assert_eq!(page.contains("It was idle for 1 s"), sees_history, "{page}");
+        let counted = async || {
+            let page = reader.get("/").await.unwrap().text();
+            let count = format!("last hour: <strong>{jobs}<");
+            page.contains(&count).then_some(()).ok_or(page)
+        };
+        wait::until("the job is counted", SOON, counted)
+            .await
+            .unwrap();
+    }
+    bob.delete_context("etl").await.unwrap();
 }

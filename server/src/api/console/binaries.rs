@@ -6,6 +6,7 @@ use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::contexts::Listed;
+use crate::service::selection::Search;
 use crate::service::{Error, binaries};
 use doyen_core::records::context::ContextState;
 use indicatif::HumanBytes;
@@ -21,14 +22,16 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("Python file", "text/x-python", "py"),
 ];
 
-pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
+pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Result<Markup, Error> {
     let list = || binaries::list(&app.service, caller);
     let binaries = app
         .service
         .patiently(app.settings.short_timeout, list)
         .await?;
     let contexts = contexts::live(app, caller).await?;
-    let rows = binaries.iter().map(|(name, newest)| {
+    let search = Search::new(name);
+    let rows = binaries.iter().filter(|(name, _)| search.matches(name));
+    let rows = rows.map(|(name, newest)| {
         [
             html! { strong { (name) } },
             text(&format!("{:?}", newest.binary_type)),
@@ -38,9 +41,13 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
         ]
     });
     let columns = ["Name", "Type", "Size", "Uploaded", ""];
-    let rows = table(columns, rows, "No binary has been uploaded.");
+    let none = match search.is_empty() {
+        true => "No binary has been uploaded.",
+        false => "No binary has such a name.",
+    };
+    let rows = table(columns, rows, none);
     Ok(html! {
-        h1 { "Binaries" }
+        (widgets::title_with_search("Binaries", name))
         div id="binaries" data-live { section class="card" { (rows) } }
         div class="columns" {
             @if caller.has(Permission::BinariesUpload) { (card("Upload a binary", &upload_form())) }

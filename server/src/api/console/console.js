@@ -34,9 +34,10 @@ function replaceRegion(fresh) {
   const selection = getSelection();
   if (!region || rendered.get(fresh.id) === fresh.innerHTML) return;
   if (!selection.isCollapsed && selection.containsNode(region, true)) return;
-  const identity = (element) => element.getAttribute("href") ?? element.dataset.delete ?? element.dataset.run;
+  const identity = (element) => element.getAttribute("href") ?? element.dataset.delete ?? element.dataset.run ?? element.dataset.again;
   const focused = region.contains(document.activeElement) && identity(document.activeElement);
   rendered.set(fresh.id, fresh.innerHTML);
+  for (const { id } of region.querySelectorAll("details[open]")) fresh.querySelector(`#${id}`)?.setAttribute("open", "");
   region.replaceChildren(...fresh.childNodes);
   const controls = [...region.querySelectorAll("a, button")];
   if (focused) controls.find((control) => identity(control) === focused)?.focus({ preventScroll: true });
@@ -91,15 +92,66 @@ async function watch(signal) {
 // Logs
 
 const log = { element: byId("log"), offset: null, chars: 0, isComplete: false, decoder: new TextDecoder() };
+// What a terminal keeps between writes. `held` is the start of an escape sequence whose end has not arrived.
+const terminal = { colour: "", bold: "", held: "", line: [], isReturned: false };
 
-function appendLog(text) {
+const COLOURS = ["grey", "red", "green", "yellow", "blue", "magenta", "cyan", ""];
+// An escape sequence (ECMA-48), or another control character but a tab or a line feed.
+const CONTROL = /(\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f\x7f])/;
+const UNFINISHED = /\x1b(?:\[[0-?]{0,64}|\][^\x07\x1b\n]{0,2048}\x1b?|[ -/]?)$/;
+
+// Only the basic text colours and bold are shown.
+function setStyle(parameters) {
+  const codes = parameters.split(";").map((code) => parseInt(code) || 0);
+  while (codes.length) {
+    const code = codes.shift();
+    if (code === 0 || code === 1 || code === 22) terminal.bold = code === 1 ? "bold" : "";
+    if (code === 0 || code === 38 || code === 39) terminal.colour = "";
+    if ((code >= 30 && code <= 37) || (code >= 90 && code <= 97)) terminal.colour = COLOURS[code % 10];
+    if (code === 38 || code === 48) codes.splice(0, codes[0] === 5 ? 2 : 4);
+  }
+}
+
+function addText(text) {
+  if (!text) return [];
+  const span = Object.assign(document.createElement("span"), { textContent: text });
+  span.className = `${terminal.colour} ${terminal.bold}`.trim();
+  log.chars += text.length;
+  return [log.element.appendChild(span)];
+}
+
+function removeText(span) {
+  if (span.isConnected) log.chars -= span.textContent.length;
+  span.remove();
+}
+
+// Text after a carriage return replaces its line, as a progress bar expects.
+function write(text) {
+  if (terminal.isReturned && text[0] !== "\n") terminal.line.splice(0).forEach(removeText);
+  terminal.isReturned = false;
+  const lastLine = text.lastIndexOf("\n") + 1;
+  if (addText(text.slice(0, lastLine)).length) terminal.line = [];
+  terminal.line.push(...addText(text.slice(lastLine)));
+}
+
+function appendLog(piece) {
   const { element } = log;
   const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 24;
-  element.append(text);
-  log.chars += text.length;
+  const text = terminal.held + piece;
+  terminal.held = text.match(UNFINISHED)?.[0] ?? "";
+  text.slice(0, text.length - terminal.held.length).split(CONTROL).forEach((part, index) => {
+    if (index % 2 === 0) part && write(part);
+    else if (part === "\r") terminal.isReturned = true;
+    else if (part.startsWith("\x1b[") && part.endsWith("m")) setStyle(part.slice(2, -1));
+  });
   if (log.chars > LOG_CHARS_MAX) {
-    element.textContent = `[earlier lines are in the whole log]\n${element.textContent.slice(-LOG_CHARS_MAX / 2)}`;
-    log.chars = LOG_CHARS_MAX / 2;
+    while (log.chars > LOG_CHARS_MAX / 2) {
+      const first = element.firstChild;
+      const excess = log.chars - LOG_CHARS_MAX / 2;
+      if (first.textContent.length <= excess) removeText(first);
+      else [first.textContent, log.chars] = [first.textContent.slice(excess), log.chars - excess];
+    }
+    element.classList.add("shortened");
   }
   if (isAtEnd) element.scrollTop = element.scrollHeight;
 }
@@ -183,9 +235,11 @@ async function act(button, action) {
   show("toast", "");
   clearTimeout(toastTimer);
   try {
-    show("toast", await action());
-    byId("toast").className = "notice good";
-    toastTimer = setTimeout(() => show("toast", ""), 5000);
+    const [done, ...warnings] = [await action()].flat();
+    show("toast", [done, ...warnings].join("\n"));
+    byId("toast").className = `notice ${warnings.length ? "warn" : "good"}`;
+    // Warnings stay until they are clicked away.
+    if (!warnings.length) toastTimer = setTimeout(() => show("toast", ""), 5000);
   } catch (error) {
     show("toast", error.message);
     byId("toast").className = "notice bad";
@@ -206,6 +260,9 @@ document.addEventListener("click", ({ target }) => {
   if (target.dataset?.delete && confirm(target.dataset.confirm)) {
     act(target, () => call("DELETE", target.dataset.delete).then(() => `${target.textContent}: accepted.`));
   }
+  if (target.dataset?.again && confirm(target.dataset.confirm)) {
+    act(target, () => submit(target.dataset.again, null, "/console/jobs/"));
+  }
   if (target.dataset?.run) {
     byId("submit").appName.value = target.dataset.run;
     byId("submit").classPath.focus();
@@ -219,14 +276,26 @@ byId("upload")?.file.addEventListener("change", ({ target: { form, files } }) =>
   form.media.selectedIndex = Math.max(known, 0);
 });
 
+byId("upload-data")?.file.addEventListener("change", ({ target: { form, files } }) => (form.stem.value ||= files[0]?.name ?? ""));
+
+async function upload(form, path, type) {
+  const progress = form.querySelector("progress");
+  const request = { body: form.file.files[0], headers: { "Content-Type": type }, progress };
+  progress.hidden = false;
+  const response = await call("POST", path, request).finally(() => (progress.hidden = true));
+  form.reset();
+  return JSON.parse(response);
+}
+
 onSubmit("upload", async (form) => {
   const name = form.binary.value;
-  const progress = form.querySelector("progress");
-  const request = { body: form.file.files[0], headers: { "Content-Type": form.media.value }, progress };
-  progress.hidden = false;
-  await call("POST", `/binaries/${encodeURIComponent(name)}`, request).finally(() => (progress.hidden = true));
-  form.reset();
-  return `Uploaded ${name}.`;
+  const { warnings = [] } = await upload(form, `/binaries/${encodeURIComponent(name)}`, form.media.value);
+  return [`Uploaded ${name}.`, ...warnings.map((warning) => `Warning: ${warning}`)];
+});
+
+onSubmit("upload-data", async (form) => {
+  const { result } = await upload(form, `/data/${encodeURIComponent(form.stem.value)}`, "application/octet-stream");
+  return `Uploaded ${result.filename}.`;
 });
 
 // The key outlives a submission whose outcome is unknown, so a second click cannot run the job twice.

@@ -1,15 +1,17 @@
 //! The list of contexts, and the page of one context.
 
 use super::widgets::{self, badge, card, code, facts, table, text, time, url};
-use super::{jobs, sessions};
+use super::{context_history, jobs, sessions};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::Error;
 use crate::service::contexts::ended::{self, NAMES_MAX};
-use crate::service::contexts::{self, Listed};
+use crate::service::contexts::history::describe_end;
+use crate::service::contexts::{self, Listed, objects};
 use crate::service::jobs::list::{JobQuery, Load, loads};
-use doyen_core::records::context::{ContextRecord, ContextState};
+use crate::service::selection::Search;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::time::Stamp;
 use maud::{Markup, html};
 
@@ -25,15 +27,20 @@ pub(super) async fn live(app: &App, caller: &Caller) -> Result<Vec<Listed>, Erro
     }
 }
 
-pub(super) async fn list_page(app: &App, caller: &Caller) -> Result<Markup, Error> {
-    let patience = app.settings.short_timeout;
+pub(super) async fn list_page(
+    app: &App,
+    caller: &Caller,
+    name: Option<&str>,
+) -> Result<Markup, Error> {
+    let (patience, search) = (app.settings.short_timeout, Search::new(name));
     let live = app
         .service
         .patiently(patience, || live(app, caller))
         .await?;
-    let ended = ended::list(&app.service, caller).await?;
+    let ended = ended::list(&app.service, caller, &search).await?;
     let loads = loads(&app.service, caller).await?;
-    let live = live.iter().map(|context| {
+    let live = live.iter().filter(|context| search.matches(&context.name));
+    let live = live.map(|context| {
         let record = &context.record;
         [
             link(context),
@@ -46,17 +53,22 @@ pub(super) async fn list_page(app: &App, caller: &Caller) -> Result<Markup, Erro
         ]
     });
     let columns = ["Name", "State", "Server", "Slots", "Owner", "Started", ""];
-    let live = table(columns, live, "No context is running.");
+    let none = match search.is_empty() {
+        true => "No context is running.",
+        false => "No running context has such a name.",
+    };
+    let live = table(columns, live, none);
     let rows = ended.contexts.iter().map(|context| {
         let record = &context.record;
         [
             link(context),
             badge(record.state.name()),
+            text(&record.user),
             record.ended.map(time).unwrap_or_default(),
-            html! { span class="clamp" { (cause_of_end(record)) } },
+            html! { span class="clamp" { (describe_end(record).unwrap_or_default()) } },
         ]
     });
-    let rows = table(["Name", "State", "Ended", "Cause"], rows, "None.");
+    let rows = table(["Name", "State", "Owner", "Ended", "Cause"], rows, "None.");
     let recent = html! {
         (rows)
         @if ended.is_partial {
@@ -64,7 +76,7 @@ pub(super) async fn list_page(app: &App, caller: &Caller) -> Result<Markup, Erro
         }
     };
     Ok(html! {
-        h1 { "Contexts" }
+        (widgets::title_with_search("Contexts", name))
         div id="contexts" data-live { (card("Active", &live)) (card("Recently ended", &recent)) }
     })
 }
@@ -89,13 +101,41 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     query.criteria.context = Some(record.id.to_string());
     let recent = jobs::recent(app, caller, query).await?;
     let sessions = sessions::cards(app, caller, &record.id).await?;
+    let history = context_history::card(app, caller, record).await?;
+    let objects = named_objects(app, caller, name).await?;
+    let path = url("/contexts/", name);
+    Ok(html! {
+        div id="context" data-live {
+            div class="title" {
+                h1 { (name) }
+                (badge(record.state.name()))
+                div class="actions" {
+                    (spark_ui(found.url.as_deref()))
+                    a class="button" href={ (path) "/config" } { "Settings" }
+                    (stop(name, record, caller))
+                }
+            }
+            (summary(app, &found, loads.get(&record.id)))
+            @if let Some(error) = &record.error {
+                (widgets::error("Why it ended", error))
+            } @else if let Some(cause) = describe_end(record) {
+                (card("Why it ended", &html! { p { (cause) } }))
+            }
+            (sessions)
+            (recent)
+            (objects)
+            (history)
+        }
+        @if caller.has(Permission::ContextsLog) { (widgets::log(&path, record.id.as_str())) }
+    })
+}
+
+fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup {
+    let record = &found.record;
     let is_live = !record.state.is_final();
-    let summary = facts(&[
+    facts(&[
         ("Server", code(record.server().unwrap_or_default())),
-        (
-            "Slots",
-            html! { @if is_live { (slots(app, loads.get(&record.id))) } },
-        ),
+        ("Slots", html! { @if is_live { (slots(app, load)) } }),
         ("Owner", text(&record.user)),
         ("Started", time(record.started)),
         ("Ended", record.ended.map(time).unwrap_or_default()),
@@ -111,37 +151,39 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
             "Attempt",
             html! { @if record.restart_policy().is_some() { (record.attempt()) } },
         ),
-        ("Last restart", text(&record.restarts().cause)),
         ("Id", code(record.id.as_str())),
-    ]);
-    let path = url("/contexts/", name);
-    Ok(html! {
-        div id="context" data-live {
-            div class="title" {
-                h1 { (name) }
-                (badge(record.state.name()))
-                div class="actions" {
-                    (spark_ui(found.url.as_deref()))
-                    a class="button" href={ (path) "/config" } { "Settings" }
-                    (stop(name, record, caller))
-                }
-            }
-            (summary)
-            @if let Some(error) = &record.error { (widgets::error("Why it ended", error)) }
-            (sessions)
-            (recent)
-        }
-        @if caller.has(Permission::ContextsLog) { (widgets::log(&path, record.id.as_str())) }
-    })
+    ])
 }
 
-pub(super) fn cause_of_end(context: &ContextRecord) -> &str {
-    match (&context.error, context.state) {
-        (Some(error), _) => &error.message,
-        (None, ContextState::Finished) if context.adhoc => "Its job ended.",
-        (None, ContextState::Finished) => "It was stopped.",
-        (None, _) => "Its driver ended without reporting a cause.",
+/// Nothing if the context has no named objects, or the caller may not read them.
+async fn named_objects(app: &App, caller: &Caller, context: &str) -> Result<Markup, Error> {
+    if !caller.has(Permission::ObjectsRead) {
+        return Ok(html! {});
     }
+    let list = objects::list(&app.service, caller, context).await?;
+    let rows = list.objects.iter().map(|object| {
+        let path = url(&(url("/contexts/", context) + "/objects/"), &object.name);
+        let question = format!("Drop the named object {}?", object.name);
+        let drop = widgets::delete_button("Drop", &path, &question);
+        [
+            html! { strong { (object.name) } },
+            code(&object.kind),
+            html! { @if caller.has(Permission::ObjectsDelete) { div class="actions" { (drop) } } },
+        ]
+    });
+    Ok(html! {
+        @if list.total > 0 {
+            section id="objects" class="card" {
+                h2 {
+                    "Named objects"
+                    @if list.total > list.objects.len() {
+                        span class="muted" { "the first " (list.objects.len()) " of " (list.total) }
+                    }
+                }
+                (table(["Name", "Type", ""], rows, ""))
+            }
+        }
+    })
 }
 
 fn slots(app: &App, load: Option<&Load>) -> Markup {

@@ -23,13 +23,14 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
     %3Crect width='32' height='32' rx='8' fill='%234f5bd5'/%3E\
     %3Cpath d='M11 9h4a7 7 0 0 1 0 14h-4z' fill='none' stroke='white' stroke-width='3.5'/%3E%3C/svg%3E";
 
-const SECTIONS: [(Page, &str, &str); 6] = [
+const SECTIONS: [(Page, &str, &str); 7] = [
     (Page::Overview, "Overview", "/"),
     (Page::Cluster, "Cluster", "/console/cluster"),
     (Page::Contexts, "Contexts", "/console/contexts"),
     (Page::Jobs, "Jobs", "/console/jobs"),
     (Page::Query, "SQL", "/console/sql"),
     (Page::Binaries, "Binaries", "/console/binaries"),
+    (Page::Data, "Data", "/console/data"),
 ];
 
 /// Allows the two inline blocks, by hash, and requests to this server.
@@ -90,7 +91,7 @@ pub(super) async fn failure(
 }
 
 /// Takes the text out of an error response.
-async fn message(response: &mut Response) -> String {
+pub(super) async fn message(response: &mut Response) -> String {
     let body = axum::body::to_bytes(std::mem::take(response.body_mut()), usize::MAX).await;
     let text = String::from_utf8_lossy(&body.unwrap_or_default()).into_owned();
     let json: Value = serde_json::from_str(&text).unwrap_or_default();

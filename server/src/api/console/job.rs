@@ -1,14 +1,16 @@
-//! The page of one job: state, progress, result, configuration and log.
+//! The page of one job: state, timeline, result, configuration and log.
 
-use super::jobs::{context_link, kill};
-use super::widgets::{self, badge, card, code, facts, text, time, url};
+use super::jobs::{context_link, kill, title};
+use super::timeline;
+use super::widgets::{self, badge, card, code, facts, text, url};
 use crate::api::App;
 use crate::api::rest::jobs::indented;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::service::{Error, jobs};
+use crate::service::jobs::{self, rerun};
+use crate::service::{Error, contexts};
 use crate::storage::records::error_of;
-use doyen_core::records::job::Payload;
+use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::records::rows::QUERY_CLASS;
 use maud::{Markup, html};
 use serde_json::Value;
@@ -21,7 +23,8 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         .await?;
     let is_live = !job.state.is_final();
     let progress = jobs::progress(&app.service, std::slice::from_ref(&job)).await?;
-    let progress = progress.get(&job.id);
+    let callback = jobs::callback_of(&app.service, &job).await?;
+    let timeline = timeline::card(&job, progress.get(&job.id), callback.as_ref());
     let end = job.ended.or_else(|| is_live.then(widgets::now));
     let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));
     let binaries: Vec<&str> = job
@@ -32,33 +35,21 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     let summary = facts(&[
         ("Context", context_link(&job.context_name, caller)),
         ("Owner", text(&job.user)),
-        ("Started", time(job.started)),
-        ("Ended", job.ended.map(time).unwrap_or_default()),
         ("Duration", text(&duration.unwrap_or_default())),
-        (
-            "Stages",
-            widgets::progress(progress.map(|progress| progress.stages), "stages"),
-        ),
-        (
-            "Tasks",
-            widgets::progress(progress.map(|progress| progress.tasks), "tasks"),
-        ),
-        (
-            "Attempt",
-            html! { @if let Some(attempt) = job.attempt() { (attempt) } },
-        ),
         ("Class path", text(&binaries.join(", "))),
         ("Id", code(id)),
     ]);
+    let run_again = run_again(app, caller, &job).await;
     let path = url("/jobs/", id);
     Ok(html! {
         div id="job" data-live {
             div class="title" {
-                h1 { (job.main_class) }
+                h1 { (title(&job)) }
                 (badge(job.status()))
-                @if is_live { div class="actions" { (kill(id, caller)) } }
+                div class="actions" { @if is_live { (kill(id, caller)) } (run_again) }
             }
             (summary)
+            (timeline)
         }
         div id="outcome" data-live {
             @if let Some(error) = error_of(&job) { (widgets::error("Error", &error)) }
@@ -74,6 +65,25 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         // As in the API, the configuration of a synchronous job is not shown.
         @if !job.sync { (card("Configuration", &json(&job.config, &format!("{path}/config")))) }
     })
+}
+
+/// A button for a job that has ended and that the caller may run again. If the name of its context has
+/// passed to a new one, it runs there.
+async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
+    if !job.state.is_final() || rerun::check(caller, job).is_err() {
+        return html! {};
+    }
+    let (mut path, mut place) = (url("/jobs/", job.id.as_str()) + "/rerun", String::new());
+    let context = contexts::get(&app.service, caller, &job.context_name).await;
+    if let Ok(contexts::Context { record, .. }) = context
+        && record.id != job.context
+        && !record.state.is_final()
+    {
+        path += &url("?context=", &record.name);
+        place = format!(", in the new context {}", record.name);
+    }
+    let question = format!("Run this job again with the same binaries and configuration{place}?");
+    html! { button type="button" data-again=(path) data-confirm=(question) { "Run again" } }
 }
 
 /// Small JSON is shown, and large JSON is linked.

@@ -1,5 +1,6 @@
 //! The list of jobs, with the filters and the cursor of `GET /jobs`.
 
+use super::frame;
 use super::widgets::{self, badge, card, table, text, url};
 use crate::api::App;
 use crate::api::http::reply::Failure;
@@ -11,12 +12,12 @@ use crate::service::jobs::list::JobQuery;
 use crate::service::{Error, jobs};
 use crate::storage::logs::status::Progress;
 use crate::support::time::{duration, instant};
-use doyen_core::records::job::JobRecord;
+use doyen_core::records::job::{BinaryType, JobRecord};
 use maud::{Markup, html};
 
 const JOBS_PER_PAGE: usize = 25;
 const RECENT_JOBS: usize = 6;
-const FILTERS: [&str; 5] = ["status", "context", "user", "since", "until"];
+const FILTERS: [&str; 6] = ["name", "status", "context", "user", "since", "until"];
 const STATUSES: [&str; 5] = ["RUNNING", "QUEUED", "FINISHED", "ERROR", "KILLED"];
 
 pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
@@ -31,31 +32,26 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
         "limit={JOBS_PER_PAGE}&{filters}{}",
         cursor.as_deref().unwrap_or_default()
     );
-    let query = parse(&Params::parse(&query))?;
+    let query = match parse(&Params::parse(&query)) {
+        Ok(query) => query,
+        Err(refusal) => {
+            let message = frame::message(&mut refusal.into_response()).await;
+            return Ok(html! {
+                h1 { "Jobs" }
+                (filter_form(&request.query))
+                p id="bad-filter" class="notice bad" role="alert" { (message) }
+            });
+        }
+    };
     let list = || list(app, &request.caller, &query);
     let (rows, next) = app
         .service
         .patiently(app.settings.short_timeout, list)
         .await?;
-    let status = given("status").unwrap_or_default();
     let first_page = format!("/console/jobs?{filters}");
     Ok(html! {
         h1 { "Jobs" }
-        form id="filter" class="card fields" method="get" action="/console/jobs" {
-            label {
-                "Status"
-                select name="status" {
-                    option value="" { "any" }
-                    @for known in STATUSES { option selected[known == status] { (known) } }
-                    @if !status.is_empty() && !STATUSES.contains(&status) { option selected { (status) } }
-                }
-            }
-            label { "Context" input name="context" value=[given("context")]; }
-            label { "User" input name="user" value=[given("user")]; }
-            label { "Since" input name="since" placeholder="YYYY-MM-DD" value=[given("since")]; }
-            label { "Until" input name="until" placeholder="YYYY-MM-DD" value=[given("until")]; }
-            button class="primary" { "Filter" }
-        }
+        (filter_form(&request.query))
         div id="jobs" data-live {
             section class="card" { (rows) }
             div class="actions" {
@@ -66,6 +62,33 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
             }
         }
     })
+}
+
+fn filter_form(query: &Params) -> Markup {
+    let status = query.get("status").unwrap_or_default();
+    let times = "A date, a time as the console prints it, or a duration before now, such as 2h";
+    html! {
+        form id="filter" class="card fields" role="search" method="get" action="/console/jobs" {
+            label {
+                "Name"
+                input type="search" name="name" placeholder="Class or binary" value=[query.get("name")];
+            }
+            label {
+                "Status"
+                select name="status" {
+                    option value="" { "any" }
+                    @for known in STATUSES { option selected[known == status] { (known) } }
+                    @if !status.is_empty() && !STATUSES.contains(&status) { option selected { (status) } }
+                }
+            }
+            label { "Context" input name="context" value=[query.get("context")]; }
+            label { "User" input name="user" value=[query.get("user")]; }
+            @for (label, name) in [("Since", "since"), ("Until", "until")] {
+                label { (label) input name=(name) placeholder="2h or 2025-03-05" title=(times) value=[query.get(name)]; }
+            }
+            button class="primary" { "Filter" }
+        }
+    }
 }
 
 /// A card with the last jobs that match a query, if the caller may read jobs.
@@ -104,11 +127,13 @@ async fn list(
         .jobs
         .iter()
         .map(|job| row(job, progress.get(&job.id), caller));
-    let columns = ["Job", "Status", "Context", "Started", "Duration", ""];
+    let columns = [
+        "Job", "Status", "Context", "Owner", "Started", "Duration", "",
+    ];
     Ok((table(columns, rows, "No jobs."), page.next))
 }
 
-fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup; 6] {
+fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup; 7] {
     let (id, is_live) = (
         job.id.as_str(),
         matches!(job.status(), "RUNNING" | "QUEUED"),
@@ -122,14 +147,25 @@ fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup
     };
     [
         html! {
-            a class="job" href=(url("/console/jobs/", id)) { span { (job.main_class) } small { (id) } }
+            a class="job" href=(url("/console/jobs/", id)) { span { (title(job)) } small { (id) } }
         },
         badge(job.status()),
         context_link(&job.context_name, caller),
+        text(&job.user),
         widgets::time(job.started),
         duration,
         html! { @if is_live { div class="actions" { (kill(id, caller)) } } },
     ]
+}
+
+/// The main class. That of an executable is only its argument, so its binary comes first.
+pub(super) fn title(job: &JobRecord) -> String {
+    match job.class_path.first() {
+        Some(entry) if entry.binary_type == BinaryType::Executable => {
+            format!("{} {}", entry.name, job.main_class)
+        }
+        _ => job.main_class.clone(),
+    }
 }
 
 pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {

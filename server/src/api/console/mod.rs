@@ -5,15 +5,20 @@
 //! audit log are those of the API.
 
 mod binaries;
+mod charts;
 mod cluster;
+mod context_history;
 mod contexts;
+mod data;
 mod frame;
 mod job;
 mod jobs;
 mod journal;
+mod notices;
 mod overview;
 mod query;
 mod sessions;
+mod timeline;
 mod widgets;
 
 pub(crate) use journal::Journal;
@@ -45,6 +50,7 @@ pub(super) enum Page {
     Jobs,
     Job,
     Binaries,
+    Data,
     Query,
 }
 
@@ -60,6 +66,7 @@ impl Page {
             ["console", "jobs"] => Self::Jobs,
             ["console", "jobs", _] => Self::Job,
             ["console", "binaries"] => Self::Binaries,
+            ["console", "data"] => Self::Data,
             ["console", "sql"] => Self::Query,
             _ => return None,
         };
@@ -74,6 +81,7 @@ impl Page {
             Self::Jobs => Operation::ListJobs,
             Self::Job => Operation::GetJob,
             Self::Binaries => Operation::ListBinaries,
+            Self::Data => Operation::ListData,
             Self::Query => Operation::SubmitQuery,
         }
     }
@@ -109,14 +117,16 @@ async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, 
         app.service.wait_until_joined(false).await;
     }
     let (caller, name) = (&request.caller, request.segment(1));
+    let search = request.query.get("name");
     Ok(match page {
         Page::Overview => overview::page(app, caller).await,
         Page::Cluster => cluster::page(app, caller).await?,
-        Page::Contexts => contexts::list_page(app, caller).await?,
+        Page::Contexts => contexts::list_page(app, caller, search).await?,
         Page::Context => contexts::page(app, caller, name).await?,
         Page::Jobs => jobs::page(app, request).await?,
         Page::Job => job::page(app, caller, name).await?,
-        Page::Binaries => binaries::page(app, caller).await?,
+        Page::Binaries => binaries::page(app, caller, search).await?,
+        Page::Data => data::page(app, caller, search).await?,
         Page::Query => query::page(app, request).await?,
     })
 }

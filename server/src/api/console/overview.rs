@@ -1,55 +1,28 @@
 //! The overview: what is wrong, since when, and what to do about it.
 
-use super::widgets::{self, time};
-use super::{cluster, contexts, jobs};
+use super::notices::{self, Notice, Rank};
+use super::widgets;
+use super::{charts, cluster, contexts, jobs};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::Error;
 use crate::service::cluster::health;
 use crate::service::contexts::{Listed, ended};
-use crate::service::jobs::list::{JobQuery, Load, own_load};
+use crate::service::jobs::list::{JobQuery, Load, activity, own_load};
+use crate::service::selection::Search;
 use doyen_core::identity::Role;
 use doyen_core::output::ClusterEvent;
-use doyen_core::records::context::ContextState;
 use doyen_core::time::Stamp;
 use doyen_core::view::ClusterView;
 use maud::{Markup, html};
-
-/// The death of a context, or a warning about a peer, is a problem for so long.
-const RECENT_MS: u64 = 3_600_000;
-
-struct Problem {
-    /// `bad` if requests fail because of it, else `warn`.
-    tone: &'static str,
-    what: Markup,
-    since: Option<Stamp>,
-    remedy: &'static str,
-}
-
-impl Problem {
-    fn bad(what: &str, since: Option<Stamp>, remedy: &'static str) -> Self {
-        Self {
-            tone: "bad",
-            ..Self::warning(widgets::text(what), since, remedy)
-        }
-    }
-
-    const fn warning(what: Markup, since: Option<Stamp>, remedy: &'static str) -> Self {
-        Self {
-            tone: "warn",
-            what,
-            since,
-            remedy,
-        }
-    }
-}
 
 /// What the overview reads from the store.
 struct Work {
     live: Vec<Listed>,
     ended: Vec<Listed>,
     load: Load,
+    charts: Markup,
     recent: Markup,
 }
 
@@ -65,7 +38,10 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
     if sees_cluster {
         problems.extend(of_members(app, &view, caller));
     }
-    problems.extend(work.iter().flat_map(of_contexts));
+    problems.extend(
+        work.iter()
+            .flat_map(|work| notices::of_contexts(&work.live, &work.ended)),
+    );
     let servers = || view.members.iter().filter(|m| m.role == Role::Server);
     let up = servers()
         .filter(|m| m.reachable && m.status.is_listed())
@@ -74,16 +50,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
     html! {
         h1 { "Overview" }
         div id="overview" data-live {
-            @if problems.is_empty() { p class="notice good" { strong { "No problems found." } } }
-            @for problem in &problems {
-                div class={ "notice " (problem.tone) } {
-                    strong class="clamp" { (problem.what) }
-                    span {
-                        @if let Some(since) = problem.since { "Since " (time(since)) ". " }
-                        (problem.remedy)
-                    }
-                }
-            }
+            (notices::list(problems))
             div class="tiles" {
                 @if sees_cluster { (tile("Servers up", &format!("{up} of {expected}"), "cluster")) }
                 @if let Ok(work) = &work {
@@ -96,7 +63,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
                     }
                 }
             }
-            @if let Ok(work) = &work { (work.recent) }
+            @if let Ok(work) = &work { (work.charts) (work.recent) }
         }
     }
 }
@@ -111,50 +78,57 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
         live: contexts::live(app, caller).await?,
         ended: Vec::new(),
         load: Load::default(),
+        charts: Markup::default(),
         recent: jobs::recent(app, caller, JobQuery::default()).await?,
     };
     if caller.has(Permission::ContextsRead) {
-        work.ended = ended::list(&app.service, caller).await?.contexts;
+        work.ended = ended::list(&app.service, caller, &Search::default())
+            .await?
+            .contexts;
     }
     if caller.has(Permission::JobsRead) {
         work.load = own_load(&app.service, caller).await?;
+        work.charts = charts::last_hour(activity::get(&app.service, caller).await?.as_ref());
     }
     Ok(work)
 }
 
 /// What `/readyz` tells everybody.
-fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<Problem> {
+fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<Notice> {
     let (mut problems, health) = (Vec::new(), health(&app.service));
     if !view.ready {
         let why = view.not_ready.as_deref().unwrap_or("it is not a member");
         let remedy = "Use another server, and check this one's cluster port, store and log.";
-        let what = format!("This server is not ready: {why}");
-        problems.push(Problem::bad(&what, None, remedy));
+        let what = "This server is not ready";
+        problems.push(Notice::new(Rank::Outage, what, remedy).because(why));
     }
     if let Some(error) = read_error {
         let why = health.store.unwrap_or_else(|| error.clone());
         let last_success = |age: u64| Stamp(widgets::now().0.saturating_sub(age));
         let remedy = "Check the store and the network to it. Running jobs continue.";
-        let what = format!("The store cannot be read: {why}");
-        problems.push(Problem::bad(
-            &what,
-            view.store_age_ms.map(last_success),
-            remedy,
-        ));
+        let what = Notice::new(Rank::Outage, "The store cannot be read", remedy);
+        let since = view.store_age_ms.map(last_success);
+        problems.push(what.because(&why).since(since));
     }
     if let Some(why) = health.binaries {
         let remedy = "Check the binary store. Uploads and new jobs may fail until it is back.";
-        let what = format!("The binary store is unavailable: {why}");
-        problems.push(Problem::bad(&what, None, remedy));
+        let what = "The binary store is unavailable";
+        problems.push(Notice::new(Rank::Outage, what, remedy).because(&why));
     }
-    for warning in &app.settings.warnings {
-        let remedy = "Change the configuration and restart this server.";
-        problems.push(Problem::warning(widgets::text(warning), None, remedy));
+    if !app.settings.warnings.is_empty() {
+        let remedy = "Change it and restart this server.";
+        let notice = Notice::new(Rank::Advice, "The configuration has warnings", remedy);
+        problems.push(
+            app.settings
+                .warnings
+                .iter()
+                .fold(notice, |notice, why| notice.because(why)),
+        );
     }
     problems
 }
 
-fn of_members(app: &App, view: &ClusterView, caller: &Caller) -> Vec<Problem> {
+fn of_members(app: &App, view: &ClusterView, caller: &Caller) -> Vec<Notice> {
     let history = app.extras.console.journal.history(caller);
     let mut problems = Vec::new();
     let servers = view.members.iter().filter(|m| m.role == Role::Server);
@@ -164,7 +138,7 @@ fn of_members(app: &App, view: &ClusterView, caller: &Caller) -> Vec<Problem> {
         });
         let what = html! { "The server " (server.identity.address.to_string()) " is unreachable" };
         let remedy = "Check its host and the network. It is downed unless it responds soon.";
-        problems.push(Problem::warning(what, since, remedy));
+        problems.push(Notice::new(Rank::Server, what, remedy).since(since));
     }
     // A server that is not a member does not know the others.
     for seed in cluster::absent(app, view)
@@ -182,47 +156,16 @@ fn of_members(app: &App, view: &ClusterView, caller: &Caller) -> Vec<Problem> {
         }
         let what = html! { "The server " (seed.to_string()) " is not a member" };
         let remedy = "Start it. If it runs, its /readyz says why it has not joined.";
-        problems.push(Problem::warning(what, since, remedy));
+        problems.push(Notice::new(Rank::Server, what, remedy).since(since));
     }
     let warning = history.events.iter().find_map(|(at, event)| match event {
-        ClusterEvent::Warning { text } if is_recent(*at) => Some((*at, text)),
+        ClusterEvent::Warning { text } if notices::is_recent(*at) => Some((*at, text)),
         _ => None,
     });
     if let Some((at, text)) = warning {
         let remedy = "Compare the configurations of the servers.";
-        problems.push(Problem::warning(widgets::text(text), Some(at), remedy));
+        let notice = Notice::new(Rank::Advice, "The cluster has logged a warning", remedy);
+        problems.push(notice.because(text).since(Some(at)));
     }
     problems
-}
-
-fn of_contexts(work: &Work) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    for context in &work.live {
-        if context.record.state == ContextState::Restarting {
-            let cause = context.record.restarts().cause;
-            let what =
-                html! { "The context " (contexts::link(context)) " is restarting: " (cause) };
-            problems.push(Problem::warning(
-                what,
-                None,
-                "If this recurs, read its log.",
-            ));
-        }
-    }
-    for context in &work.ended {
-        let record = &context.record;
-        let is_replaced = work.live.iter().any(|live| live.name == context.name);
-        let has_died = record.state != ContextState::Finished;
-        if has_died && !is_replaced && record.ended.is_some_and(is_recent) {
-            let cause = contexts::cause_of_end(record);
-            let what = html! { "The context " (contexts::link(context)) " died: " (cause) };
-            let remedy = "Read its log, then create it again or give it a restart policy.";
-            problems.push(Problem::warning(what, record.ended, remedy));
-        }
-    }
-    problems
-}
-
-fn is_recent(at: Stamp) -> bool {
-    widgets::now().0.saturating_sub(at.0) < RECENT_MS
 }

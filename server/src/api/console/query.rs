@@ -12,6 +12,7 @@ use crate::service::contexts::Listed;
 use crate::service::jobs::{self, rows};
 use crate::storage::records::error_of;
 use crate::storage::rows::values::type_name;
+use crate::support::terminal::readable;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use maud::{Markup, html};
@@ -95,7 +96,7 @@ async fn outcome(
             @if !job.state.is_final() { div class="actions" { (kill(id, caller)) } }
         }
         @if let Some(error) = error_of(job) {
-            section class="card error" { h2 { "Error" } pre tabindex="0" { (error.message) } }
+            section class="card error" { h2 { "Error" } pre tabindex="0" { (readable(&error.message)) } }
         }
         (rows)
     })

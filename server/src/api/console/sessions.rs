@@ -9,6 +9,7 @@ use crate::service::Error;
 use crate::service::livy::Client;
 use crate::service::livy::sessions::{Details, SessionState};
 use crate::service::livy::statements::{self, Overview, Statement};
+use crate::support::terminal::readable;
 use crate::support::text::cut;
 use doyen_core::identity::ContextId;
 use maud::{Markup, html};
@@ -96,7 +97,7 @@ fn row(statement: &Statement) -> [Markup; 7] {
         badge(state),
         text(statement.language.map_or("", Kind::name)),
         excerpt(&statement.code),
-        excerpt(&shown),
+        excerpt(&readable(&shown)),
         statement.started.map(time).unwrap_or_default(),
         text(&duration.unwrap_or_default()),
     ]

@@ -1,6 +1,7 @@
 //! Pieces that several pages use. Maud escapes every value that is spliced into them.
 
 use crate::storage::logs::status::Counts;
+use crate::support::terminal::readable;
 use crate::support::time::instant;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
@@ -42,7 +43,7 @@ pub(super) fn badge(state: &str) -> Markup {
         "RUNNING" | "singleton" | "busy" | "running" => "busy",
         "ERROR" | "Down" | "unreachable" | "absent" | "dead" | "error" => "bad",
         "KILLED" | "RESTARTING" | "STOPPING" | "Leaving" | "Exiting" => "warn",
-        "cancelling" | "cancelled" | "shutting_down" => "warn",
+        "restarted" | "cancelling" | "cancelled" | "shutting_down" => "warn",
         _ => "",
     };
     html! { span class={ "badge " (tone) } { (state) } }
@@ -125,8 +126,22 @@ pub(super) fn error(title: &str, error: &JobError) -> Markup {
     html! {
         section class="card error" {
             h2 { (title) }
-            p { (code(&error.error_class)) " " (error.message) }
-            @if !error.stack.is_empty() { pre { (error.stack) } }
+            @if !error.error_class.is_empty() { p class="class" { (code(&error.error_class)) } }
+            p class="message" tabindex="0" { (readable(&error.message)) }
+            @if !error.stack.is_empty() { pre tabindex="0" { (readable(&error.stack)) } }
+        }
+    }
+}
+
+/// A page's heading, with a form that searches its list by name.
+pub(super) fn title_with_search(title: &str, search: Option<&str>) -> Markup {
+    html! {
+        div class="title" {
+            h1 { (title) }
+            form id="search" class="actions" role="search" {
+                input type="search" name="name" value=[search] placeholder="Name" aria-label="A part of the name";
+                button { "Search" }
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::api::http::body::{self, Bounded};
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
+use crate::service::contexts::explain_missing;
 use crate::service::jobs::application::{self, Application, Source};
 use crate::service::jobs::submit::Taken;
 use crate::service::suggestions::Names;
@@ -127,13 +128,16 @@ async fn run(
     posted: Application,
     key: Option<RequestKey>,
 ) -> Outcome {
+    let named = posted.context.clone().unwrap_or_default();
     let prepared = application::prepare(&app.service, &request.caller, posted, key.as_ref());
     let submitted = application::submit(&app.service, &prepared.await?, key, None).await?;
     let mut response = match submitted.outcome {
         Ok(Taken::Accepted(job) | Taken::Ended(job)) => {
             reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job))
         }
-        Err(error) => reply::of_error(error),
+        Err(error) => {
+            reply::of_error(explain_missing(&app.service, &request.caller, &named, error).await)
+        }
     };
     let (job, context) = (submitted.job, submitted.context);
     response.extensions_mut().insert(Submitted { job, context });

@@ -3,9 +3,11 @@
 use super::Listed;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::selection::Search;
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use doyen_core::records::context::{ContextRecord, NameRecord};
+use doyen_core::store::key::unescape;
 use doyen_core::store::transaction::Query;
 use std::cmp::Reverse;
 
@@ -14,7 +16,7 @@ pub(crate) const NAMES_MAX: usize = 5_000;
 const NAMES_PER_READ: usize = 500;
 /// So many of the latest are read, to find those that the caller may see.
 const ENDED_READ_MAX: usize = 200;
-const ENDED_SHOWN: usize = 20;
+pub(crate) const ENDED_SHOWN: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct Ended {
@@ -24,19 +26,27 @@ pub(crate) struct Ended {
     pub(crate) is_partial: bool,
 }
 
-pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Ended, Error> {
+pub(crate) async fn list(
+    service: &Service,
+    caller: &Caller,
+    search: &Search,
+) -> Result<Ended, Error> {
     caller.require(Permission::ContextsRead)?;
     let layout = service.layout()?;
     let Some(folder) = layout.last_context("any").folder() else {
         return Ok(Ended::default());
     };
-    let mut names = Vec::new();
+    let (mut names, mut searched) = (Vec::new(), 0);
     let mut next = Some(Query::default().with_page(folder.clone(), NAMES_PER_READ));
-    while names.len() < NAMES_MAX
+    while searched < NAMES_MAX
         && let Some(query) = next.take()
     {
         let snapshot = service.read(query.clone()).await?;
         for (key, stored) in snapshot.in_folder(&folder) {
+            searched += 1;
+            if !search.matches(&unescape(key.name()).unwrap_or_default()) {
+                continue;
+            }
             let name = record::<NameRecord>(&snapshot, key, "a context's name");
             names.extend(name.map(|name| (Reverse(stored.modified), name.value.context)));
         }

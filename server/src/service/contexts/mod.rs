@@ -3,12 +3,14 @@
 pub(crate) mod config;
 pub(super) mod configured;
 pub(crate) mod ended;
+pub(crate) mod history;
 pub(super) mod names;
 pub(crate) mod objects;
 pub(crate) mod reset;
 pub(crate) mod settings;
 
 pub(super) use names::OwnerCache;
+pub(crate) use names::explain_missing;
 
 use super::{Error, NAME_BYTES_MAX, Service, idempotency};
 use crate::auth::Permission;
@@ -215,7 +217,8 @@ pub(crate) async fn stop(
 ) -> Result<Stopped, Error> {
     caller.require(Permission::ContextsDelete)?;
     let named = names::resolve(service, caller, name, Usage::Write).await?;
-    match ask_to_stop(service, caller.owner(), &named.name, named.pin(), how).await {
+    let call = deletion(service, caller.owner(), &named.name, how);
+    match service.gateway.call_pinned(call, named.pin()).await {
         Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),
         Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {
             Ok(Stopped::InProgress)
@@ -224,22 +227,10 @@ pub(crate) async fn stop(
     }
 }
 
-async fn ask_to_stop(
-    service: &Service,
-    user: &str,
-    name: &str,
-    pin: Option<ContextId>,
-    how: DeletionMode,
-) -> Answer {
+fn deletion(service: &Service, user: &str, name: &str, how: DeletionMode) -> NewCall {
     let id = CallId::new(uuid::Uuid::now_v7().to_string());
-    let call = NewCall::delete_context(
-        id,
-        user,
-        name,
-        how,
-        service.settings.context_deletion_timeout,
-    );
-    service.gateway.call_pinned(call, pin).await
+    let wait = service.settings.context_deletion_timeout;
+    NewCall::delete_context(id, user, name, how, wait)
 }
 
 /// The error for an answer that any context operation may get.

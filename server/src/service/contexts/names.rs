@@ -1,10 +1,12 @@
 //! From the name that a caller gives to the stored one. Another user's context is not found.
 
+use super::history::describe_end;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::{Error, Service, idempotency};
 use crate::storage::records::record;
 use crate::support::lock::lock;
+use crate::support::time::instant;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord};
@@ -93,6 +95,20 @@ pub(crate) async fn find(
     found.ok_or_else(|| Usage::Read.not_found(&named.name))
 }
 
+/// The same for a context that has not ended.
+pub(crate) async fn find_live(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<(ContextRecord, Option<LifeRecord>), Error> {
+    let error = match find(service, caller, name, Usage::Write).await {
+        Ok(found) if !found.0.state.is_final() => return Ok(found),
+        Ok(_) => Usage::Write.not_found(name),
+        Err(error) => error,
+    };
+    Err(explain_missing(service, caller, name, error).await)
+}
+
 /// The context in which a caller wants to run a job.
 ///
 /// A retry must find its job by its key, even if the context is gone or has passed to another user. It
@@ -104,8 +120,39 @@ pub(crate) async fn of_job(
     key: Option<&RequestKey>,
 ) -> Result<Named, Error> {
     let found = resolve(service, caller, name, Usage::Write).await.map(Some);
-    let found = idempotency::unless_known(service, key, found).await?;
-    Ok(found.unwrap_or_else(|| Named::unchecked(NO_CONTEXT)))
+    match idempotency::unless_known(service, key, found).await {
+        Ok(found) => Ok(found.unwrap_or_else(|| Named::unchecked(NO_CONTEXT))),
+        Err(error) => Err(explain_missing(service, caller, name, error).await),
+    }
+}
+
+/// Adds to "context NAME not found" why the last context of that name ended, if the caller may see
+/// that context. Other errors stay as they are.
+pub(crate) async fn explain_missing(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    error: Error,
+) -> Error {
+    let is_about_context = |text: &str| {
+        let names = [name.to_owned(), caller.stored_name(name)];
+        names
+            .iter()
+            .any(|name| text == Usage::Write.not_found(name).to_string())
+    };
+    let text = match error {
+        Error::NotFound(text) if is_about_context(&text) => text,
+        other => return other,
+    };
+    let last = match caller.has(Permission::ContextsRead) {
+        true => find(service, caller, name, Usage::Read).await.ok(),
+        false => None,
+    };
+    let end = last.and_then(|(last, _)| Some((instant(last.ended?), describe_end(&last)?)));
+    Error::NotFound(match end {
+        Some((at, cause)) => format!("{text}: it ended at {at}. {cause}"),
+        None => text,
+    })
 }
 
 /// With proxy users, the caller's own namespace comes first. The stored name works too, because

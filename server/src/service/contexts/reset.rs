@@ -7,6 +7,7 @@ use crate::service::{Error, Service};
 use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::history::Stop;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -65,7 +66,9 @@ async fn stop_all(service: Arc<Service>, live: Vec<ContextRecord>, user: String)
 async fn stop(service: &Service, context: &ContextRecord, user: String) -> Result<bool, Error> {
     let deadline = Instant::now() + service.settings.context_creation_timeout;
     let pin = Some(context.id.clone());
-    match super::ask_to_stop(service, &user, &context.name, pin, DeletionMode::Graceful).await {
+    let mut call = super::deletion(service, &user, &context.name, DeletionMode::Graceful);
+    Stop::RESET_ROUTE.clone_into(&mut call.route);
+    match service.gateway.call_pinned(call, pin).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
         }

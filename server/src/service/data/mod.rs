@@ -27,6 +27,13 @@ pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<Strin
     Ok(files.into_iter().map(|(_, file)| file.name).collect())
 }
 
+/// The caller's files, oldest first.
+pub(crate) async fn records(service: &Service, caller: &Caller) -> Result<Vec<DataRecord>, Error> {
+    caller.require(Permission::DataRead)?;
+    let files = all(service, caller).await?;
+    Ok(files.into_iter().map(|(_, file)| file).collect())
+}
+
 /// Stores a file, and returns its name. `E` is the door's error, for content that does not arrive.
 pub(crate) async fn upload<E: From<Error>>(
     service: &Service,

@@ -145,6 +145,14 @@ pub(crate) async fn result<'a>(
     }
 }
 
+/// The state of the callback of a job that the caller has got from this service.
+pub(crate) async fn callback_of(
+    service: &Service,
+    job: &JobRecord,
+) -> Result<Option<CallbackReport>, Error> {
+    callback::state(service, job, None).await
+}
+
 /// The progress of those of these jobs that have not ended.
 pub(crate) async fn progress(
     service: &Service,

@@ -89,6 +89,10 @@ pub(crate) async fn submit(
     class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
     service.check_ready()?;
     let key = job.key.as_ref();
+    let named = match job.context {
+        Target::Context(name) => Some(name),
+        Target::AdHoc(_) => None,
+    };
     // Both read the store, and so they share one read.
     let (class_path, context) = tokio::join!(
         class_path::resolve(service, job.class_path),
@@ -110,7 +114,12 @@ pub(crate) async fn submit(
         key: job.key,
         callback: job.callback,
     };
-    send(service, checked).await
+    let mut submitted = send(service, checked).await?;
+    submitted.outcome = match (submitted.outcome, named) {
+        (Err(error), Some(name)) => Err(names::explain_missing(service, caller, name, error).await),
+        (outcome, _) => outcome,
+    };
+    Ok(submitted)
 }
 
 /// Stores a job's configuration and callback, and hands the job to core.

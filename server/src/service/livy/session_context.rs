@@ -4,7 +4,7 @@ use super::Client;
 use super::launch::Launch;
 use crate::engine::settings::Settings;
 use crate::engine::spark::context_files::StoredFile;
-use crate::service::contexts::names::{self, Usage};
+use crate::service::contexts::names;
 use crate::service::contexts::settings::{self, Layer};
 use crate::service::jobs::application::{Application, Files};
 use crate::service::jobs::submit::context_prefix;
@@ -75,10 +75,7 @@ async fn existing(
              out {field}, or {ATTACH}"
         )));
     }
-    let (context, _) = names::find(service, caller, name, Usage::Write).await?;
-    if context.state.is_final() {
-        return Err(Usage::Write.not_found(name));
-    }
+    let (context, _) = names::find_live(service, caller, name).await?;
     let engine = Settings::parse(&context.settings).map_err(Error::Internal)?;
     if context.adhoc || (engine.text("doyen.engine")).is_some_and(|engine| engine != "spark") {
         return Err(Error::Invalid(format!(

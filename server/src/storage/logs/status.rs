@@ -58,7 +58,7 @@ pub(crate) struct ObjectList {
 pub(crate) struct NamedObject {
     pub(crate) name: String,
     #[serde(rename = "type")]
-    kind: String,
+    pub(crate) kind: String,
 }
 
 /// What the JVM of a context says when it is asked.

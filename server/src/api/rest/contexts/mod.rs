@@ -9,12 +9,13 @@ use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
 use crate::service::contexts::settings::Layer;
-use crate::service::contexts::{self, Stopped, reset};
+use crate::service::contexts::{self, Stopped, history, reset};
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue, LOCATION};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use doyen_core::jobs::end_cause::EndCause;
 use doyen_core::records::call::DeletionMode;
 use doyen_core::records::context::ContextState as State;
 use serde::Serialize;
@@ -46,6 +47,19 @@ pub(super) struct ContextReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     error: Option<Exception>,
+    /// Why it ended: `deleted`, `forced`, `reset`, `livy`, `ad-hoc`, `idle-timeout`, `max-age`,
+    /// `start-failed` or `failed`. Later releases may add causes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    end_cause: Option<&'static str>,
+    /// The same as one line for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    end_message: Option<String>,
+    /// The user who asked for its stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    stopped_by: Option<String>,
     /// The server that launched its driver.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -112,6 +126,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let context = contexts::get(&app.service, &request.caller, request.segment(1)).await?;
     let record = &context.record;
+    let end_cause = EndCause::of(record).and_then(cause_name);
     let report = ContextReport {
         id: record.id.as_str(),
         name: &record.name,
@@ -129,12 +144,30 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         application_id: context.application_id,
         url: context.url,
         error: record.error.clone().map(Exception::from),
+        end_cause,
+        end_message: end_cause.and_then(|_| history::describe_end(record)),
+        stopped_by: history::stopped_by(record),
         server: record.server().map(str::to_owned),
         attempt: record.restart_policy().map(|_| record.attempt()),
         restart_cause: Some(record.restarts().cause).filter(|cause| !cause.is_empty()),
         waiting_for: context.waiting_for,
     };
     Ok(reply::json(StatusCode::OK, &report))
+}
+
+const fn cause_name(cause: EndCause) -> Option<&'static str> {
+    Some(match cause {
+        EndCause::Deleted => "deleted",
+        EndCause::Forced => "forced",
+        EndCause::Reset => "reset",
+        EndCause::Livy => "livy",
+        EndCause::AdHoc => "ad-hoc",
+        EndCause::IdleTimeout(_) => "idle-timeout",
+        EndCause::MaxAge(_) => "max-age",
+        EndCause::StartFailed => "start-failed",
+        EndCause::Failed => "failed",
+        EndCause::Unknown => return None,
+    })
 }
 
 pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {

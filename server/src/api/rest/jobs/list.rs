@@ -6,6 +6,7 @@ use crate::api::http::reply::{self, Failure, Outcome, Remembered};
 use crate::api::http::request::ApiRequest;
 use crate::api::http::request::Params;
 use crate::service::jobs::list::{self, JobQuery};
+use crate::service::selection::Search;
 use crate::support::typed_time;
 use axum::http::header::LINK;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
@@ -50,6 +51,7 @@ pub(crate) fn parse(query: &Params) -> Result<JobQuery, Failure> {
     let limit = query.integer("limit")?;
     Ok(JobQuery {
         criteria: query.criteria(),
+        name: Search::new(query.get("name")),
         since: time(query, "since")?,
         until: time(query, "until")?,
         id: query.parsed("idPrefix", "the beginning of a job's id")?,

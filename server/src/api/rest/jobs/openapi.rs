@@ -24,6 +24,11 @@ pub(crate) fn list() -> Description {
         .query("status", &string(), "Statuses, separated by commas.")
         .query("context", &string(), "The name or id of a context.")
         .query("user", &string(), "Who submitted them.")
+        .query(
+            "name",
+            &string(),
+            "A part of the main class, or of the name of a binary or the context.",
+        )
         .query("idPrefix", &string(), "The first characters of their ids.")
         .query("since", &time, "Started at or after this time, or age.")
         .query("until", &time, "Started before this time, or age.")

@@ -5,7 +5,7 @@
 
 use super::{IdPrefix, JobQuery};
 use crate::auth::caller::Caller;
-use crate::service::selection::Selection;
+use crate::service::selection::{Search, Selection};
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
 use doyen_core::time::Stamp;
@@ -25,6 +25,42 @@ pub(super) struct JobClass {
     context: ContextId,
     context_name: String,
     user: String,
+    main_class: String,
+    class_path: Vec<EntryName>,
+}
+
+impl JobClass {
+    pub(super) fn of(job: &JobRecord) -> Self {
+        let names = job.class_path.iter().map(|entry| entry.name.clone());
+        Self {
+            state: StateName {
+                state: job.status().to_owned(),
+            },
+            context: job.context.clone(),
+            context_name: job.context_name.clone(),
+            user: job.user.clone(),
+            main_class: job.main_class.clone(),
+            class_path: names.map(|name| EntryName { name }).collect(),
+        }
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.state.state == "ERROR"
+    }
+
+    fn matches(&self, search: &Search) -> bool {
+        search.matches(&self.main_class)
+            || search.matches(&self.context_name)
+            || self
+                .class_path
+                .iter()
+                .any(|entry| search.matches(&entry.name))
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct EntryName {
+    name: String,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,6 +70,7 @@ struct StateName {
 
 pub(super) struct JobFilter {
     pub(super) selection: Selection,
+    name: Search,
     started: Range<Stamp>,
     id: Option<IdPrefix>,
     /// Where wanted jobs can lie.
@@ -53,22 +90,38 @@ impl JobFilter {
                 caller: caller.clone(),
                 criteria: query.criteria.clone(),
             },
+            name: query.name.clone(),
             started,
             id: query.id.clone(),
             positions: start.max(of_id.start)..end.unwrap_or(Uuid::max()).min(of_id.end),
         }
     }
 
+    /// A filter that passes over all jobs from this position on.
+    pub(super) fn admitting_none(start: Uuid) -> Self {
+        let mut filter = Self::new(&Caller::default(), &JobQuery::default());
+        filter.selection.criteria.statuses = Some(Vec::new());
+        filter.positions.start = start;
+        filter
+    }
+
+    /// Whether it may pass over whole classes of jobs.
+    pub(super) fn is_selective(&self) -> bool {
+        self.selection.is_selective() || !self.name.is_empty()
+    }
+
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
         (self.id.as_ref()).map_or(job.is_listed(), |prefix| prefix.matches(job.id.as_str()))
             && !job.is_expired()
             && self.started.contains(&job.started)
+            && (self.name.is_empty() || JobClass::of(job).matches(&self.name))
             && (self.selection).admits(job.status(), &job.context, &job.context_name, &job.user)
     }
 
     pub(super) fn admits_class(&self, class: &JobClass) -> bool {
         let status = &class.state.state;
         (self.selection).admits(status, &class.context, &class.context_name, &class.user)
+            && class.matches(&self.name)
     }
 
     pub(super) fn admits_position(&self, name: &str) -> bool {

@@ -48,7 +48,7 @@ pub(super) async fn add_final(
     let mut walk = Walk {
         service,
         layout: service.layout()?,
-        index: (page.filter.selection.is_selective()).then_some(&*service.history),
+        index: page.filter.is_selective().then_some(&*service.history),
         live,
         begun: Instant::now(),
         recent,
@@ -66,7 +66,12 @@ pub(super) async fn add_final(
             Step::Scan { down_to } => walk.scan(down_to..position).await?,
             Step::Read { positions, reached } => {
                 walk.read(&positions).await?;
-                reached
+                let census = walk.page.census.as_mut();
+                // If the index was cleared meanwhile, the next step scans this range.
+                match census.is_none_or(|all| service.history.copy(reached..position, all)) {
+                    true => reached,
+                    false => position,
+                }
             }
         };
     }

@@ -1,7 +1,7 @@
 //! What a server remembers of the history, so that a filter need not read every record again.
 //!
 //! The store has no secondary indexes: released drivers would not write them, and each would cost
-//! every job a write. So a filtered list leaves the status, context and user of the jobs that it
+//! every job a write. So a filtered list leaves the status, context, user and names of the jobs that it
 //! scanned here. The index covers one range of positions, which later scans extend at either end.
 //!
 //! A final job never changes these fields, but a job can become final within the range. Such a job
@@ -153,6 +153,21 @@ impl HistoryIndex {
         let last = positions.last().filter(|_| positions.len() == count);
         let reached = last.copied().unwrap_or(start);
         Step::Read { positions, reached }
+    }
+
+    /// Copies the jobs of a range. Returns false if the index does not cover it.
+    pub(super) fn copy(&self, range: Range<Uuid>, to: &mut BTreeMap<Uuid, Arc<JobClass>>) -> bool {
+        let state = self.state();
+        let covers =
+            |covered: &Range<Uuid>| covered.start <= range.start && range.end <= covered.end;
+        let index = |bound: Uuid| state.entries.partition_point(|(at, _)| *at < bound);
+        to.extend(
+            state
+                .entries
+                .range(index(range.start)..index(range.end))
+                .cloned(),
+        );
+        state.covered.as_ref().is_some_and(covers)
     }
 
     /// Adds a scan that adjoins the covered range, or that may be the first. It began at `begun`,

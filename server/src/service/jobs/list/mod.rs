@@ -1,5 +1,6 @@
 //! The list of jobs: the live ones of all live contexts, then the history hour by hour.
 
+pub(crate) mod activity;
 mod filter;
 mod history;
 mod index;
@@ -10,7 +11,7 @@ pub(crate) use prefix::IdPrefix;
 
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::service::selection::Criteria;
+use crate::service::selection::{Criteria, Search};
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
@@ -21,6 +22,7 @@ use doyen_core::store::transaction::Snapshot;
 use doyen_core::time::Stamp;
 use filter::{JobClass, JobFilter};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// The most jobs of one answer, whatever `limit` says.
@@ -32,6 +34,8 @@ const CONTEXTS_PER_READ: usize = 100;
 #[derive(Default)]
 pub(crate) struct JobQuery {
     pub(crate) criteria: Criteria,
+    /// In the main class, the name of a binary or that of the context.
+    pub(crate) name: Search,
     /// Started at or after this time.
     pub(crate) since: Option<Stamp>,
     /// Started before this time.
@@ -69,9 +73,10 @@ pub(crate) async fn list(
         limit: query.limit.min(LIMIT_MAX),
         jobs: BTreeMap::new(),
         finals: 0,
+        census: None,
     };
     let reads_history = page.filter.admits_final_jobs();
-    if reads_history && page.filter.selection.is_selective() {
+    if reads_history && page.filter.is_selective() {
         service.history.touch(service, &service.layout()?);
     }
     let mut live = BTreeSet::new();
@@ -131,6 +136,8 @@ struct JobPage {
     /// By position.
     jobs: BTreeMap<String, JobRecord>,
     finals: usize,
+    /// For a count: every job that was passed, wanted or not.
+    census: Option<BTreeMap<Uuid, Arc<JobClass>>>,
 }
 
 impl JobPage {
@@ -143,6 +150,9 @@ impl JobPage {
     fn see_final(&mut self, found: &Snapshot, key: &Key) -> Option<JobClass> {
         let class = record::<JobClass>(found, key, "a job")?.value;
         self.jobs.remove(key.name());
+        if let (Some(census), Ok(position)) = (&mut self.census, Uuid::try_parse(key.name())) {
+            census.insert(position, Arc::new(class.clone()));
+        }
         if self.filter.admits_class(&class)
             && let Some(job) = record::<JobRecord>(found, key, "a job")
             && self.filter.admits(&job.value)

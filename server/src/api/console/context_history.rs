@@ -1,0 +1,62 @@
+//! The history of a context's name: earlier attempts and earlier contexts, each with the cause of its end.
+
+use super::widgets::{badge, table, text, time, url};
+use crate::api::App;
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::Error;
+use crate::service::contexts::history::{describe_end, earlier};
+use crate::support::terminal::readable;
+use doyen_core::records::context::ContextRecord;
+use maud::{Markup, html};
+
+/// Nothing if the context is the first of its name and was never restarted.
+pub(super) async fn card(
+    app: &App,
+    caller: &Caller,
+    context: &ContextRecord,
+) -> Result<Markup, Error> {
+    let mut rows = restarts(context);
+    for earlier in earlier(&app.service, caller, context).await? {
+        let jobs = url("/console/jobs?context=", earlier.id.as_str());
+        rows.push([
+            earlier.ended.map(time).unwrap_or_default(),
+            badge(earlier.state.name()),
+            html! { span class="clamp" { (describe_end(&earlier).unwrap_or_default()) } },
+            text(&earlier.user),
+            html! { @if caller.has(Permission::JobsRead) { div class="actions" { a href=(jobs) { "Jobs" } } } },
+        ]);
+        rows.extend(restarts(&earlier));
+    }
+    Ok(html! {
+        @if !rows.is_empty() {
+            section id="history" class="card" {
+                h2 { "History" span class="muted" { "restarts, and earlier contexts of this name" } }
+                (table(["Ended", "State", "Cause", "Owner", ""], rows, ""))
+            }
+        }
+    })
+}
+
+/// Newest first.
+fn restarts(context: &ContextRecord) -> Vec<[Markup; 5]> {
+    let row = |ended: Markup, attempt: u32, cause: &str| {
+        let cause = html! { span class="clamp" { "Attempt " (attempt) ": " (readable(cause)) } };
+        [
+            ended,
+            badge("restarted"),
+            cause,
+            text(&context.user),
+            html! {},
+        ]
+    };
+    let (past, last) = (context.past_attempts(), context.restarts());
+    let mut rows: Vec<_> = (past.iter().rev())
+        .map(|past| row(time(past.ended), past.attempt, &past.cause))
+        .collect();
+    // A restore, and a server up to release 0.3, leave only the last cause.
+    if !last.cause.is_empty() && past.last().is_none_or(|past| past.attempt != last.total) {
+        rows.insert(0, row(html! {}, last.total.max(1), &last.cause));
+    }
+    rows
+}

@@ -1,0 +1,71 @@
+//! The data files, with a form to upload one.
+
+use super::widgets::{self, card, table, text, url};
+use crate::api::App;
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
+use crate::service::selection::Search;
+use crate::service::{Error, data};
+use doyen_core::records::data::DataRecord;
+use indicatif::HumanBytes;
+use maud::{Markup, html};
+
+const FILES_SHOWN: usize = 50;
+
+pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Result<Markup, Error> {
+    let (list, search) = (|| data::records(&app.service, caller), Search::new(name));
+    let mut files = app
+        .service
+        .patiently(app.settings.short_timeout, list)
+        .await?;
+    files.retain(|file| search.matches(&file.name));
+    let rows = files
+        .iter()
+        .rev()
+        .take(FILES_SHOWN)
+        .map(|file| row(file, caller));
+    let none = match search.is_empty() {
+        true => "No data file has been uploaded.",
+        false => "No data file has such a name.",
+    };
+    let rows = table(["Name", "Size", "Owner", ""], rows, none);
+    Ok(html! {
+        (widgets::title_with_search("Data files", name))
+        div id="data" data-live {
+            section class="card" {
+                (rows)
+                @if files.len() > FILES_SHOWN {
+                    p class="more muted" { "The newest " (FILES_SHOWN) " of " (files.len()) ". Search for the others." }
+                }
+            }
+        }
+        @if caller.has(Permission::DataUpload) { (card("Upload a data file", &upload_form())) }
+    })
+}
+
+fn row(file: &DataRecord, caller: &Caller) -> [Markup; 4] {
+    let path = url("/data/", &file.name);
+    let question = format!("Delete the data file {}?", file.name);
+    [
+        html! { strong { (file.name) } },
+        text(&HumanBytes(file.bytes).to_string()),
+        text(&file.user),
+        html! {
+            div class="actions" {
+                a class="button" href=(path) download=(file.name) { "Download" }
+                @if caller.has(Permission::DataDelete) { (widgets::delete_button("Delete", &path, &question)) }
+            }
+        },
+    ]
+}
+
+fn upload_form() -> Markup {
+    html! {
+        form id="upload-data" class="fields" method="dialog" {
+            label { "File" input name="file" type="file" required; }
+            label { "Start of its name" input name="stem" required; }
+            div { button class="primary" { "Upload" } }
+            progress class="wide" hidden {}
+        }
+    }
+}
