@@ -1,7 +1,9 @@
 //! Clients against real servers: the command line, Python, and the OpenAPI document.
 
 mod commands;
+mod data;
 mod failover;
+mod guidance;
 mod livy_batches;
 mod livy_sessions;
 mod logins;

@@ -21,6 +21,9 @@ const LINES_MAX: usize = 4_096;
 /// The environment variable with the filter, e.g. `info,doyen_core=debug`.
 pub const FILTER: &str = "DOYEN_LOG";
 
+/// The verifier logs each certificate that it refuses, without the host. Its callers report that.
+const FILTER_DEFAULT: &str = "info,rustls_platform_verifier=off";
+
 /// Starts logging; a second call does nothing. Lines are written by a thread of their own, and lost when it
 /// is far behind: a stalled reader of standard error must not stall the server. What waits is
 /// written when the guard is dropped.
@@ -28,7 +31,7 @@ pub const FILTER: &str = "DOYEN_LOG";
 /// # Errors
 /// `DOYEN_LOG` is no filter.
 pub fn start(format: LogFormat, log: Box<dyn Write + Send>) -> Result<WorkerGuard, String> {
-    let text = std::env::var(FILTER).unwrap_or_else(|_| "info".to_owned());
+    let text = std::env::var(FILTER).unwrap_or_else(|_| FILTER_DEFAULT.to_owned());
     let filter = EnvFilter::try_new(crate::compat::log_filter(&text))
         .map_err(|error| format!("{FILTER}: found `{text}`, expected e.g. info: {error}"))?;
     let (lines, guard) = NonBlockingBuilder::default()

@@ -210,7 +210,8 @@ fn permission(text: &str) -> Result<String, String> {
 
 /// The time at which a duration from now ends.
 fn expiry(text: &str) -> Result<String, &'static str> {
-    crate::config::duration(text)
+    crate::support::typed_time::duration(text)
+        .or_else(|| crate::config::duration(text))
         .filter(|duration| duration.as_secs() > 0)
         .and_then(|duration| OffsetDateTime::now_utc().checked_add(duration.try_into().ok()?))
         .and_then(tokens::timestamp)

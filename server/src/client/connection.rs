@@ -6,7 +6,7 @@ use crate::net::host::has_loopback_host;
 use crate::net::tls::pem::{self, authorities};
 use crate::support::encoding::Encoding;
 use crate::support::errors::root_cause;
-use crate::support::named_file;
+use crate::support::{named_file, typed_time};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -153,10 +153,7 @@ pub(crate) fn is_exposed(server: &Url) -> bool {
 
 /// Reads a duration such as `30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    // A bare number means milliseconds in a configuration file, which nobody expects here.
-    let has_unit = text == "0" || text.parse::<f64>().is_err();
-    crate::config::duration(text)
-        .filter(|_| has_unit)
+    typed_time::duration(text)
         .ok_or_else(|| "expected a duration with its unit, e.g. 30s or 5m".to_owned())
 }
 

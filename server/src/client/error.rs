@@ -5,7 +5,7 @@ use crate::support::exit;
 /// A failed command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// An argument, a file or a variable of the environment is wrong. Nothing was sent.
+    /// An argument, a file or a variable of the environment is wrong. Nothing was changed.
     #[error("{0}")]
     Usage(String),
     /// A server refused the request, or its response cannot be used.
@@ -23,6 +23,9 @@ pub(crate) enum Error {
     /// The wait for a job timed out. The job continues.
     #[error("{0}")]
     TimedOut(String),
+    /// A signal has ended the command.
+    #[error("interrupted: {0}")]
+    Interrupted(String),
 }
 
 impl Error {
@@ -34,6 +37,7 @@ impl Error {
             Self::Unavailable(_) => exit::UNAVAILABLE,
             Self::JobFailed(_) => exit::JOB_FAILED,
             Self::TimedOut(_) => exit::TIMED_OUT,
+            Self::Interrupted(_) => exit::INTERRUPTED,
         }
     }
 }

@@ -37,7 +37,18 @@ impl Failure {
         let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
         let is_tls = has_cause(error, |_: &rustls::Error| true);
         let is_not_http = has_cause(error, hyper::Error::is_parse);
-        let reason = if is_tls {
+        let is_untrusted = has_cause(error, |cause: &rustls::Error| {
+            matches!(
+                cause,
+                rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)
+            )
+        });
+        let reason = if is_untrusted {
+            format!(
+                "TLS to {server} failed: its certificate is from an authority that is not trusted \
+                 (UnknownIssuer); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
+            )
+        } else if is_tls {
             format!("TLS to {server} failed: {cause}; check https://, --ca-file and --cert-file")
         } else if is_not_http {
             format!("{server} does not speak plain HTTP: {cause}; check the port, or use https://")
@@ -74,16 +85,14 @@ pub(crate) enum Verdict {
 }
 
 pub(crate) fn verdict(response: &Response, has_key: bool) -> Verdict {
-    let is_error = response.status.is_server_error();
-    let message = if is_error {
-        response.message()
-    } else {
-        String::new()
-    };
-    let is_pending = message.starts_with("in progress") || message.starts_with("Ask timed out");
+    if !response.status.is_server_error() {
+        return Verdict::Final;
+    }
+    let code = response.code();
+    let is_pending = matches!(code, "in-progress" | "wait-timeout");
     match response.status {
         _ if is_pending && has_key => Verdict::InProgress,
-        _ if is_pending || message.starts_with("Request timed out") => {
+        _ if is_pending || code == "request-timeout" => {
             Verdict::Retry(Failure::of_response(response))
         }
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {

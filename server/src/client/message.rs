@@ -2,12 +2,14 @@
 
 use super::error::Error;
 use bytes::Bytes;
-use reqwest::header::HeaderMap;
+use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::path::PathBuf;
 use url::Url;
+
+const ERROR_CODE: &str = "doyen-error";
 
 /// A request to any of the servers.
 #[derive(Clone, Debug)]
@@ -109,17 +111,50 @@ impl Response {
         }
     }
 
-    /// What the server said in its refusal.
+    /// What the server said in its refusal, and what to do about it.
     pub(crate) fn error(&self) -> Error {
-        let (status, message) = (self.status, self.message());
-        let is_in_use = message.starts_with("Binary is in use");
+        let (status, mut message) = (self.status.as_u16(), self.message());
+        let code = self.code();
+        // An older server names these causes only in headers.
+        let cause = match self.header("doyen-required-permission") {
+            Some(name) => Some(format!(": it lacks the permission {name}")),
+            None => (code == "token-expired").then(|| ": the token has expired".to_owned()),
+        };
+        message.extend(cause.filter(|_| self.header(ERROR_CODE).is_none()));
+        let remedy = match (code, status) {
+            ("token-expired", _) => "; get a new one",
+            (_, 401) => "; log in with --token-file, or --user and --password-file",
+            ("unknown-binary", _) => "; `doyen binaries` lists the uploaded binaries",
+            ("unknown-context", _) => "; `doyen contexts` lists the running contexts",
+            _ => "",
+        };
+        let text = format!("{message} (HTTP {status}){remedy}");
         match status {
-            StatusCode::UNAUTHORIZED => Error::Denied(format!(
-                "{message} (HTTP 401); log in with --token-file, or --user and --password-file"
-            )),
-            StatusCode::FORBIDDEN if !is_in_use => Error::Denied(format!("{message} (HTTP 403)")),
-            _ => Error::Failed(format!("{message} (HTTP {})", status.as_u16())),
+            401 | 403 if code != "in-use" => Error::Denied(text),
+            _ => Error::Failed(text),
         }
+    }
+
+    /// The header `Doyen-Error`. For a server that is older than that, what it would be.
+    pub(crate) fn code(&self) -> &str {
+        if let Some(code) = self.header(ERROR_CODE) {
+            return code;
+        }
+        let mut challenges = self.headers.get_all(WWW_AUTHENTICATE).iter();
+        if challenges.any(|value| value.to_str().is_ok_and(|it| it.contains("has expired"))) {
+            return "token-expired";
+        }
+        let message = self.message();
+        let beginnings = [
+            ("in progress", "in-progress"),
+            ("Ask timed out", "wait-timeout"),
+            ("Request timed out", "request-timeout"),
+            ("Binary is in use", "in-use"),
+        ];
+        let found = beginnings
+            .iter()
+            .find(|(text, _)| message.starts_with(text));
+        found.map_or("other", |&(_, code)| code)
     }
 
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {

@@ -16,6 +16,8 @@ pub(crate) const TIMED_OUT: u8 = 4;
 pub(crate) const UNAVAILABLE: u8 = 69;
 /// A server refused a command's login (`EX_NOPERM`).
 pub(crate) const DENIED: u8 = 77;
+/// Ctrl-C has ended a command.
+pub(crate) const INTERRUPTED: u8 = 130;
 /// Downed or left out of the roster: start me again.
 pub const START_AGAIN: u8 = 75;
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import io
+import signal
 import socket
 import unittest
 from datetime import datetime, timedelta, timezone
@@ -10,6 +13,7 @@ from unittest import mock
 
 import doyen_client
 from doyen_client import (
+    AmbiguousIdError,
     Client,
     Job,
     JobFailedError,
@@ -109,7 +113,8 @@ class Calls(unittest.TestCase):
         self.assertEqual(polls[0].id, job_id)
         for _ in range(2):
             self.assertEqual(client.kill(job_id).status, "KILLED")
-        self.assertRaises(JobFailedError, client.wait, job_id)
+        with self.assertRaisesRegex(JobFailedError, r"KILLED: Job \S+ killed: it "):
+            client.wait(job_id)
         self.assertRaises(NotFoundError, client.kill, "none")
 
     @mock.patch("doyen_client.client._PAGE_JOBS", 2)
@@ -123,6 +128,58 @@ class Calls(unittest.TestCase):
         listed = client.jobs(context=context, status="FINISHED", limit=3)
         self.assertEqual([job.id for job in listed], ids[:3])
         self.assertEqual(list(client.jobs(until=hour_ago)), [])
+
+    def test_data_files(self) -> None:
+        content = bytes(range(256)) * 1000
+        Path("prices.bin").write_bytes(content)
+        name, odd = client.upload_data("prices.bin"), client.upload_data("echo.sh", "a ?#ü")
+        self.assertEqual([file.name for file in client.data_files()], [name, odd])
+        self.assertEqual(client.read_data(name), content)
+        client.download_data(name, "copy")
+        self.assertRaises(NotFoundError, client.download_data, "none", "copy")
+        self.assertEqual(Path("copy").read_bytes(), content)
+        self.assertRaises(ValueError, client.download_data, name, ".")
+        for each in (name, odd):
+            client.delete_data(each)
+        self.assertRaises(NotFoundError, client.delete_data, name)
+        self.assertEqual(client.data_files(), [])
+
+    def test_following(self) -> None:
+        context = self.context("following")
+        with contextlib.redirect_stderr(io.StringIO()) as shown:
+            self.assertEqual(client.run("echo", "m", "a=1", context=context, follow=True), {"a": 1})
+        self.assertEqual(shown.getvalue(), "job m\n")
+        gate = Path("gate").absolute()
+        job_id = client.submit("gated", str(gate), context=context)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        with self.assertLogs("doyen_client") as logged, self.assertRaises(KeyboardInterrupt):
+            client.follow(job_id, on_line=lambda _: signal.raise_signal(signal.SIGINT))
+        self.assertIn("was not killed, and its status is RUNNING", logged.output[0])
+        lines: list[str] = []
+        self.assertRaises(WaitTimeoutError, client.follow, job_id, timeout=0, on_line=lines.append)
+        with self.assertRaisesRegex(RequestError, "in use") as in_use:
+            client.delete_binary("gated")
+        self.assertEqual((type(in_use.exception), in_use.exception.code), (RequestError, "in-use"))
+        gate.touch()
+        self.assertEqual(client.follow(job_id, timeout=60, on_line=lines.append).result, "passed")
+        self.assertEqual(lines, ["before\n", "before\n", "after\n"])
+
+    def test_what_people_type(self) -> None:
+        context = self.context("typed")
+        first = client.wait(client.submit("echo", "main", {"a": 1}, context=context))
+        short = first.id[:18]
+        second = client.wait(client.rerun(short))
+        self.assertEqual((second.result, second.id == first.id), ({"a": 1}, False))
+        self.assertEqual([client.job(short), client.wait(short), client.kill(short)], [first] * 3)
+        self.assertEqual(list(client.job_log(short)), ["job main\n"])
+        with self.assertRaisesRegex(AmbiguousIdError, f"(?s){second.id}.*{first.id}"):
+            client.kill("0")
+        for since in ("1h", timedelta(hours=1), first.start_time.date(), "2020-01-01 06:00"):
+            self.assertEqual(len(list(client.jobs(context=context, since=since))), 2)
+        self.assertEqual(list(client.jobs(until=timedelta(hours=1))), [])
+        self.assertEqual(list(client.jobs(context=context, status="succeeded"))[1].id, first.id)
+        with self.assertRaisesRegex(NotFoundError, "did you mean typed"):
+            client.rerun(short, context="tpyed")
 
     def test_without_a_server_the_key_is_reported(self) -> None:
         with socket.socket() as unused:

@@ -4,7 +4,5 @@ import sys
 
 from doyen_client import Client
 
-client = Client()
-for line in client.job_log(sys.argv[1], follow=True):
-    print(line, end="", flush=True)
-print(client.wait(sys.argv[1]).result)
+job = Client().follow(sys.argv[1], on_line=lambda line: print(line, end="", flush=True))
+print(job.result)

@@ -40,10 +40,14 @@ async fn waiting_and_following_survive_kill_9() {
     command.arg(job);
     let script = Started::new(command);
     script.until_it_says("before").await;
+    let other = user.path("other");
+    let submit_and_follow = user.start(&format!("submit gated {other} --context work --follow"));
+    submit_and_follow.until_it_says("before").await;
 
     cluster.kill(holder).await.unwrap();
     let create = user.start("contexts create later --engine process");
     user.write("gate", "");
+    user.write("other", "");
 
     let submitted = submit.end().await;
     assert_eq!(submitted.ok(), "\"passed\"");
@@ -51,6 +55,9 @@ async fn waiting_and_following_survive_kill_9() {
     assert_eq!(followed.ok(), "before\nafter");
     assert_eq!(followed.stderr, "");
     assert_eq!(script.end().await.ok(), "before\nafter\npassed");
+    let both = submit_and_follow.end().await;
+    assert_eq!(both.ok(), "\"passed\"");
+    assert_eq!(both.stderr.split_once('\n').unwrap().1, "before\nafter\n");
     create.end().await.ok();
     assert_eq!(runs(&user), "run\n");
     user.run("contexts delete work").await.ok();
@@ -117,18 +124,25 @@ async fn a_command_whose_response_is_lost_takes_effect_once() {
     assert!(lossy.proxy.sent() > 0);
     assert_eq!(lossy.jobs().await, [job.as_str()]);
 
-    let kill = format!("kill {job}");
+    let (kill, rerun) = (format!("kill {job}"), format!("rerun {job}"));
+    let stored = User::new(&[url(&cluster, 0)])
+        .run("data upload echo.sh")
+        .await;
+    let delete_data = format!("data delete {}", stored.ok());
     for (line, path, effect) in [
         (kill.as_str(), "/jobs", "KILLED"),
         ("contexts create two --engine process", "/contexts", "two"),
         ("contexts delete two", "/contexts/two", "FINISHED"),
         ("upload echo.sh --name copy", "/binaries", "copy"),
         ("binaries delete copy", "/binaries/copy", "Can't find"),
+        (rerun.as_str(), "/jobs?status=running", "RUNNING"),
+        (delete_data.as_str(), "/data", "[]"),
     ] {
         let ended = lossy.cut_after(user.doyen(line, &[]), path, effect).await;
         ended.ok();
         assert_eq!(ended.stderr, "", "{line}");
     }
+    assert_eq!(lossy.jobs().await.len(), 2);
     stop_clean(cluster, &["work"]).await;
 }
 

@@ -1,6 +1,7 @@
 //! Both clients speak TLS, client certificates, tokens and passwords.
 
 use super::support::{Started, User};
+use crate::access::support::TokenFile;
 use doyen_tests::certificates::Authority;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::needs::Need;
@@ -38,7 +39,14 @@ async fn check(user: &User, url: &str, cases: &[Case<'_>]) {
         let ended = run(user.doyen("contexts --json", &[])).await;
         match failure {
             None => assert_eq!(ended.ok(), "[]"),
-            Some((code, reason, _)) => ended.fails(*code, reason),
+            Some((code, reason, _)) => {
+                ended.fails(*code, reason);
+                let is_message = |line: &str| line.starts_with("doyen: ");
+                assert!(
+                    ended.stderr.lines().all(is_message),
+                    "a log line: {ended:?}"
+                );
+            }
         }
         let mut command = user.command(&python);
         command.env("PYTHONPATH", "site").args(["-c", PYTHON]);
@@ -77,7 +85,11 @@ async fn certificates_are_verified_in_both_directions() {
         (&[certificate, key], None),
         (
             &[certificate, key, distrust],
-            Some((69, "UnknownIssuer", "CERTIFICATE_VERIFY_FAILED")),
+            Some((
+                69,
+                "not trusted (UnknownIssuer)",
+                "not trusted (CERTIFICATE_VERIFY_FAILED)",
+            )),
         ),
         (&[], Some((69, "--cert-file", "UnavailableError"))),
         (&[certificate], Some((2, "--key-file", "ann.crt"))),
@@ -92,9 +104,12 @@ async fn certificates_are_verified_in_both_directions() {
 async fn tokens_and_passwords_come_from_files_or_the_environment() {
     needs!(Clients);
     let user = User::new(&[]);
-    let token = user
-        .run("token create bob -p contexts:read --file tokens")
-        .await;
+    let file = TokenFile::new();
+    let tokens = file.path().display().to_string();
+    let other = file.add("bob", &["jobs"]);
+    let expired = file.add_until("bob", &["contexts"], "2020-01-01T00:00:00Z");
+    let create = "token create bob -p contexts:read --expires-in 1w --file";
+    let token = user.run_with(create, &[&tokens]).await;
     let token = token.ok();
     user.write("token", format!("\u{feff}{token}\r\n"));
     user.write("password", format!("{PASSWORD}\n"));
@@ -102,7 +117,7 @@ async fn tokens_and_passwords_come_from_files_or_the_environment() {
         "shiro.ini",
         format!("[users]\nann = {PASSWORD}, admin\n[roles]\nadmin = *\n"),
     );
-    let (tokens, shiro) = (user.path("tokens"), user.path("shiro.ini"));
+    let shiro = user.path("shiro.ini");
     let settings = format!(
         "doyen.token-file = \"{tokens}\"\naccess-control {{\n\
          provider = spark.jobserver.auth.ShiroAccessControl\nshiro.config.path = \"{shiro}\" }}"
@@ -116,6 +131,7 @@ async fn tokens_and_passwords_come_from_files_or_the_environment() {
         .await
         .fails(77, "HTTP 403");
 
+    let lacks = "it lacks the permission contexts:read";
     let ann = ("DOYEN_USER", "ann");
     let refused = Some((77, "HTTP 401", "AccessDeniedError"));
     let cases: &[Case<'_>] = &[
@@ -124,6 +140,11 @@ async fn tokens_and_passwords_come_from_files_or_the_environment() {
         (&[ann, ("DOYEN_PASSWORD", PASSWORD)], None),
         (&[ann, ("DOYEN_PASSWORD_FILE", "password")], None),
         (&[], refused),
+        (&[("DOYEN_TOKEN", other.as_str())], Some((77, lacks, lacks))),
+        (
+            &[("DOYEN_TOKEN", expired.as_str())],
+            Some((77, "has expired", "has expired")),
+        ),
         (&[ann, ("DOYEN_PASSWORD", "wrong")], refused),
     ];
     check(&user, &url, cases).await;

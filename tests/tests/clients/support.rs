@@ -5,6 +5,7 @@ use doyen_tests::fixtures::SOON;
 use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::Running;
 use doyen_tests::wait;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -71,6 +72,12 @@ impl Started {
             }
         });
         said.await.unwrap()
+    }
+
+    /// Presses Ctrl-C.
+    pub(super) fn interrupt(&self) {
+        let pid = Pid::from_raw(self.running.pid().try_into().unwrap());
+        kill_process(pid.unwrap(), Signal::INT).unwrap();
     }
 
     pub(super) async fn end(mut self) -> Ended {

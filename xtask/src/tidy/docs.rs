@@ -18,6 +18,8 @@ const DOYEN_VERBS: &[&str] = &[
     "jobs",
     "logs",
     "kill",
+    "rerun",
+    "data",
     "server",
     "driver",
     "store",

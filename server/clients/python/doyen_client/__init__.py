@@ -1,8 +1,10 @@
 """A client of Doyen that fails over between servers. Start with `Client`."""
 
 from .client import Client
+from .data import DataFile
 from .errors import (
     AccessDeniedError,
+    AmbiguousIdError,
     DoyenError,
     JobFailedError,
     NotFoundError,
@@ -15,9 +17,11 @@ from .rows import Rows
 
 __all__ = [
     "AccessDeniedError",
+    "AmbiguousIdError",
     "Binary",
     "Client",
     "Context",
+    "DataFile",
     "DoyenError",
     "ErrorInfo",
     "Job",

@@ -7,11 +7,11 @@ import os
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import datetime, timezone
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-from . import applications, connection, logs
+from . import applications, connection, data, following, logs, lookup
+from .data import DataFile
 from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
 from .models import Binary, Context, Job
 from .rows import Rows, parameter
@@ -19,6 +19,7 @@ from .transport import Request, Transport, log
 
 if TYPE_CHECKING:
     from .connection import StrPath
+    from .lookup import Moment
 
 BinaryKind = Literal["jar", "wheel", "egg", "python", "executable"]
 
@@ -43,6 +44,9 @@ class Client:
     Arguments that are left out come from the environment, as with the `doyen` command: `DOYEN_URL`
     (separated by commas), `DOYEN_TOKEN` or `DOYEN_TOKEN_FILE`, `DOYEN_USER`, `DOYEN_PASSWORD` or
     `DOYEN_PASSWORD_FILE`, `DOYEN_CA_FILE`, `DOYEN_CERT_FILE` and `DOYEN_KEY_FILE`.
+
+    A `job_id` may be the beginning of an id. If several of the caller's jobs have it,
+    `AmbiguousIdError` is raised.
     """
 
     def __init__(
@@ -93,6 +97,26 @@ class Client:
     def delete_binary(self, name: str) -> None:
         """Deletes all versions of a binary."""
         self._delete(Request("DELETE", ["binaries", name]))
+
+    def upload_data(self, file: StrPath, prefix: str | None = None) -> str:
+        """Stores a file for jobs, and returns its name: `prefix`, or the file's, with the time."""
+        return data.upload(self._transport, Path(file), prefix)
+
+    def data_files(self) -> list[DataFile]:
+        """The data files, oldest first."""
+        return data.listed(self._transport)
+
+    def read_data(self, name: str) -> bytes:
+        """The content of a data file."""
+        return b"".join(data.chunks(self._transport, name))
+
+    def download_data(self, name: str, file: StrPath) -> None:
+        """Saves a data file of any size as `file`, which appears only when it is complete."""
+        data.save(self._transport, name, Path(file))
+
+    def delete_data(self, name: str) -> None:
+        """Deletes a data file."""
+        self._delete(Request("DELETE", ["data", name]))
 
     def contexts(self) -> list[str]:
         """The names of the live contexts, newest first."""
@@ -152,11 +176,26 @@ class Client:
             "callbackUrl": callback_url,
         }
         key = _key(idempotency_key)
-        request = Request("POST", ["jobs"], query, _body(config), idempotency_key=key)
-        response = self._transport.call(request)
-        if "Warning" in response.headers:
-            log.warning("%s", response.headers["Warning"])
-        return str(response.json()["jobId"])
+        return self._submit(Request("POST", ["jobs"], query, _body(config), idempotency_key=key))
+
+    def rerun(
+        self,
+        job_id: str,
+        *,
+        context: str | None = None,
+        callback_url: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> str:
+        """Starts one of the caller's jobs again, and returns the new job's id.
+
+        It has the same versions of its binaries, class, configuration and context; `NotFoundError`
+        names what is gone. `context` is a running context to use instead.
+        """
+        if context == "":
+            raise ValueError("expected the name of a context, or None for the job's")
+        segments = ["jobs", self._id(job_id), "rerun"]
+        query = {"context": context, "callbackUrl": callback_url}
+        return self._submit(Request("POST", segments, query, idempotency_key=_key(idempotency_key)))
 
     def submit_application(
         self,
@@ -211,7 +250,7 @@ class Client:
         seconds, which leaves it running.
         """
         deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
-        interval = 0.02
+        job_id, interval = self._id(job_id), 0.02
         while not (job := self.job(job_id)).has_ended:
             if on_progress:
                 on_progress(job)
@@ -224,6 +263,24 @@ class Client:
             raise JobFailedError(job)
         return job
 
+    def follow(
+        self,
+        job_id: str,
+        *,
+        timeout: float | None = None,
+        on_line: Callable[[str], object] | None = None,
+    ) -> Job:
+        """Like `wait`, and passes each line of the log to `on_line`; by default to standard error.
+
+        Ctrl-C does not kill the job; a warning says what became of it.
+        """
+        job_id = self._id(job_id)
+        deadline = None if timeout is None else time.monotonic() + timeout
+        with following.reporting_interrupts(self._transport, job_id):
+            following.show_log(self._transport, job_id, deadline, on_line)
+            left = None if deadline is None else deadline - time.monotonic()
+            return self.wait(job_id, timeout=left)
+
     def run(
         self,
         binaries: str | Sequence[str],
@@ -233,12 +290,13 @@ class Client:
         context: str | None = None,
         timeout: float | None = None,
         idempotency_key: str | None = None,
+        follow: bool = False,
     ) -> Any:
-        """`submit`, then `wait`. Returns the job's result."""
+        """`submit`, then `wait` or `follow`. Returns the job's result."""
         job_id = self.submit(
             binaries, main_class, config, context=context, idempotency_key=idempotency_key
         )
-        return self.wait(job_id, timeout=timeout).result
+        return (self.follow if follow else self.wait)(job_id, timeout=timeout).result
 
     def submit_sql(
         self,
@@ -258,6 +316,7 @@ class Client:
 
     def rows(self, job_id: str, *, timeout: float | None = None) -> Rows:
         """Waits for a query as `wait` does, and returns the rows of its last statement."""
+        job_id = self._id(job_id)
         result = self.wait(job_id, timeout=timeout).result
         if not (isinstance(result, dict) and "rowCount" in result):
             raise DoyenError(f"job {job_id} is no query")
@@ -281,7 +340,7 @@ class Client:
 
     def job(self, job_id: str) -> Job:
         """A job, with its result if it has finished."""
-        return Job.from_json(self._get("jobs", job_id))
+        return Job.from_json(self._get("jobs", self._id(job_id)))
 
     def jobs(
         self,
@@ -289,14 +348,17 @@ class Client:
         status: str | None = None,
         context: str | None = None,
         user: str | None = None,
-        since: datetime | None = None,
-        until: datetime | None = None,
+        since: Moment | None = None,
+        until: Moment | None = None,
         limit: int | None = 50,
     ) -> Iterator[Job]:
-        """Yields jobs without results, newest first, page by page. `limit=None` yields all."""
+        """Yields jobs without results, newest first, page by page. `limit=None` yields all.
+
+        `since` and `until` take a datetime, a date in UTC, a timedelta before now, or text such as
+        `2026-01-31 06:00` (UTC) or `24h`.
+        """
         query: dict[str, object] = {"status": status, "context": context, "user": user}
-        for name, moment in (("since", since), ("until", until)):
-            query[name] = moment and moment.astimezone(timezone.utc).isoformat()
+        query.update(since=lookup.time_text(since), until=lookup.time_text(until))
         while limit is None or limit > 0:
             query["limit"] = min(limit or _PAGE_JOBS, _PAGE_JOBS)
             response = self._transport.call(Request("GET", ["jobs"], query))
@@ -309,6 +371,7 @@ class Client:
 
     def kill(self, job_id: str) -> Job:
         """Kills a job, and returns it once it has ended; its status says how."""
+        job_id = self._id(job_id)
         try:
             self._transport.call(Request("DELETE", ["jobs", job_id]))
         except NotFoundError:
@@ -317,7 +380,7 @@ class Client:
 
     def job_log(self, job_id: str, *, follow: bool = False) -> Iterator[str]:
         """Yields the lines of a job's log; with `follow`, until the job has ended."""
-        return logs.lines(logs.chunks(self._transport, ["jobs", job_id, "log"], follow))
+        return logs.lines(logs.chunks(self._transport, ["jobs", self._id(job_id), "log"], follow))
 
     def context_log(self, name: str, *, follow: bool = False) -> Iterator[str]:
         """Yields the lines of a context's log; with `follow`, until the context has ended."""
@@ -330,10 +393,19 @@ class Client:
     def _get(self, *segments: str) -> Any:
         return self._transport.call(Request("GET", segments)).json()
 
+    def _id(self, job_id: str) -> str:
+        return lookup.whole_id(self._transport, job_id)
+
+    def _submit(self, request: Request) -> str:
+        response = self._transport.call(request)
+        if "Warning" in response.headers:
+            log.warning("%s", response.headers["Warning"])
+        return str(response.json()["jobId"])
+
     def _delete(self, request: Request) -> int:
         response = self._transport.send(request)
         # An attempt whose response was lost may have deleted it.
-        if not (response.status == 404 and response.is_repeat):
+        if not (response.is_repeat and isinstance(response.error(), NotFoundError)):
             response.success()
         return response.status
 

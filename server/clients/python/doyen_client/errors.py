@@ -10,19 +10,23 @@ class DoyenError(Exception):
 
 
 class RequestError(DoyenError):
-    """A server refused the request, with the HTTP `status` and the decoded `body`."""
+    """A server refused the request, with the HTTP `status` and the decoded `body`.
 
-    def __init__(self, message: str, status: int, body: object = None) -> None:
+    `code` tells errors of one status apart, as `in-use` or `token-expired` do.
+    """
+
+    def __init__(self, message: str, status: int, body: object = None, code: str = "other") -> None:
         super().__init__(message, status, body)
         self.status = status
         self.body = body
+        self.code = code
 
     def __str__(self) -> str:
         return f"{self.args[0]} (HTTP {self.status})"
 
 
 class NotFoundError(RequestError):
-    """There is no such binary, context, class or job."""
+    """There is no such binary, context, class, job or data file."""
 
 
 class AccessDeniedError(RequestError):
@@ -40,6 +44,19 @@ class UnavailableError(DoyenError):
         self.idempotency_key = idempotency_key
 
 
+class AmbiguousIdError(DoyenError):
+    """The ids of several jobs begin with `prefix`. `candidates` has the newest of them."""
+
+    def __init__(self, prefix: str, candidates: list[Job]) -> None:
+        super().__init__(prefix, candidates)
+        self.prefix = prefix
+        self.candidates = candidates
+
+    def __str__(self) -> str:
+        jobs = "".join(f"\n  {job.id}  {job.status:8}  {job.main_class}" for job in self.candidates)
+        return f"the ids of several jobs begin with {self.prefix}; give more of one, as in:{jobs}"
+
+
 class JobFailedError(DoyenError):
     """The `job` failed or was killed."""
 
@@ -48,7 +65,9 @@ class JobFailedError(DoyenError):
         self.job = job
 
     def __str__(self) -> str:
-        reason = f": {self.job.error}" if self.job.error else ""
+        error = self.job.error
+        # The class of the error is the same for every kill.
+        reason = f": {error.message if self.job.status == 'KILLED' else error}" if error else ""
         return f"job {self.job.id} ended with status {self.job.status}{reason}"
 
 

@@ -16,11 +16,14 @@ HEALTHY_AFTER = 2.0
 LINE_MAX = 1024 * 1024
 
 
-def chunks(transport: Transport, segments: Sequence[str], follow: bool) -> Iterator[bytes]:
+def chunks(
+    transport: Transport, segments: Sequence[str], follow: bool, deadline: float | None = None
+) -> Iterator[bytes]:
+    """With a `deadline` of `time.monotonic` it polls, since a quiet stream would outlast that."""
     retries = Retries(transport)
     offset = 0
     while True:
-        request = Request("GET", segments, {"from": offset, "follow": follow})
+        request = Request("GET", segments, {"from": offset, "follow": follow and deadline is None})
         opened_at = None
         try:
             with transport.open(retries.server, request) as response:
@@ -51,6 +54,8 @@ def chunks(transport: Transport, segments: Sequence[str], follow: bool) -> Itera
         if offset >= int(response.msg["Doyen-Log-End"]) and not (follow and state == "open"):
             if state == "truncated":
                 log.warning("the driver died, so the end of the log may be missing")
+            return
+        if deadline is not None and time.monotonic() >= deadline:
             return
         time.sleep(RESUME_PAUSE)
 

@@ -61,6 +61,16 @@ class Context:
     raw: dict[str, Any] = field(repr=False, compare=False)
     """Every field that the server sent."""
 
+    @property
+    def end_cause(self) -> str | None:
+        """Why it ended, such as `deleted` or `idle-timeout`. Older servers do not say."""
+        return self.raw.get("endCause")
+
+    @property
+    def end_message(self) -> str | None:
+        """The same as a line for people."""
+        return self.raw.get("endMessage")
+
     @classmethod
     def from_json(cls, data: dict[str, Any]) -> Context:
         return cls(

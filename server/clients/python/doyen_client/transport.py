@@ -30,6 +30,15 @@ PAUSE_MAX = 2.0
 IN_PROGRESS_PAUSE = 0.5
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
+# OpenSSL's codes for a certificate that is self-signed, or whose authority is unknown.
+_UNTRUSTED = (2, 18, 19, 20, 21)
+_BEGINNINGS = (
+    ("in progress", "in-progress"),
+    ("Ask timed out", "wait-timeout"),
+    ("Request timed out", "request-timeout"),
+    ("Binary is in use", "in-use"),
+    ("Unable to delete data file", "not-found"),
+)
 
 
 @dataclass(frozen=True)
@@ -69,7 +78,31 @@ class Response:
             raise DoyenError(f"the response is not that of a Doyen server: {error}") from error
 
     def error(self) -> RequestError:
-        """What the server said in its refusal, whichever shape it has."""
+        """What the server said in its refusal."""
+        (message, body), code = self._reason(), self.code()
+        # An older server names these causes only in headers.
+        if "Doyen-Error" not in self.headers:
+            if "Doyen-Required-Permission" in self.headers:
+                message += f": it lacks the permission {self.headers['Doyen-Required-Permission']}"
+            elif code == "token-expired":
+                message += ": the token has expired"
+        if self.status == 404 or code == "not-found":
+            return NotFoundError(message, self.status, body, code)
+        if self.status in (401, 403) and code != "in-use":
+            return AccessDeniedError(message, self.status, body, code)
+        return RequestError(message, self.status, body, code)
+
+    def code(self) -> str:
+        """The header `Doyen-Error`. For a server that is older than that, what it would be."""
+        if "Doyen-Error" in self.headers:
+            return str(self.headers["Doyen-Error"])
+        if any("has expired" in value for value in self.headers.get_all("WWW-Authenticate", [])):
+            return "token-expired"
+        message, _ = self._reason()
+        return next((code for text, code in _BEGINNINGS if message.startswith(text)), "other")
+
+    def _reason(self) -> tuple[str, object]:
+        """The message and the decoded body, whichever shape that has."""
         body: object = self.body.decode(errors="replace").strip()
         message = str(body)[:1000]
         with contextlib.suppress(ValueError, LookupError, TypeError):
@@ -77,11 +110,7 @@ class Response:
             body, label, reason = fields, fields["status"], fields["result"]
             reason = reason if isinstance(reason, str) else reason["message"]
             message = str(reason) if label == "ERROR" else f"{label}: {reason}"
-        if self.status == 404:
-            return NotFoundError(message, self.status, body)
-        if self.status in (401, 403) and not message.startswith("Binary is in use"):
-            return AccessDeniedError(message, self.status, body)
-        return RequestError(message, self.status, body)
+        return message, body
 
     def success(self) -> Response:
         if not 200 <= self.status < 300:
@@ -90,12 +119,11 @@ class Response:
 
     def is_pending(self) -> bool:
         """Whether the server still works on the request."""
-        pending = ("in progress", "Ask timed out")
-        return self.status >= 500 and self.error().args[0].startswith(pending)
+        return self.status >= 500 and self.code() in ("in-progress", "wait-timeout")
 
     def is_retryable(self) -> bool:
         if self.status == 500:
-            return self.is_pending() or self.error().args[0].startswith("Request timed out")
+            return self.is_pending() or self.code() == "request-timeout"
         return self.status in (502, 503, 504)
 
 
@@ -182,6 +210,12 @@ class Transport:
             connection.connect()
         except OSError as error:
             connection.close()
+            if getattr(error, "verify_code", None) in _UNTRUSTED:
+                raise ConnectError(
+                    "its certificate is from an authority that is not trusted "
+                    "(CERTIFICATE_VERIFY_FAILED); give that authority's certificate as ca_file= "
+                    "or DOYEN_CA_FILE"
+                ) from error
             raise ConnectError(error) from error
         return connection
 

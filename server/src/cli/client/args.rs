@@ -1,8 +1,12 @@
 //! The commands that call servers, as clap reads them.
 
+use super::data;
 use super::settings::Setting;
 use crate::client::connection::{ConnectionArgs, duration};
-use clap::{Args, Subcommand, ValueEnum};
+use crate::support::typed_time::moment;
+use clap::builder::PossibleValue;
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use doyen_core::time::Stamp;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,13 +48,24 @@ const SUBMIT_EXAMPLES: &str = "\
 Examples:
   doyen submit wordcount examples.WordCount --context etl --config job.conf
   doyen submit wordcount examples.WordCount --set input.string='a b a' --wait
-  doyen submit jobs nightly.Report --idempotency-key report-2026-01-31 --wait
+  doyen submit jobs nightly.Report --idempotency-key report-2026-01-31 --follow
 
-Prints the job's id; with --wait, its result as JSON. The job runs once, even
-if a server fails meanwhile. Interrupting the command does not kill the job.
+Prints the job's id; with --wait or --follow, its result as JSON. The job runs
+once, even if a server fails meanwhile. Interrupting the command does not kill
+the job.
 
 Exit codes: 0 success, 1 refused, 2 invalid usage, 3 the job failed or was
-killed, 4 --timeout expired, 69 no server available, 77 login refused.";
+killed, 4 --timeout expired, 69 no server available, 77 login refused,
+130 interrupted.";
+
+const RERUN_EXAMPLES: &str = "\
+Examples:
+  doyen rerun 019b6f3a-1c2d --follow
+  doyen rerun JOB --context etl
+
+The new job has the same versions of its binaries, class, configuration and
+context; if one of them is gone, it is refused. Only the job's owner may run it
+again. Output and exit codes are those of `doyen submit`.";
 
 const SQL_EXAMPLES: &str = "\
 Examples:
@@ -78,8 +93,11 @@ const JOBS_EXAMPLES: &str = "\
 Examples:
   doyen jobs
   doyen jobs --status error --context etl --since 24h
+  doyen jobs --since '2026-01-31 06:00' --until 2026-02-01
   doyen jobs JOB
-  doyen jobs --status running --json | jq -r '.[].jobId'";
+  doyen jobs --status running --json | jq -r '.[].jobId'
+
+Every command takes the beginning of an id, if only one of your jobs has it.";
 
 const LOGS_EXAMPLES: &str = "\
 Examples:
@@ -114,6 +132,9 @@ pub(crate) enum ClientVerb {
     /// Run a job
     #[command(after_help = SUBMIT_EXAMPLES)]
     Submit(Remote<SubmitArgs>),
+    /// Run a job again, exactly as it ran
+    #[command(after_help = RERUN_EXAMPLES)]
+    Rerun(Remote<RerunArgs>),
     /// Run SQL in a context and print the rows
     #[command(after_help = SQL_EXAMPLES)]
     Sql(Remote<SqlArgs>),
@@ -129,6 +150,9 @@ pub(crate) enum ClientVerb {
     /// Kill a job
     #[command(after_help = KILL_EXAMPLES)]
     Kill(Remote<KillArgs>),
+    /// List, upload, download or delete data files
+    #[command(after_help = data::EXAMPLES)]
+    Data(Remote<data::DataArgs>),
 }
 
 /// A command's own arguments, and those that all share.
@@ -355,11 +379,33 @@ pub(crate) struct SubmitArgs {
     /// not JSON is a string
     #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
     pub(super) set: Vec<Setting>,
+    #[command(flatten)]
+    pub(super) submission: SubmissionArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RerunArgs {
+    /// The earlier job's id, or its beginning
+    #[arg(value_parser = name)]
+    pub(super) job: String,
+    /// A running context to use instead of the job's
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    pub(super) context: Option<String>,
+    #[command(flatten)]
+    pub(super) submission: SubmissionArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("waiting").args(["wait", "follow"]).multiple(true)))]
+pub(super) struct SubmissionArgs {
     /// Wait for the job and print its result
     #[arg(long, short)]
     pub(super) wait: bool,
+    /// Like --wait, and print the job's log to standard error as it comes
+    #[arg(long, short)]
+    pub(super) follow: bool,
     /// Stop waiting after this long; the job continues
-    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "waiting")]
     pub(super) timeout: Option<Duration>,
     /// A URL that the server calls when the job has ended
     #[arg(long, value_name = "URL")]
@@ -423,9 +469,12 @@ fn parameter(text: &str) -> Result<(String, Value), String> {
 
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// The job's id
+    /// The job's id, or its beginning
     #[arg(value_parser = name)]
     pub(super) job: String,
+    /// Print the job's log to standard error as it comes
+    #[arg(long, short)]
+    pub(super) follow: bool,
     /// Stop waiting after this long; the job continues
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(super) timeout: Option<Duration>,
@@ -433,31 +482,66 @@ pub(crate) struct WaitArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct JobsArgs {
+    #[command(subcommand)]
+    pub(super) verb: Option<JobsVerb>,
     /// Show this job, with its result
     #[arg(value_parser = name)]
-    #[arg(conflicts_with_all = ["status", "context", "owner", "since", "limit"])]
+    #[arg(conflicts_with_all = ["status", "context", "owner", "since", "until", "limit"])]
     pub(super) job: Option<String>,
-    /// Only jobs with this status
-    #[arg(long, ignore_case = true)]
-    #[arg(value_parser = ["queued", "running", "restarting", "finished", "error", "killed"])]
+    /// Only jobs with this status; failed is error
+    #[arg(long, global = true, ignore_case = true, value_parser = statuses())]
     pub(super) status: Option<String>,
     /// Only jobs of this context
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, global = true, value_name = "NAME")]
     pub(super) context: Option<String>,
     /// Only jobs of this user
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, global = true, value_name = "NAME")]
     pub(super) owner: Option<String>,
-    /// Only jobs that started within this time, e.g. 24h
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    pub(super) since: Option<Duration>,
+    /// Only jobs that started since this time in UTC or this long ago, e.g. '2026-01-31 06:00' or 24h
+    #[arg(long, global = true, value_name = "TIME", value_parser = moment)]
+    pub(super) since: Option<Stamp>,
+    /// Only jobs that started before this time
+    #[arg(long, global = true, value_name = "TIME", value_parser = moment)]
+    pub(super) until: Option<Stamp>,
     /// List at most this many jobs, newest first
-    #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 50)]
+    #[arg(
+        long,
+        global = true,
+        short = 'n',
+        value_name = "COUNT",
+        default_value_t = 50
+    )]
     pub(super) limit: usize,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum JobsVerb {
+    /// List jobs, newest first (the default)
+    #[command(alias = "ls", after_help = JOBS_EXAMPLES)]
+    List,
+    /// Show a job, with its result
+    #[command(after_help = JOBS_EXAMPLES)]
+    Show {
+        /// The job's id, or its beginning
+        #[arg(value_parser = name)]
+        job: String,
+    },
+}
+
+fn statuses() -> [PossibleValue; 6] {
+    [
+        PossibleValue::new("queued"),
+        PossibleValue::new("running"),
+        PossibleValue::new("restarting"),
+        PossibleValue::new("finished").alias("succeeded"),
+        PossibleValue::new("error").alias("failed"),
+        PossibleValue::new("killed").aliases(["cancelled", "canceled"]),
+    ]
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// The job's id
+    /// The job's id, or its beginning
     #[arg(value_parser = name, required_unless_present = "context")]
     pub(super) job: Option<String>,
     /// Print the log of this context instead
@@ -472,7 +556,7 @@ pub(crate) struct LogsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct KillArgs {
-    /// The job's id
+    /// The job's id, or its beginning
     #[arg(value_parser = name)]
     pub(super) job: String,
 }

@@ -76,9 +76,24 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
     }
     let rows = binaries.into_iter().map(|(name, binary)| {
         let kind = output::cell(&binary["binary-type"]);
-        vec![name, kind, output::time(&binary["upload-time"])]
+        let [owner, uploader] = ["owner", "uploader"].map(|field| output::cell(&binary[field]));
+        let (uploaded, sha256) = (&binary["upload-time"], &binary["sha256"]);
+        vec![
+            name,
+            kind,
+            output::time(uploaded),
+            output::checksum(sha256),
+            owner,
+            uploader,
+        ]
     });
-    output::table(&["name", "type", "uploaded"], &[], rows.collect());
+    let optional = ["sha256", "owner", "uploader"];
+    output::table_with(
+        &["name", "type", "uploaded"],
+        &optional,
+        &[],
+        rows.collect(),
+    );
     Ok(())
 }
 

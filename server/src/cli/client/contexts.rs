@@ -37,10 +37,11 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
             cell(&context["state"]),
             time(&context["startTime"]),
             cell(&context["applicationId"]),
+            cell(&context["user"]),
         ]
     });
     let headings = ["name", "state", "started", "application"];
-    output::table(&headings, &["application"], rows.collect());
+    output::table_with(&headings, &["owner"], &["application"], rows.collect());
     Ok(())
 }
 
@@ -62,12 +63,14 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
         ("name", cell(&context["name"])),
         ("id", cell(&context["id"])),
         ("state", cell(&context["state"])),
+        ("owner", cell(&context["user"])),
         ("waiting for", cell(&context["waitingFor"])),
         ("server", cell(&context["server"])),
         ("attempt", cell(&context["attempt"])),
         ("restarted after", cell(&context["restartCause"])),
         ("started", time(&context["startTime"])),
         ("ended", time(&context["endTime"])),
+        ("cause", cell(&context["endMessage"])),
         ("application", cell(&context["applicationId"])),
         ("web UI", cell(&context["url"])),
         ("error", output::error_object(&context["error"])),

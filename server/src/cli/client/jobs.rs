@@ -1,18 +1,20 @@
 //! `doyen jobs` and `doyen kill`.
 
-use super::args::{JobsArgs, KillArgs};
+use super::args::{JobsArgs, JobsVerb, KillArgs};
+use super::ids;
 use super::output::{self, cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use crate::service::selection::status_named;
+use crate::storage::records::how_killed;
 use crate::support::text;
-use ::time::OffsetDateTime;
-use ::time::format_description::well_known::Rfc3339;
+use crate::support::time::instant;
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::io::IsTerminal;
 
 const PAGE_JOBS: usize = 1_000;
 /// How much of a result `doyen jobs JOB` shows.
@@ -44,14 +46,28 @@ impl Job {
                 "job {id} failed: {}",
                 self.error()
             ))),
-            "KILLED" => Err(Error::JobFailed(format!("job {id} was killed"))),
+            "KILLED" => Err(Error::JobFailed(format!(
+                "job {id} was killed: {}",
+                self.how_killed()
+            ))),
             _ => Ok(()),
         }
     }
 
     fn error(&self) -> String {
+        output::error_object(&self.error_fields())
+    }
+
+    /// Without the class and the stack, which are the same for every kill.
+    fn how_killed(&self) -> String {
+        let error = self.error_fields();
+        let how = how_killed(&cell(&error["stack"]));
+        how.map_or_else(|| cell(&error["message"]), str::to_owned)
+    }
+
+    fn error_fields(&self) -> Value {
         let error = self.result.as_ref().map_or("", |result| result.get());
-        output::error_object(&serde_json::from_str(error).unwrap_or_default())
+        serde_json::from_str(error).unwrap_or_default()
     }
 }
 
@@ -71,36 +87,71 @@ pub(super) async fn list_or_show(
     args: &JobsArgs,
     json: bool,
 ) -> Result<(), Error> {
-    if let Some(id) = &args.job {
-        return show(client, id, json).await;
+    let shown = match (&args.verb, &args.job) {
+        (Some(_), Some(job)) => {
+            let text = format!("unexpected argument {job}: use `doyen jobs` or `doyen jobs JOB`");
+            return Err(Error::Usage(text));
+        }
+        (Some(JobsVerb::Show { job }), None) | (None, Some(job)) => Some(job),
+        (Some(JobsVerb::List) | None, None) => None,
+    };
+    if let Some(job) = shown {
+        let filters = [&args.status, &args.context, &args.owner];
+        if filters.into_iter().any(Option::is_some) || args.since.or(args.until).is_some() {
+            return Err(Error::Usage(
+                "filters are for the list, not for one job".to_owned(),
+            ));
+        }
+        return show(client, &ids::resolve(client, job).await?, json).await;
     }
     let jobs = list(client, args).await?;
     client.progress.clear();
     if json {
         return output::json(Value::from(jobs).to_string().as_bytes());
     }
+    print_table(&jobs);
+    Ok(())
+}
+
+/// A terminal gets short ids. A program gets whole ones, which the REST API takes too.
+fn print_table(jobs: &[Value]) {
+    let mut sorted_ids: Vec<String> = jobs.iter().map(|job| cell(&job["jobId"])).collect();
+    sorted_ids.sort();
+    let is_terminal = std::io::stdout().is_terminal();
     let rows = jobs.iter().map(|job| {
+        let id = cell(&job["jobId"]);
+        let names: Vec<String> = binaries(job).map(|binary| cell(&binary["name"])).collect();
         vec![
-            cell(&job["jobId"]),
+            match is_terminal {
+                true => ids::short(&id, &sorted_ids).to_owned(),
+                false => id,
+            },
             cell(&job["status"]),
             time(&job["startTime"]),
             duration(job),
             context(job),
             cell(&job["classPath"]),
+            names.join(","),
+            cell(&job["user"]),
         ]
     });
     let headings = ["job", "status", "started", "duration", "context", "class"];
-    output::table(&headings, &["context", "class"], rows.collect());
-    Ok(())
+    let wrapped = ["context", "class", "binary"];
+    output::table_with(&headings, &["binary", "owner"], &wrapped, rows.collect());
+}
+
+fn binaries(job: &Value) -> impl Iterator<Item = &Value> {
+    job["binaries"].as_array().into_iter().flatten()
 }
 
 /// Follows the cursor until it has enough jobs.
 async fn list(client: &Client, args: &JobsArgs) -> Result<Vec<Value>, Error> {
     let filter = Request::get(&["jobs"])
-        .query("status", args.status.as_ref())
+        .query("status", args.status.as_deref().map(status_named))
         .query("context", args.context.as_ref())
         .query("user", args.owner.as_ref())
-        .query("since", args.since.and_then(ago));
+        .query("since", args.since.map(instant))
+        .query("until", args.until.map(instant));
     let mut jobs = Vec::new();
     let mut cursor = None;
     while jobs.len() < args.limit {
@@ -115,13 +166,6 @@ async fn list(client: &Client, args: &JobsArgs) -> Result<Vec<Value>, Error> {
         client.progress.show(&format!("{} jobs", jobs.len()));
     }
     Ok(jobs)
-}
-
-/// The time so long ago; `None` if that is before any job.
-fn ago(age: Duration) -> Option<String> {
-    let time = OffsetDateTime::now_utc().checked_sub(age.try_into().ok()?)?;
-    let time = Some(time).filter(|time| *time > OffsetDateTime::UNIX_EPOCH)?;
-    time.format(&Rfc3339).ok()
 }
 
 /// The name of an ad-hoc context, `<uuid>-<class>`, would take up most of a row.
@@ -152,14 +196,21 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
     let fields: Value = response.json()?;
     let outcome = match (job.status.as_str(), &job.result) {
         ("FINISHED", Some(result)) => ("result", text::cut(result.get(), RESULT_CHARACTERS)),
+        ("KILLED", _) => ("killed", job.how_killed()),
         _ => ("error", job.error()),
     };
+    let version = |binary: &Value| {
+        let sha256 = output::checksum(&binary["sha256"]);
+        format!("{} (sha256 {sha256})", cell(&binary["name"]))
+    };
+    let versions: Vec<String> = binaries(&fields).map(version).collect();
     output::fields(&[
         ("job", job.id.clone()),
         ("status", job.status.clone()),
         ("progress", progress(&job.progress)),
         ("attempt", cell(&fields["attempt"])),
         ("class", cell(&fields["classPath"])),
+        ("binary", versions.join("\n")),
         ("context", cell(&fields["context"])),
         ("application", cell(&fields["application"]["applicationId"])),
         ("Spark UI", cell(&fields["application"]["url"])),
@@ -173,7 +224,7 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
 }
 
 pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result<(), Error> {
-    let id = &args.job;
+    let id = &ids::resolve(client, &args.job).await?;
     client.progress.show(&format!("killing job {id}"));
     let request = Request::new(Method::DELETE, &["jobs", id]);
     let response = client.send(&request).await?;

@@ -1,7 +1,7 @@
 //! `doyen logs`. Offsets are the same at every server, so a broken stream resumes anywhere.
 
 use super::args::LogsArgs;
-use super::output;
+use super::{ids, output};
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries, Verdict, verdict};
 use crate::client::http::Client;
@@ -22,12 +22,38 @@ enum Stream {
     Broken(Failure),
 }
 
+/// Where a log goes. Returns whether somebody still reads it.
+type Sink = fn(&[u8]) -> Result<bool, Error>;
+
 pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error> {
     let request = match (&args.job, &args.context) {
-        (Some(job), _) => Request::get(&["jobs", job, "log"]),
+        (Some(job), _) => {
+            let id = ids::resolve(client, job).await?;
+            Request::get(&["jobs", &id, "log"])
+        }
         (None, name) => Request::get(&["contexts", name.as_deref().unwrap_or_default(), "log"]),
     };
-    let request = request.query("follow", args.follow.then_some(true));
+    read(client, request, args.follow, output::bytes).await
+}
+
+/// Follows the log of a job whose outcome is awaited, which counts even for a user who may not read
+/// logs.
+pub(super) async fn accompany(client: &Client, id: &str, sink: Sink) -> Result<(), Error> {
+    client.progress.clear();
+    match read(client, Request::get(&["jobs", id, "log"]), true, sink).await {
+        Ok(()) => {}
+        Err(Error::Unavailable(why)) => {
+            return Err(Error::Unavailable(format!(
+                "{why}\ndoyen: job {id} goes on; use `doyen logs -f` or `doyen wait`"
+            )));
+        }
+        Err(error) => (client.progress).note(&format!("the output cannot be shown: {error}")),
+    }
+    Ok(())
+}
+
+async fn read(client: &Client, request: Request, follow: bool, sink: Sink) -> Result<(), Error> {
+    let request = request.query("follow", follow.then_some(true));
     let mut retries = Retries::new(client);
     let mut offset = 0;
     loop {
@@ -36,7 +62,7 @@ pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error>
         let stream = match client.open(&request).await? {
             Err(failure) => Stream::Broken(failure),
             Ok(response) if response.status().is_success() => {
-                let stream = copy(client, response, &mut offset, args.follow).await?;
+                let stream = copy(client, response, &mut offset, follow, sink).await?;
                 if offset > before || start.elapsed() > HEALTHY_AFTER {
                     retries.reset();
                 }
@@ -73,6 +99,7 @@ async fn copy(
     mut response: reqwest::Response,
     offset: &mut u64,
     follow: bool,
+    sink: Sink,
 ) -> Result<Stream, Error> {
     let header = |name: &str| response.headers().get(name)?.to_str().ok();
     let number = |name: &str| header(name)?.parse::<u64>().ok();
@@ -89,7 +116,7 @@ async fn copy(
     *offset = first;
     loop {
         match client.watched(response.chunk()).await {
-            Ok(Some(chunk)) if output::bytes(&chunk)? => *offset += chunk.len() as u64,
+            Ok(Some(chunk)) if sink(&chunk)? => *offset += chunk.len() as u64,
             Ok(Some(_)) => return Ok(Stream::Done),
             Ok(None) => break,
             Err(failure) => return Ok(Stream::Broken(failure)),

@@ -3,6 +3,9 @@
 mod args;
 mod binaries;
 mod contexts;
+mod data;
+mod ids;
+mod interrupts;
 mod jobs;
 mod logs;
 pub(super) mod output;
@@ -42,6 +45,7 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
             done.map_or_else(|error| exit_code(Err(error)), |()| code.into())
         }
         ClientVerb::Submit(remote) => command(remote, submit::submit),
+        ClientVerb::Rerun(remote) => command(remote, submit::rerun),
         ClientVerb::Sql(remote) => command(remote, sql::run),
         ClientVerb::Wait(remote) => command(remote, submit::wait),
         ClientVerb::Jobs(remote) => command(remote, jobs::list_or_show),
@@ -51,6 +55,7 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
             }))
         }
         ClientVerb::Kill(remote) => command(remote, jobs::kill),
+        ClientVerb::Data(remote) => command(remote, data::run),
     }
 }
 

@@ -10,7 +10,15 @@ use std::io::{ErrorKind, IsTerminal, Write};
 ///
 /// A terminal gets no control characters, since it would obey them.
 pub(super) fn bytes(bytes: &[u8]) -> Result<bool, Error> {
-    let mut out = std::io::stdout().lock();
+    write(std::io::stdout().lock(), bytes)
+}
+
+/// The same to standard error, for a log beside a result.
+pub(super) fn error_bytes(bytes: &[u8]) -> Result<bool, Error> {
+    write(std::io::stderr().lock(), bytes)
+}
+
+fn write(mut out: impl Write + IsTerminal, bytes: &[u8]) -> Result<bool, Error> {
     let written = if out.is_terminal() {
         let is_command = |byte: u8| byte.is_ascii_control() && !b"\n\r\t".contains(&byte);
         let safe = bytes.iter().map(|&b| if is_command(b) { b'?' } else { b });
@@ -47,6 +55,30 @@ pub(super) fn table(headings: &[&str], wrapped: &[&str], rows: Vec<Vec<String>>)
     }
     table.add_rows(rows);
     text::line(&text::rendered(&table));
+}
+
+/// A table whose last columns are left out while they are empty, as with an older server.
+pub(super) fn table_with(
+    headings: &[&str],
+    optional: &[&str],
+    wrapped: &[&str],
+    mut rows: Vec<Vec<String>>,
+) {
+    let mut all = [headings, optional].concat();
+    for column in (headings.len()..all.len()).rev() {
+        if rows.iter().all(|row| row[column].is_empty()) {
+            all.remove(column);
+            for row in &mut rows {
+                row.remove(column);
+            }
+        }
+    }
+    table(&all, wrapped, rows);
+}
+
+/// As much of a checksum as tells versions apart.
+pub(super) fn checksum(value: &Value) -> String {
+    cell(value).chars().take(12).collect()
 }
 
 /// Writes one `label  value` line for each value that is not empty.

@@ -1,9 +1,10 @@
 //! `doyen run`: uploads an application, submits it, follows its output and exits as it did.
 
-use super::args::{LogsArgs, RunArgs};
+use super::args::RunArgs;
+use super::interrupts::Interrupts;
 use super::jobs::Job;
-use super::logs;
-use crate::client::connection::{ConnectionArgs, read_bounded};
+use super::{logs, output};
+use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
@@ -15,12 +16,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 const PROPERTIES_BYTES_MAX: u64 = 1024 * 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The code of a command that Ctrl-C has ended.
-const INTERRUPTED: u8 = 130;
 
 /// Returns the exit code.
 pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
@@ -41,7 +39,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
             () = interrupts.next() => {
                 if std::mem::replace(&mut is_interrupted, true) {
                     client.progress.note(&format!("the application may run; {remedy}"));
-                    return Ok(INTERRUPTED);
+                    return Ok(exit::INTERRUPTED);
                 }
                 client.progress.note("the application will be killed once it is accepted");
             }
@@ -85,27 +83,12 @@ pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
         },
         () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
     }
-    Ok(INTERRUPTED)
+    Ok(exit::INTERRUPTED)
 }
 
 /// Prints the job's log to its end, and returns the application's exit code.
 async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
-    let log = LogsArgs {
-        job: Some(id.to_owned()),
-        context: None,
-        follow: true,
-        connection: ConnectionArgs::default(),
-    };
-    let goes_on =
-        |why| format!("{why}\ndoyen: job {id} goes on; use `doyen logs -f` or `doyen wait`");
-    match logs::print(client, &log).await {
-        Ok(()) => {}
-        Err(Error::Unavailable(why)) => return Err(Error::Unavailable(goes_on(why))),
-        // The outcome counts even for a user who may not read logs.
-        Err(error) => client
-            .progress
-            .note(&format!("the output cannot be shown: {error}")),
-    }
+    logs::accompany(client, id, output::bytes).await?;
     loop {
         let response = client.call(&Request::get(&["jobs", id])).await?;
         let job: Job = response.json()?;
@@ -275,29 +258,5 @@ impl File {
             "{}{alias}",
             stored["file"].as_str().unwrap_or_default()
         ))
-    }
-}
-
-/// Ctrl-C, and the signal with which schedulers cancel a command.
-struct Interrupts([Signal; 2]);
-
-impl Interrupts {
-    fn listen() -> Result<Self, Error> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| Error::Failed(format!("cannot handle signals: {error}")))
-        };
-        Ok(Self([
-            listen(SignalKind::interrupt())?,
-            listen(SignalKind::terminate())?,
-        ]))
-    }
-
-    async fn next(&mut self) {
-        let [interrupt, terminate] = &mut self.0;
-        tokio::select! {
-            biased;
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
     }
 }

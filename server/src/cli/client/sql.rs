@@ -2,7 +2,7 @@
 //! to resume, at any server.
 
 use super::args::SqlArgs;
-use super::{logs, output, submit};
+use super::{ids, logs, output, submit};
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
@@ -30,7 +30,7 @@ const TABLE_ROWS: usize = 1_000;
 pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(), Error> {
     let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
     let id = match &args.job {
-        Some(id) => id.clone(),
+        Some(id) => ids::resolve(client, id).await?,
         None => {
             let request = request(args)?;
             client.progress.show("submitting the query");

@@ -1,8 +1,9 @@
-//! `doyen submit` and `doyen wait`.
+//! `doyen submit`, `doyen rerun` and `doyen wait`.
 
-use super::args::{SubmitArgs, WaitArgs};
+use super::args::{RerunArgs, SubmissionArgs, SubmitArgs, WaitArgs};
+use super::interrupts::Interrupts;
 use super::jobs::{Job, progress};
-use super::{output, settings};
+use super::{ids, logs, output, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Request, Response};
@@ -12,27 +13,59 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// How long an interrupted command asks for the state of its job.
+const LAST_LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Submits without `sync`, so that the id is known early and no connection must last as long as
-/// the job.
 pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Result<(), Error> {
     let request = Request::new(Method::POST, &["jobs"])
         .query("cp", Some(&args.class_path))
         .query("mainClass", Some(&args.main_class))
         .query("context", args.context.as_ref())
-        .query("callbackUrl", args.callback_url.as_ref())
-        .idempotent(args.idempotency_key.as_deref())
         .body(settings::body(args.config.as_deref(), &args.set, "")?);
     client.progress.show(match args.context {
         Some(_) => "submitting the job",
         None => "starting an ad-hoc context",
     });
+    start(client, request, &args.submission, json).await
+}
+
+pub(super) async fn rerun(client: &Client, args: &RerunArgs, json: bool) -> Result<(), Error> {
+    let id = ids::resolve(client, &args.job).await?;
+    let request =
+        Request::new(Method::POST, &["jobs", &id, "rerun"]).query("context", args.context.as_ref());
+    client.progress.show(&format!("submitting job {id} again"));
+    start(client, request, &args.submission, json).await
+}
+
+/// Submits without `sync`, so that the id is known early and no connection must last as long as
+/// the job.
+async fn start(
+    client: &Client,
+    request: Request,
+    args: &SubmissionArgs,
+    json: bool,
+) -> Result<(), Error> {
+    let request = request
+        .query("callbackUrl", args.callback_url.as_ref())
+        .idempotent(args.idempotency_key.as_deref());
     let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
+    let left = || timeout.saturating_sub(start.elapsed());
+    if args.follow {
+        let mut interrupts = Interrupts::listen()?;
+        let accepted = interrupts.race(accept(client, &request, timeout)).await;
+        let (job, _) = accepted.ok_or_else(|| {
+            Error::Interrupted(format!(
+                "the job may have been taken; {}",
+                retry_remedy(&request)
+            ))
+        })??;
+        client.progress.note(&format!("submitted job {}", job.id));
+        return follow(client, &job.id, left(), interrupts, json).await;
+    }
     let (job, response) = accept(client, &request, timeout).await?;
     if args.wait {
         client.progress.note(&format!("submitted job {}", job.id));
-        let left = timeout.saturating_sub(start.elapsed());
-        return finish(client, &job.id, left, json).await;
+        return finish(client, &job.id, left(), json).await;
     }
     client.progress.clear();
     if json {
@@ -49,8 +82,7 @@ pub(super) async fn accept(
     request: &Request,
     timeout: Duration,
 ) -> Result<(Job, Response), Error> {
-    let key = request.idempotency_key.as_deref().unwrap_or_default();
-    let remedy = format!("to try again without running the job twice, use --idempotency-key {key}");
+    let remedy = retry_remedy(request);
     let response = match tokio::time::timeout(timeout, client.call(request)).await {
         Ok(Err(Error::Unavailable(why))) => {
             Err(Error::Unavailable(format!("{why}\ndoyen: {remedy}")))
@@ -67,9 +99,62 @@ pub(super) async fn accept(
     Ok((response.json()?, response))
 }
 
+fn retry_remedy(request: &Request) -> String {
+    let key = request.idempotency_key.as_deref().unwrap_or_default();
+    format!("to try again without running the job twice, use --idempotency-key {key}")
+}
+
 pub(super) async fn wait(client: &Client, args: &WaitArgs, json: bool) -> Result<(), Error> {
+    let id = ids::resolve(client, &args.job).await?;
     let timeout = args.timeout.unwrap_or(Duration::MAX);
-    finish(client, &args.job, timeout, json).await
+    if !args.follow {
+        return finish(client, &id, timeout, json).await;
+    }
+    // An unknown job gets one message, and none about its log.
+    client.call(&Request::get(&["jobs", &id])).await?;
+    follow(client, &id, timeout, Interrupts::listen()?, json).await
+}
+
+/// Like [`finish`], with the log on standard error. A signal leaves the job alone.
+async fn follow(
+    client: &Client,
+    id: &str,
+    timeout: Duration,
+    mut interrupts: Interrupts,
+    json: bool,
+) -> Result<(), Error> {
+    let followed = async {
+        let (log, start) = (
+            logs::accompany(client, id, output::error_bytes),
+            Instant::now(),
+        );
+        let shown = tokio::time::timeout(timeout, log).await;
+        shown.map_err(|_| not_ended(id))??;
+        finish(client, id, timeout.saturating_sub(start.elapsed()), json).await
+    };
+    if let Some(outcome) = interrupts.race(followed).await {
+        return outcome;
+    }
+    let request = Request::get(&["jobs", id]);
+    let last_look = tokio::time::timeout(LAST_LOOK_TIMEOUT, client.call(&request));
+    let job = match interrupts.race(last_look).await {
+        Some(Ok(Ok(response))) => response.json::<Job>().ok(),
+        _ => None,
+    };
+    let choices = format!("use `doyen wait --follow {id}` or `doyen kill {id}`");
+    Err(Error::Interrupted(match job {
+        Some(job) if job.has_ended() => {
+            format!(
+                "job {id} has ended as {}; see `doyen wait {id}`",
+                job.status
+            )
+        }
+        Some(job) => format!(
+            "job {id} was not killed, and is still {}; {choices}",
+            job.status
+        ),
+        None => format!("job {id} was not killed, and no server tells its state; {choices}"),
+    }))
 }
 
 /// Waits for a job to end, and prints its result or, for programs, the whole job.
@@ -107,9 +192,11 @@ pub(super) async fn ended(
         }
     };
     let ended = tokio::time::timeout(timeout, ended).await;
-    ended.map_err(|_| {
-        Error::TimedOut(format!(
-            "job {id} has not ended yet; use `doyen wait` to keep waiting, or `doyen kill`"
-        ))
-    })?
+    ended.map_err(|_| not_ended(id))?
+}
+
+fn not_ended(id: &str) -> Error {
+    Error::TimedOut(format!(
+        "job {id} has not ended yet; use `doyen wait` to keep waiting, or `doyen kill`"
+    ))
 }

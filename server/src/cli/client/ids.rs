@@ -1,0 +1,83 @@
+//! The beginning of a job's id in place of the whole.
+//!
+//! It is resolved once, so that a retry cannot reach another job that has begun to match meanwhile.
+
+use super::output::{cell, time};
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::service::jobs::list::IdPrefix;
+use serde_json::Value;
+use uuid::Uuid;
+
+const CANDIDATES_SHOWN: usize = 10;
+/// An id's millisecond and twelve random bits, as in `019b6f3a-1c2d-7e4f`.
+const SHORT_LENGTH: usize = 18;
+
+/// The whole id. A text that begins no id stays as it is, and the server reports it.
+pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error> {
+    let prefix = text.parse::<IdPrefix>().ok();
+    let Some(prefix) = prefix.filter(|_| Uuid::try_parse(text).is_err()) else {
+        return Ok(text.to_owned());
+    };
+    let request = Request::get(&["jobs"])
+        .query("idPrefix", Some(text))
+        .query("limit", Some(CANDIDATES_SHOWN + 1));
+    let jobs: Vec<Value> = client.call(&request).await?.json()?;
+    if !jobs.iter().all(|job| prefix.matches(&cell(&job["jobId"]))) {
+        let note = "this server is too old to find a job by a part of its id; give the whole id";
+        client.progress.note(note);
+        return Ok(text.to_owned());
+    }
+    match jobs.as_slice() {
+        [] => Ok(text.to_owned()),
+        [job] => Ok(cell(&job["jobId"])),
+        several => Err(Error::Usage(ambiguous(text, several))),
+    }
+}
+
+fn ambiguous(text: &str, jobs: &[Value]) -> String {
+    let line = |job: &Value| {
+        let (id, status) = (cell(&job["jobId"]), cell(&job["status"]));
+        let name = cell(job.get("name").unwrap_or(&job["classPath"]));
+        format!("\n  {id}  {status:8}  {}  {name}", time(&job["startTime"]))
+    };
+    let lines: String = jobs.iter().take(CANDIDATES_SHOWN).map(line).collect();
+    let more = match jobs.len() > CANDIDATES_SHOWN {
+        true => "\n  and more",
+        false => "",
+    };
+    format!("the ids of several jobs begin with {text}; give more of one:{lines}{more}")
+}
+
+/// What a list shows of one of its ids. It is whole if another begins alike, and for an imported
+/// job, whose id has no time to search by.
+pub(super) fn short<'a>(id: &'a str, sorted_ids: &[String]) -> &'a str {
+    let has_time = Uuid::try_parse(id).is_ok_and(|id| id.get_version_num() == 7);
+    let Some(short) = id.get(..SHORT_LENGTH).filter(|_| has_time) else {
+        return id;
+    };
+    let first = sorted_ids.partition_point(|other| other.as_str() < short);
+    match sorted_ids.get(first + 1) {
+        Some(second) if second.starts_with(short) => id,
+        _ => short,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_is_shortened_only_if_the_short_form_finds_it() {
+        let ids = [
+            "019b6f3a-1c2d-7e4f-8000-000000000001",
+            "019b6f3a-1c2d-7e4f-8000-000000000002",
+            "019b6f3a-1c2e-7000-8000-000000000000",
+            "5453779a-f004-45fc-a11d-a39dae0f9bf4",
+        ]
+        .map(str::to_owned);
+        let shown = ids.each_ref().map(|id| short(id, &ids));
+        assert_eq!(shown, [&*ids[0], &*ids[1], "019b6f3a-1c2e-7000", &*ids[3]]);
+    }
+}
