@@ -6,6 +6,7 @@
 
 mod binaries;
 mod data;
+mod single_removal;
 
 use crate::identity::JobId;
 use crate::jobs::task::{Reply, Step, Task, found};

@@ -120,6 +120,20 @@ fn a_data_file_in_doubt_that_was_deleted_is_not_recorded_again() {
 }
 
 #[test]
+fn only_the_deletion_that_may_have_removed_a_data_file_succeeds() {
+    let mut store = StoreModel::new();
+    run(&mut store, add("own"), None).unwrap();
+    let (key, object) = data_files(&store).remove(0);
+    let delete = || Edit::delete_data_file(key.clone(), object.clone());
+    let committed: Doubt<'_> = &|store, first| {
+        store.commit(first, Stamp(2));
+    };
+    let first = run(&mut store, delete(), Some(committed));
+    assert_eq!(first.unwrap().released, ["own"]);
+    assert_eq!(run(&mut store, delete(), None), Err(ChangeError::NotFound));
+}
+
+#[test]
 fn a_deletion_in_doubt_leaves_the_next_upload() {
     let mut store = StoreModel::new();
     run(&mut store, upload("old"), None).unwrap();

@@ -33,14 +33,30 @@ pub(super) async fn remove(service: &Service, files: &[(Key, DataRecord)]) -> Re
             .iter()
             .map(|(key, file)| (key.clone(), file.object.clone()));
         let edit = Edit::delete_data_files(files.collect());
-        for object in apply(service, edit).await?.released {
-            if let Err(error) = service.binaries.delete(&object).await {
-                tracing::warn!(%error, "the content of deleted data files stays until it is swept");
-                break;
-            }
-        }
+        release(service, apply(service, edit).await?).await;
     }
     Ok(())
+}
+
+/// The same for one file, which is not found if another request has deleted it meanwhile.
+pub(super) async fn remove_one(service: &Service, key: Key, file: DataRecord) -> Result<(), Error> {
+    let edit = Edit::delete_data_file(key, file.object);
+    let changed = change(service, edit, service.settings.gateway_hold).await?;
+    let changed = changed.map_err(|failed| match failed.error {
+        ChangeError::NotFound => Error::NotFound(format!("No such data file {}", file.name)),
+        _ => failure(failed),
+    })?;
+    release(service, changed).await;
+    Ok(())
+}
+
+async fn release(service: &Service, changed: Changed) {
+    for object in changed.released {
+        if let Err(error) = service.binaries.delete(&object).await {
+            tracing::warn!(%error, "the content of deleted data files stays until it is swept");
+            break;
+        }
+    }
 }
 
 async fn apply(service: &Service, edit: Edit) -> Result<Changed, Error> {

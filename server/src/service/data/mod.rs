@@ -108,8 +108,8 @@ fn one_piece_behind(content: Content) -> impl Stream<Item = Result<Bytes, Binary
 pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
     caller.require(Permission::DataDelete)?;
     service.check_ready()?;
-    let file = find(service, caller, name).await?;
-    changes::remove(service, &[file]).await
+    let (key, file) = find(service, caller, name).await?;
+    changes::remove_one(service, key, file).await
 }
 
 /// Finds all files of the caller. The future that it returns deletes them.
