@@ -11,7 +11,7 @@ use crate::store::transaction::{Snapshot, Transaction, Version};
 use crate::store::{RecordError, decode, encode};
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most data files of a cluster.
 pub const DATA_FILES_MAX: u32 = 10_000;
@@ -35,7 +35,7 @@ pub struct DataRecord {
     /// Who uploaded it.
     pub user: String,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::data_file")]
     pub rest: Rest,
 }
 
@@ -192,6 +192,18 @@ impl Layout {
         let shape = end.replace(|c: char| c.is_ascii_digit(), "0");
         let digits: String = end.chars().filter(char::is_ascii_digit).collect();
         (shape == NAME_END).then(|| self.data_files().child(&digits))
+    }
+
+    /// The data files that a text may name: the key of each, and the end of its name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn data_files_in<'a>(&self, text: &'a str) -> BTreeMap<Key, &'a str> {
+        let named = text.match_indices("Z.dat").filter_map(|(at, last)| {
+            let end = at.saturating_add(last.len());
+            let name_end = text.get(end.checked_sub(NAME_END.len())?..end)?;
+            Some((self.data_file(name_end)?, name_end))
+        });
+        named.collect()
     }
 
     /// See [`DataIndex`].

@@ -1,7 +1,21 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
-use super::{Rest, call, callback, expired, history, imported, placement, restart};
+use super::{
+    Rest, call, callback, expired, grants, history, imported, ownership, placement, restart,
+};
 use serde::{Deserialize, Deserializer};
+
+pub(super) fn binary<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
+    let rest = Rest::deserialize(fields)?;
+    ownership::OWNER.check::<D::Error>(&rest)?;
+    ownership::UPLOADERS.check::<D::Error>(&rest)?;
+    grants::GRANTS.check(&rest).map(|()| rest)
+}
+
+pub(super) fn data_file<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
+    let rest = Rest::deserialize(fields)?;
+    grants::GRANTS.check(&rest).map(|()| rest)
+}
 
 pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
@@ -36,7 +50,7 @@ mod tests {
     use crate::identity::{ContextId, JobId};
     use crate::records::call::{CallOperation, CallRecord, CallState};
     use crate::records::context::{ContextRecord, LifeRecord};
-    use crate::records::job::JobRecord;
+    use crate::records::job::{BinaryRecord, JobRecord};
     use crate::store::content::{Content, Record};
     use crate::time::Stamp;
     use serde_json::{Value, json};
@@ -84,6 +98,14 @@ mod tests {
             "progress": CallState::Open,
         });
         assert_checked::<CallRecord>(&call, "pin", &json!("c"), &json!(1));
+    }
+
+    #[test]
+    fn a_damaged_owner_never_leaves_a_binary_to_everybody() {
+        let binary = json!({ "name": "b", "versions": [] });
+        assert_checked::<BinaryRecord>(&binary, "owner", &json!("alice"), &json!(["alice"]));
+        let (valid, damaged) = (json!({ "users": { "bob": "use" } }), json!({ "users": 1 }));
+        assert_checked::<BinaryRecord>(&binary, "grants", &valid, &damaged);
     }
 
     #[test]

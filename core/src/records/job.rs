@@ -80,7 +80,7 @@ pub struct BinaryRecord {
     /// Newest first, at most [`BINARY_VERSIONS_MAX`].
     pub versions: Vec<BinaryVersion>,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::binary")]
     pub rest: Rest,
 }
 

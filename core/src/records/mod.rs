@@ -13,6 +13,8 @@ mod expired;
 mod extension;
 pub mod given_up;
 #[doc(hidden)]
+pub mod grants;
+#[doc(hidden)]
 pub mod history;
 pub mod imported;
 pub mod job;
@@ -21,6 +23,8 @@ pub mod layout;
 pub mod livy;
 pub mod long_lived;
 pub mod orphans;
+#[doc(hidden)]
+pub mod ownership;
 mod placement;
 #[doc(hidden)]
 pub mod reports;
@@ -29,6 +33,8 @@ pub mod restore;
 #[doc(hidden)]
 pub mod rows;
 pub mod singleton;
+#[doc(hidden)]
+pub mod uploads;
 
 #[doc(hidden)]
 pub use crate::compat::records::*;

@@ -1,6 +1,6 @@
 //! Uploads and deletions of binaries.
 
-use super::{ChangeError, Changed, Decide, Decision};
+use super::{ChangeError, Changed, Decide, Decision, Requester};
 use crate::identity::{ContextId, JobId};
 use crate::planted::planted;
 use crate::records::job::{
@@ -23,6 +23,8 @@ pub(super) struct Upload {
     version: BinaryVersion,
     /// As the tries with an unknown outcome wrote it.
     in_doubt: Vec<BinaryVersion>,
+    /// `None` without a login.
+    pub(super) requester: Option<Requester>,
 }
 
 impl Upload {
@@ -31,6 +33,7 @@ impl Upload {
             name,
             version,
             in_doubt: Vec::new(),
+            requester: None,
         }
     }
 }
@@ -58,13 +61,23 @@ impl Decide for Upload {
         // A later upload may lie on top of it already, and must stay the newest.
         let candidates = record.versions.len();
         planted!(UploadsAgain => let candidates = 1);
-        if (record.versions.iter().take(candidates)).any(|one| self.in_doubt.contains(one)) {
+        let user = self.requester.as_ref().map(Requester::user_name);
+        let is_own = |(version, uploader): (_, Option<String>)| {
+            self.in_doubt.contains(version) && uploader.as_deref() == user
+        };
+        if record.uploads().take(candidates).any(is_own) {
             return Ok(Decision::Done(Changed::default()));
+        }
+        if let (Some(requester), Some(_)) = (&self.requester, stored) {
+            requester.check(&record)?;
         }
         let newest = record.versions.first().map_or(Stamp(0), |one| one.uploaded);
         self.version.uploaded = found.stamp.max(Stamp(newest.0.saturating_add(1)));
         record.versions.insert(0, self.version.clone());
         record.versions.truncate(BINARY_VERSIONS_MAX);
+        if let Some(requester) = &self.requester {
+            requester.sign(&mut record, stored.is_none());
+        }
         let transaction = match stored {
             Some(stored) => {
                 planted!(UploadOverwrites => return Ok(Decision::Commit(transaction.put_any(key, encode(&record)), Changed::default())));
@@ -88,6 +101,8 @@ pub(super) struct Deletion {
     /// When the record that it tries to delete was created.
     created: Stamp,
     is_in_doubt: bool,
+    /// `None` without a login.
+    pub(super) requester: Option<Requester>,
 }
 
 #[derive(Debug)]
@@ -105,6 +120,7 @@ impl Deletion {
             search: None,
             created: Stamp(0),
             is_in_doubt: false,
+            requester: None,
         }
     }
 }
@@ -168,11 +184,16 @@ impl Decide for Deletion {
             {
                 return Ok(Decision::Done(Changed::default()));
             }
-            (None, Some(stored)) => UserSearch {
-                binary: stored.version,
-                reads: vec![Query::default().with_page(layout.contexts(), CONTEXTS_PER_READ)],
-                users: Vec::new(),
-            },
+            (None, Some(stored)) => {
+                if let Some(requester) = &self.requester {
+                    requester.check_stored(&key, stored)?;
+                }
+                UserSearch {
+                    binary: stored.version,
+                    reads: vec![Query::default().with_page(layout.contexts(), CONTEXTS_PER_READ)],
+                    users: Vec::new(),
+                }
+            }
             (None, None) => return Err(ChangeError::NotFound),
         };
         planted!(DeletesBinaryInUse => search.users.clear());

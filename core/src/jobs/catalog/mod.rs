@@ -1,4 +1,4 @@
-//! Changes the records of binaries and data files. Any server does so, without a fence.
+//! Changes the records of binaries, data files and grants. Any server does so, without a fence.
 //!
 //! A [`Change`] reads, decides and commits under the versions that it read. After a refusal or an
 //! unknown outcome it reads and decides again, until its timeout (rules W3, W4). An object is stored
@@ -6,12 +6,19 @@
 
 mod binaries;
 mod data;
+mod grants;
+mod owners;
 mod single_removal;
+mod uploads;
+
+pub use grants::{GrantChange, Shareable};
+pub use owners::Requester;
 
 use crate::identity::JobId;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
 use crate::records::data::DataRecord;
+use crate::records::grants::GrantError;
 use crate::records::job::BinaryVersion;
 use crate::records::layout::Layout;
 use crate::store::RecordError;
@@ -75,12 +82,16 @@ pub enum ChangeError {
     Uncommitted(String),
     /// A record that it depends on is damaged.
     Damaged(String),
-    /// There is no binary of that name.
+    /// There is no such object.
     NotFound,
     /// These jobs, each with its user, have the binary in their class path and have not ended.
     InUse(Vec<(JobId, String)>),
     /// The limit of data files is reached.
     Full,
+    /// Only the owner or an administrator may make this change.
+    NotOwner,
+    /// The grants cannot be changed so.
+    Grant(GrantError),
 }
 
 impl From<RecordError> for ChangeError {

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | cluster id, secret, members, singleton | new, so that no process of the original belongs to it |
 //! | a job that has not ended | `ERROR`: the original may have run it since |
-//! | a context that has not ended | ended, and by [`StartContexts`] a new one with its name and settings |
+//! | a context that has not ended | ended, and by [`StartContexts`] a new one with its name, settings and grants |
 //! | owners and driver statuses, processes that were declared lost | left out |
 //! | a call that is not settled | left out, with its idempotency key |
 //! | a pending callback | `FAILED`, unless [`Callbacks::Send`] |

@@ -10,6 +10,7 @@ use crate::records::callback::CallbackStatus;
 use crate::records::context::{
     ContextRecord, ContextState, DriverPhase, IntentNumber, LifeRecord, NameRecord, OwnerRecord,
 };
+use crate::records::grants::CONTEXT_GRANTS;
 use crate::records::job::{JobContextRecord, JobError, JobRecord, JobState, Payload};
 use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
@@ -99,7 +100,9 @@ impl Restoration {
         let key = self.layout.root().child(&record.path);
         let changed = match record.kind() {
             "singleton" | "pulse" | "challenge" | "split" | "call" | "owner" | "life"
-            | "context-name" | "context-last" | "job-context" => return Vec::new(),
+            | "context-name" | "context-last" | "job-context" | CONTEXT_GRANTS => {
+                return Vec::new();
+            }
             "job" => return self.unfinished_job(key, record),
             "context" => return self.live_context(record),
             _ if is_of_livy(record) => return self.survey.livy.place(&self.layout, record),
@@ -290,12 +293,17 @@ impl Restoration {
             room: 0,
             rest: Rest::new(),
         };
-        vec![
+        let mut records = vec![
             (self.layout.context(&id), encode(&context)),
             (self.layout.context_name(&context.name), encode(&name)),
             (self.layout.owner(&id), encode(&owner)),
             (self.layout.life(&id), encode(&status)),
-        ]
+        ];
+        if let Some(mut grants) = self.survey.grants.get(&old.id).cloned() {
+            grants.context = id.clone();
+            records.push((self.layout.context_grants(&id), encode(&grants)));
+        }
+        records
     }
 
     fn final_records(&self, key: Key, record: &impl Record, ended: Stamp) -> Vec<(Key, Content)> {

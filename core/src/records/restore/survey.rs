@@ -7,6 +7,7 @@ use crate::records::Rest;
 use crate::records::call::{CallOperation, CallRecord, CallState, KeyObject, KeyRecord};
 use crate::records::callback::{CallbackRecord, CallbackReport};
 use crate::records::context::{ContextRecord, NameRecord};
+use crate::records::grants::{CONTEXT_GRANTS, ContextGrants};
 use crate::records::job::JobRecord;
 use crate::store::key::unescape;
 use crate::time::Stamp;
@@ -49,6 +50,8 @@ pub struct Survey {
     pub(super) last_ended: BTreeMap<String, (Stamp, ContextId)>,
     /// By name, what a newer release added to the record that points to that context.
     pub(super) name_fields: BTreeMap<String, Rest>,
+    /// The grants of contexts, which pass to those that start again.
+    pub(super) grants: BTreeMap<ContextId, ContextGrants>,
     pub(super) livy: LivySurvey,
     unreadable: Vec<String>,
     /// The folder that is being read, and its records so far.
@@ -85,6 +88,10 @@ impl Survey {
             },
             "context" => match record.value.read::<ContextRecord>() {
                 Ok(context) => drop(self.live_contexts.insert(context.id, context.name)),
+                Err(_) => self.unreadable.push(record.path.clone()),
+            },
+            CONTEXT_GRANTS => match record.value.read::<ContextGrants>() {
+                Ok(grants) => drop(self.grants.insert(grants.context.clone(), grants)),
                 Err(_) => self.unreadable.push(record.path.clone()),
             },
             "done" => self.see_final_job(record),

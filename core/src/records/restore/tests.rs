@@ -195,6 +195,32 @@ fn contexts_end_and_the_chosen_ones_get_a_successor_without_any_process() {
 }
 
 #[test]
+fn grants_pass_only_to_the_successor_of_their_context() {
+    let grants = |number| {
+        let record =
+            json!({"context": id(number), "owner": "u", "grants": {"users": {"b": "use"}}});
+        (format!("context-grants/{}", id(number)), record)
+    };
+    let backup = [
+        live_context(1, "etl", &json!({})),
+        grants(1),
+        (history("ended", 2), context(2, "etl", "FINISHED")),
+        grants(2),
+    ];
+    for (started, count) in [(StartContexts::All, 1), (StartContexts::None, 0)] {
+        let site = restore_with(&backup, started, Callbacks::default());
+        let shared = site.iter();
+        let shared = shared
+            .filter_map(|(path, record)| Some((path.strip_prefix("context-grants/")?, record)));
+        assert_eq!(shared.clone().count(), count);
+        for (id, record) in shared {
+            assert_eq!(site[&format!("context/{id}")]["name"], "etl");
+            assert_eq!(*record, with(grants(1).1, &json!({"context": id})));
+        }
+    }
+}
+
+#[test]
 fn a_pending_callback_is_cancelled_or_kept_but_a_delivered_one_is_not_sent_again() {
     let report = |status| json!({"url": "http://r", "status": status, "attempts": 1});
     let pending = |number| {

@@ -1,5 +1,7 @@
 //! Changes whose first commit has an unknown outcome while others change the same records.
 
+mod owners;
+
 use super::*;
 use crate::identity::ClusterId;
 use crate::records::job::{BinaryRecord, BinaryType};

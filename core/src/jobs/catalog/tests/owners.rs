@@ -1,0 +1,198 @@
+//! Owners and grants, in races and after unknown outcomes.
+
+use super::*;
+use crate::identity::ContextId;
+use crate::records::grants::{ContextGrants, GRANTS_MAX, Grantee, Principal, Right};
+use crate::records::ownership::UploadPolicy::{self, Private, Protected, Shared};
+use crate::records::uploads::{UPLOADS_MAX, UploadsRecord};
+use crate::store::content::{Content, Record};
+use crate::store::transaction::TRANSACTION_BYTES_MAX;
+use serde_json::json;
+use std::cell::RefCell;
+
+/// `admin` is an administrator, and `bob` has the role `team`.
+#[derive(Debug)]
+struct User(&'static str);
+
+impl Principal for User {
+    fn user_name(&self) -> &str {
+        self.0
+    }
+    fn is_user(&self, user: &str) -> bool {
+        self.0 == user
+    }
+    fn has_role(&self, role: &str) -> bool {
+        (self.0, role) == ("bob", "team")
+    }
+    fn is_administrator(&self) -> bool {
+        self.0 == "admin"
+    }
+}
+
+fn upload_as(user: &'static str, policy: UploadPolicy) -> Edit {
+    let version = BinaryVersion {
+        hash: "same".into(),
+        binary_type: BinaryType::Jar,
+        uploaded: Stamp(0),
+        bytes: 1,
+    };
+    let requester = Requester::new(Box::new(User(user)), policy);
+    Edit::upload_binary_as("b".into(), version, requester)
+}
+
+fn delete_as(user: &'static str) -> Edit {
+    Edit::delete_binary_as("b".into(), Requester::new(Box::new(User(user)), Private))
+}
+
+fn grant(object: Shareable, user: &'static str, grantee: Grantee, right: Option<Right>) -> Edit {
+    let change = GrantChange {
+        principal: Box::new(User(user)),
+        grantee,
+        right,
+    };
+    Edit::change_grant(object, change)
+}
+
+fn grant_team(user: &'static str, right: Option<Right>) -> Edit {
+    let team = Grantee::Role("team".into());
+    grant(Shareable::Binary("b".into()), user, team, right)
+}
+
+fn stored<T: Record>(store: &StoreModel, key: &Key) -> T {
+    store.get(key).unwrap().value.read().unwrap()
+}
+
+fn binary(store: &StoreModel) -> BinaryRecord {
+    stored(store, &layout().binary("b"))
+}
+
+fn uploaders(store: &StoreModel) -> Vec<String> {
+    let binary = binary(store);
+    let names = binary.uploads().map(|(_, user)| user.unwrap_or_default());
+    names.collect()
+}
+
+fn transaction() -> Transaction {
+    Transaction::new(TransactionId("other".into()))
+}
+
+#[test]
+fn of_two_first_uploads_one_owns_and_the_other_is_refused() {
+    let mut store = StoreModel::new();
+    let overtaken: Doubt<'_> = &|store, late| {
+        run(store, upload_as("bob", Protected), None).unwrap();
+        store.commit(late, Stamp(1));
+    };
+    let outcome = run(&mut store, upload_as("alice", Protected), Some(overtaken));
+    assert_eq!(outcome, Err(ChangeError::NotOwner));
+    assert_eq!(binary(&store).owner(), Some("bob"));
+    assert_eq!(uploaders(&store), ["bob"]);
+}
+
+#[test]
+fn a_late_commit_never_reaches_a_new_binary_of_the_same_name() {
+    for edit in [
+        upload_as("alice", Private),
+        delete_as("alice"),
+        grant_team("alice", Some(Right::Use)),
+    ] {
+        let mut store = StoreModel::new();
+        run(&mut store, upload_as("alice", Private), None).unwrap();
+        let carols = RefCell::new(None);
+        let replaced: Doubt<'_> = &|store, late| {
+            run(store, delete_as("admin"), None).unwrap();
+            run(store, upload_as("carol", Private), None).unwrap();
+            carols.replace(Some(binary(store)));
+            store.commit(late, Stamp(1));
+        };
+        run(&mut store, edit, Some(replaced)).unwrap_err();
+        assert_eq!(Some(binary(&store)), carols.into_inner());
+    }
+}
+
+#[test]
+fn a_binary_without_an_owner_gets_one_only_while_binaries_are_shared() {
+    let mut store = StoreModel::new();
+    run(&mut store, upload("released"), None).unwrap();
+    let right = Private.right_to(&binary(&store), &User("bob"));
+    assert_eq!(right, Some(Right::Use));
+    for edit in [upload_as("bob", Protected), delete_as("bob")] {
+        assert_eq!(run(&mut store, edit, None), Err(ChangeError::NotOwner));
+    }
+    run(&mut store, upload_as("admin", Private), None).unwrap();
+    assert_eq!(binary(&store).owner(), None);
+    for user in ["alice", "bob"] {
+        run(&mut store, upload_as(user, Shared), None).unwrap();
+    }
+    run(&mut store, upload("released again"), None).unwrap();
+    assert_eq!(binary(&store).owner(), Some("alice"));
+    assert_eq!(uploaders(&store), ["", "bob", "alice", "admin", ""]);
+}
+
+#[test]
+fn a_grant_outlives_a_version_and_a_revocation_in_doubt_succeeds() {
+    let mut store = StoreModel::new();
+    let bobs = |store: &StoreModel| Private.right_to(&binary(store), &User("bob"));
+    run(&mut store, upload_as("alice", Private), None).unwrap();
+    run(&mut store, grant_team("alice", Some(Right::See)), None).unwrap();
+    run(&mut store, upload_as("alice", Private), None).unwrap();
+    assert_eq!(bobs(&store), Some(Right::See));
+    let by_grantee = run(&mut store, grant_team("bob", Some(Right::Use)), None);
+    assert_eq!(by_grantee, Err(ChangeError::NotOwner));
+    let committed: Doubt<'_> = &|store, first| drop(store.commit(first, Stamp(1)));
+    run(&mut store, grant_team("alice", None), Some(committed)).unwrap();
+    assert_eq!(bobs(&store), None);
+    let again = run(&mut store, grant_team("alice", None), None);
+    assert_eq!(again, Err(ChangeError::Grant(GrantError::Missing)));
+}
+
+#[test]
+fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
+    let mut store = StoreModel::new();
+    let share = |store: &mut StoreModel, id: &ContextId, user: String| {
+        let (context, user) = (Shareable::Context(id.clone()), Grantee::User(user));
+        run(store, grant(context, "alice", user, Some(Right::Use)), None)
+    };
+    let [ended, live, last] = ["a", "b", "c"].map(ContextId::new);
+    for id in [&ended, &live, &last] {
+        let context = json!({
+            "id": id, "name": id, "settings": "{}", "adhoc": false, "user": "alice",
+            "state": "RUNNING", "started": 1,
+        });
+        let created = transaction()
+            .create(layout().context(id), Content::from(context.to_string()))
+            .create(layout().life(id), Content::from("{}"));
+        store.commit(&created, Stamp(1));
+    }
+    share(&mut store, &ended, "bob".into()).unwrap();
+    share(&mut store, &live, "bob".into()).unwrap();
+    let end = transaction().delete_any(layout().context(&ended));
+    store.commit(&end.delete_any(layout().life(&ended)), Stamp(1));
+    let late = share(&mut store, &ended, "carol".into());
+    assert_eq!(late, Err(ChangeError::NotFound));
+    for number in 0..GRANTS_MAX {
+        share(&mut store, &last, format!("u{number}")).unwrap();
+    }
+    assert!(store.get(&layout().context_grants(&ended)).is_none());
+    let kept: ContextGrants = stored(&store, &layout().context_grants(&live));
+    assert_eq!(kept.right_of(&User("bob")), Some(Right::Use));
+    for (user, error) in [
+        ("bob", GrantError::TooMany),
+        ("U1", GrantError::OtherCase("u1".into())),
+    ] {
+        let refused = share(&mut store, &last, user.into());
+        assert_eq!(refused, Err(ChangeError::Grant(error)));
+    }
+}
+
+#[test]
+fn the_uploads_of_a_user_fit_a_transaction_and_expire() {
+    let (mut record, now) = (UploadsRecord::default(), Stamp(1_900_000_000_000));
+    for number in 0..=UPLOADS_MAX {
+        record.add(&format!("{number:064x}"), u64::MAX, now);
+    }
+    assert_eq!(record.files.len(), UPLOADS_MAX);
+    assert!(crate::store::encode(&record).len() < TRANSACTION_BYTES_MAX * 3 / 4);
+    record.add("next", 1, Stamp(now.0 + 25 * 3_600_000));
+    assert_eq!(record.files.len(), 1);
+}

@@ -1,0 +1,80 @@
+//! The owner of a binary, the uploaders of its versions, and who may do what with it.
+//!
+//! An older release keeps these fields when it adds a version, which then has no uploader.
+
+use super::extension::Extension;
+use super::grants::{Principal, Right};
+use super::job::{BinaryRecord, BinaryVersion};
+use std::collections::BTreeMap;
+
+pub(super) const OWNER: Extension<String> = Extension::new("owner");
+/// By the upload time, which is unique within a binary.
+pub(super) const UPLOADERS: Extension<BTreeMap<String, String>> = Extension::new("uploaders");
+
+/// What users may do with the uploads of others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UploadPolicy {
+    /// Everything but sharing them.
+    #[default]
+    Shared,
+    /// See and use them.
+    Protected,
+    /// What was granted.
+    Private,
+}
+
+impl UploadPolicy {
+    /// The right of a principal to a binary. Everybody may use one that has no owner.
+    #[must_use]
+    pub fn right_to(self, binary: &BinaryRecord, principal: &dyn Principal) -> Option<Right> {
+        let Some(owner) = binary.owner() else {
+            return Some(match principal.is_administrator() {
+                true => Right::Own,
+                false => Right::Use,
+            });
+        };
+        let common = (self != Self::Private).then_some(Right::Use);
+        binary.grants().right_of(owner, principal).max(common)
+    }
+
+    /// Whether a principal may replace or delete a binary.
+    #[must_use]
+    pub fn may_change(self, binary: &BinaryRecord, principal: &dyn Principal) -> bool {
+        self == Self::Shared || self.right_to(binary, principal) == Some(Right::Own)
+    }
+}
+
+impl BinaryRecord {
+    /// Its owner; `None` if it was uploaded without a login, imported, or stored by an older release.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn owner(&self) -> Option<&str> {
+        OWNER.text(&self.rest)
+    }
+
+    /// Its versions, newest first, each with its uploader if that is recorded.
+    #[doc(hidden)]
+    pub fn uploads(&self) -> impl Iterator<Item = (&BinaryVersion, Option<String>)> {
+        let mut uploaders = UPLOADERS.get(&self.rest).unwrap_or_default();
+        (self.versions.iter()).map(move |version| (version, uploaders.remove(&key_of(version))))
+    }
+
+    pub(crate) fn set_owner(&mut self, user: &str) {
+        OWNER.set(&mut self.rest, &user.to_owned());
+    }
+
+    /// Records the uploader of the newest version, and forgets those of versions that are gone.
+    pub(crate) fn set_uploader(&mut self, user: &str) {
+        let known = self.uploads().skip(1);
+        let known = known.filter_map(|(version, uploader)| Some((key_of(version), uploader?)));
+        let newest = self.versions.first();
+        let newest = newest.map(|version| (key_of(version), user.to_owned()));
+        let uploaders = known.chain(newest).collect();
+        UPLOADERS.clear(&mut self.rest);
+        UPLOADERS.set(&mut self.rest, &uploaders);
+    }
+}
+
+fn key_of(version: &BinaryVersion) -> String {
+    version.uploaded.0.to_string()
+}
