@@ -13,5 +13,6 @@ mod passwords;
 mod read_once;
 mod routes;
 mod sessions;
+mod sharing;
 pub(crate) mod support;
 mod tokens;

@@ -29,6 +29,7 @@ use doyen_core::output::StopReason;
 use doyen_core::process::Process;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::layout::Layout;
+use doyen_core::records::ownership::UploadPolicy;
 use doyen_runtime::host::HostParts;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;
@@ -183,6 +184,7 @@ fn launcher(
         Arc::clone(metadata),
         Arc::clone(&setup.binaries),
         folder.data_files(),
+        (features.access.uploads == UploadPolicy::Private).then(|| setup.context.clone()),
     );
     let address = data_files
         .serve()

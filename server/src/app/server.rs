@@ -70,6 +70,7 @@ impl Site<'_> {
             settings, features, ..
         } = self;
         let job_defaults = features.data.job_defaults(settings, &features.snapshot);
+        let logins = access.logins();
         let of_api = api::Extras {
             access,
             connect,
@@ -85,6 +86,8 @@ impl Site<'_> {
             callback_hosts: features.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: features.access.engine_user.is_some(),
+            logins,
+            upload_policy: features.access.uploads,
             followers: super::tasks::followers(self),
             livy: Some(features.livy.clone()),
             tasks: self.tasks.clone(),

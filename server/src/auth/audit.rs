@@ -4,6 +4,7 @@
 
 use super::caller::Caller;
 use crate::support::rotated::{RotatedLog, append};
+use doyen_core::records::grants::{Grantee, Right};
 use serde::Serialize;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -32,10 +33,33 @@ pub(crate) struct Entry<'a> {
     pub(crate) context: Option<&'a str>,
     /// The job that a submission created.
     pub(crate) job: Option<&'a str>,
+    pub(crate) detail: Option<&'a Detail>,
     pub(crate) status: u16,
     pub(crate) outcome: Outcome,
     /// Why it was refused; the caller is not told.
     pub(crate) reason: Option<&'a str>,
+}
+
+/// What a request was to change, where its path does not say.
+#[derive(Clone, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Detail {
+    /// The content of a binary's new version.
+    Upload { sha256: String },
+    /// `user NAME` or `role NAME`, and the new right: `none` after a revocation.
+    Grant {
+        grantee: String,
+        right: &'static str,
+    },
+}
+
+impl Detail {
+    pub(crate) fn of_grant(grantee: &Grantee, right: Option<Right>) -> Self {
+        Self::Grant {
+            grantee: cut(&grantee.to_string()).to_owned(),
+            right: right.map_or("none", Right::name),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -66,6 +90,8 @@ struct Line<'a> {
     context: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     job_id: Option<&'a str>,
+    #[serde(flatten)]
+    detail: Option<&'a Detail>,
     status: u16,
     outcome: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -130,6 +156,7 @@ impl AuditLog {
             path: cut(entry.path),
             context: entry.context.map(cut),
             job_id: entry.job,
+            detail: entry.detail,
             status: entry.status,
             outcome: entry.outcome,
             reason: entry.reason,

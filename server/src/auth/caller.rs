@@ -1,6 +1,7 @@
 //! Who sent a request, and whose objects they may use.
 
 use super::{ANONYMOUS, Identity, Permission, UserName};
+use doyen_core::records::grants::Principal;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ impl Caller {
         let identity = Identity {
             name: UserName::exact(name),
             permissions,
+            roles: std::collections::BTreeSet::new(),
             method: String::new(),
         };
         Self {
@@ -37,6 +39,12 @@ impl Caller {
 
     fn user(&self) -> Option<&UserName> {
         self.identity.as_ref().map(|identity| &identity.name)
+    }
+
+    /// The roles and groups of the login, in order; none without authentication.
+    pub(crate) fn roles(&self) -> impl Iterator<Item = &str> + Clone {
+        let roles = self.identity.iter().flat_map(|identity| &identity.roles);
+        roles.map(String::as_str)
     }
 
     /// Whether a recorded owner is this caller. Without authentication, all callers are one.
@@ -139,9 +147,27 @@ impl Caller {
             ""
         };
         let any_case = if user.ignores_case() { "~" } else { "" };
-        [user.as_typed(), "\n", all_users, any_case, resource]
-            .concat()
-            .into()
+        let roles = self.roles().flat_map(|role| ["\n", role]);
+        let parts = [user.as_typed(), "\n", all_users, any_case, resource];
+        Cow::Owned(parts.into_iter().chain(roles).collect())
+    }
+}
+
+impl Principal for Caller {
+    fn user_name(&self) -> &str {
+        self.owner()
+    }
+
+    fn is_user(&self, user: &str) -> bool {
+        self.is(user)
+    }
+
+    fn has_role(&self, role: &str) -> bool {
+        self.roles().any(|own| own == role)
+    }
+
+    fn is_administrator(&self) -> bool {
+        self.has(Permission::AllUsers)
     }
 }
 

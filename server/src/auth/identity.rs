@@ -1,7 +1,7 @@
 //! The result of a login: a user with permissions, or the reason why there is none.
 
 use super::Permissions;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ const NAME_BYTES_MAX: usize = 128;
 pub(crate) struct Identity {
     pub(crate) name: UserName,
     pub(crate) permissions: Permissions,
+    /// The roles and groups of this login. Their case matters.
+    pub(crate) roles: BTreeSet<String>,
     /// How the user logged in, for the audit log: `token ID`, `shiro`, `oidc`, ...
     pub(crate) method: String,
 }
@@ -107,11 +109,17 @@ pub(crate) enum Rejection {
 pub(crate) type Verdict = Result<Arc<Identity>, Rejection>;
 
 impl Identity {
-    pub(super) fn verified(name: UserName, permissions: Permissions, method: &str) -> Verdict {
+    pub(super) fn verified(
+        name: UserName,
+        permissions: Permissions,
+        roles: BTreeSet<String>,
+        method: &str,
+    ) -> Verdict {
         check_name(name.as_str()).map_err(Rejection::Invalid)?;
         Ok(Arc::new(Self {
             name,
             permissions,
+            roles,
             method: method.to_owned(),
         }))
     }
@@ -128,6 +136,16 @@ pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
         Err("the user name anonymous is reserved")
     } else {
         Ok(())
+    }
+}
+
+/// # Errors
+/// Why a token or a grant cannot name this role.
+pub(crate) fn check_role(name: &str) -> Result<(), &'static str> {
+    let is_plain = !name.contains(char::is_control) && name.trim() == name;
+    match is_plain && (1..=NAME_BYTES_MAX).contains(&name.len()) {
+        true => Ok(()),
+        false => Err("a role has 1 to 128 bytes, no control character, and no space at either end"),
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod engine_user;
 pub(crate) mod fuzzing;
 mod identity;
 mod keycloak;
+mod known_names;
 mod oidc;
 mod outbound;
 mod permission;
@@ -28,7 +29,10 @@ mod throttle;
 pub(crate) mod tokens;
 mod watched;
 
-pub(crate) use identity::{ANONYMOUS, Identity, Rejection, UserName, Verdict, check_name};
+pub(crate) use identity::{
+    ANONYMOUS, Identity, Rejection, UserName, Verdict, check_name, check_role,
+};
+pub(crate) use known_names::KnownNames;
 pub(crate) use outbound::is_confidential;
 pub(crate) use permission::{Permission, Permissions};
 
@@ -128,6 +132,25 @@ impl Logins {
         self.tokens.is_some() || self.oidc.is_some() || self.keycloak.is_some()
     }
 
+    /// The users and roles that the configuration and the files name now.
+    pub(crate) async fn known_names(&self) -> Result<KnownNames, Rejection> {
+        let settings = &self.settings;
+        let mut names = KnownNames {
+            users: settings.grants.users.keys().cloned().collect(),
+            roles: settings.grants.roles.keys().cloned().collect(),
+            has_other_users: settings.client_certificates
+                || self.keycloak.is_some()
+                || self.oidc.is_some(),
+        };
+        if let Some(file) = &self.tokens {
+            self.in_time(file.latest()).await?.add_names(&mut names);
+        }
+        if let Some((file, _)) = &self.shiro {
+            self.in_time(file.latest()).await?.add_names(&mut names);
+        }
+        Ok(names)
+    }
+
     pub(crate) async fn log_in(&self, credentials: &Credentials<'_>, address: IpAddr) -> Verdict {
         match credentials {
             Credentials::Bearer(token) => self.bearer(token, address).await,
@@ -141,7 +164,8 @@ impl Logins {
             Credentials::Certificate(name) if self.settings.client_certificates => {
                 let name = UserName::exact(name);
                 let permissions = self.settings.grants.of(&name, std::iter::empty());
-                Identity::verified(name, permissions, "certificate")
+                let roles = self.settings.grants.roles_of(&name, std::iter::empty());
+                Identity::verified(name, permissions, roles, "certificate")
             }
             Credentials::Certificate(_) => Err(Rejection::Missing),
         }

@@ -196,8 +196,10 @@ impl Claims {
             "the token lacks the claim that names the user",
         ))?;
         let user = UserName::exact(user);
-        let permissions = grants.of(&user, roles);
-        let identity = Identity::verified(user, permissions, method)?;
+        let reported: Vec<&str> = roles.collect();
+        let permissions = grants.of(&user, reported.iter().copied());
+        let roles = grants.roles_of(&user, reported.into_iter());
+        let identity = Identity::verified(user, permissions, roles, method)?;
         let expires = self.values["exp"].as_u64().unwrap_or_default();
         let seconds = expires.saturating_sub(jsonwebtoken::get_current_timestamp());
         Ok((identity, Duration::from_secs(seconds)))

@@ -2,7 +2,7 @@
 
 use super::Permissions;
 use super::identity::UserName;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -61,6 +61,9 @@ pub(crate) struct Grants {
     pub(crate) roles: BTreeMap<String, Permissions>,
     pub(crate) users: BTreeMap<String, Permissions>,
     pub(crate) everyone: Permissions,
+    /// The roles among the entries of each user, and among those of everyone.
+    pub(crate) roles_of_users: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) roles_of_everyone: BTreeSet<String>,
 }
 
 impl Grants {
@@ -76,6 +79,17 @@ impl Grants {
         };
         let own = user.entries(&self.users).copied().collect();
         roles.map(of_role).chain([own, self.everyone]).collect()
+    }
+
+    /// The roles that a provider reports, with those that the configuration gives.
+    pub(super) fn roles_of<'a>(
+        &self,
+        user: &UserName,
+        reported: impl Iterator<Item = &'a str>,
+    ) -> BTreeSet<String> {
+        let own = user.entries(&self.roles_of_users).flatten();
+        let configured = own.chain(&self.roles_of_everyone).cloned();
+        reported.map(str::to_owned).chain(configured).collect()
     }
 }
 

@@ -2,7 +2,10 @@
 //!
 //! A token has 256 random bits, so a fast hash without a salt is enough.
 
-use super::{Identity, Permissions, Rejection, UserName, Verdict, check_name, watched};
+use super::{
+    Identity, KnownNames, Permissions, Rejection, UserName, Verdict, check_name, check_role,
+    watched,
+};
 use crate::support::encoding::{self, UNDECODABLE};
 use crate::support::hex::{hex, random_secret};
 use rustix::fs::{FlockOperation, flock};
@@ -33,6 +36,9 @@ pub(crate) fn is_token(text: &str) -> bool {
 pub(crate) struct Entry {
     pub(crate) user: String,
     pub(crate) permissions: Vec<String>,
+    /// For grants and quotas; they add no permission.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) roles: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) created: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,6 +56,7 @@ impl Entry {
         let entry = Self {
             user: user.to_owned(),
             permissions: permissions.to_vec(),
+            roles: Vec::new(),
             created: timestamp(OffsetDateTime::now_utc()),
             expires: None,
             comment: None,
@@ -88,6 +95,7 @@ impl Entry {
 
     fn token(&self) -> Result<Token, String> {
         check_name(&self.user)?;
+        self.roles.iter().try_for_each(|role| check_role(role))?;
         let permissions = self.permissions.iter().map(|name| Permissions::parse(name));
         let expires = self.expires.as_ref().map(|text| {
             let parsed = OffsetDateTime::parse(text, &Rfc3339);
@@ -97,6 +105,7 @@ impl Entry {
             identity: Arc::new(Identity {
                 name: UserName::exact(&self.user),
                 permissions: permissions.collect::<Result<_, _>>()?,
+                roles: self.roles.iter().cloned().collect(),
                 method: format!("token {}", self.id()),
             }),
             expires: expires.transpose()?,
@@ -156,6 +165,14 @@ impl Tokens {
     #[cfg(feature = "fuzzing")]
     pub(super) fn by_hash(&self) -> impl Iterator<Item = (&[u8; 32], &Identity)> {
         self.0.iter().map(|(hash, token)| (hash, &*token.identity))
+    }
+
+    /// Adds the users and roles of the tokens.
+    pub(super) fn add_names(&self, names: &mut KnownNames) {
+        for Token { identity, .. } in self.0.values() {
+            names.users.insert(identity.name.as_str().to_owned());
+            names.roles.extend(identity.roles.iter().cloned());
+        }
     }
 
     /// `None` for a token that the file does not have.

@@ -2,7 +2,7 @@
 
 use crate::auth::tokens;
 use crate::auth::tokens::Entry;
-use crate::auth::{Permissions, check_name};
+use crate::auth::{Permissions, check_name, check_role};
 use crate::config::ConfigArgs;
 use crate::config::Settings;
 use crate::support::exit;
@@ -63,6 +63,9 @@ pub(crate) struct CreateArgs {
     #[arg(long, short, required = true, value_name = "LIST")]
     #[arg(value_delimiter = ',', value_parser = permission)]
     permissions: Vec<String>,
+    /// Roles of the token for grants and quotas, separated by commas; they add no permission
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = role)]
+    roles: Vec<String>,
     /// The token stops working after this time, e.g. 12h or 90d [default: never]
     #[arg(long = "expires-in", value_name = "DURATION", value_parser = expiry)]
     expires: Option<String>,
@@ -121,6 +124,7 @@ impl FileArgs {
 
 fn create(args: &CreateArgs, file: &Path) -> Result<(), String> {
     let (token, mut entry) = Entry::generate(&args.user, &args.permissions)?;
+    entry.roles.clone_from(&args.roles);
     entry.expires.clone_from(&args.expires);
     entry.comment.clone_from(&args.comment);
     tokens::add(file, &entry)?;
@@ -176,9 +180,13 @@ fn show(entries: &[Entry], as_json: bool) {
             .created
             .as_deref()
             .and_then(|time| time.split('T').next());
+        let user = match entry.roles.is_empty() {
+            true => entry.user.clone(),
+            false => format!("{} ({})", entry.user, entry.roles.join(", ")),
+        };
         table.add_row([
             entry.id(),
-            &entry.user,
+            &user,
             &entry.permissions.join(", "),
             created.unwrap_or_default(),
             expires,
@@ -193,6 +201,7 @@ fn to_json(entry: &Entry) -> Value {
         "id": entry.id(),
         "user": entry.user,
         "permissions": entry.permissions,
+        "roles": entry.roles,
         "created": entry.created,
         "expires": entry.expires,
         "expired": entry.is_expired(),
@@ -202,6 +211,10 @@ fn to_json(entry: &Entry) -> Value {
 
 fn user(text: &str) -> Result<String, &'static str> {
     check_name(text).map(|()| text.to_owned())
+}
+
+fn role(text: &str) -> Result<String, &'static str> {
+    check_role(text.trim()).map(|()| text.trim().to_owned())
 }
 
 fn permission(text: &str) -> Result<String, String> {

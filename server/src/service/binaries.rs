@@ -1,14 +1,17 @@
 //! Binaries: list, get, upload and delete.
 
 use super::catalog::change;
+use super::grants::Kind;
 use super::{Error, NAME_BYTES_MAX, Service, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
 use crate::support::script;
 use bytes::Bytes;
-use doyen_core::jobs::catalog::{ChangeError, Edit};
+use doyen_core::jobs::catalog::{ChangeError, Edit, Requester};
+use doyen_core::records::grants::Right;
 use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion};
+use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use futures_util::Stream;
@@ -25,51 +28,183 @@ pub(crate) struct Format {
     pub(crate) is_archive: bool,
 }
 
-/// The newest version of each binary, by name.
+/// A binary that the caller may see.
+pub(crate) struct Binary {
+    /// `None` if it was uploaded without a login, or by an older release.
+    pub(crate) owner: Option<String>,
+    pub(crate) newest: Version,
+    /// Newest first.
+    pub(crate) earlier: Vec<Version>,
+}
+
+/// One upload of a binary. A job names it by its checksum.
+pub(crate) struct Version {
+    pub(crate) sha256: String,
+    pub(crate) binary_type: BinaryType,
+    pub(crate) bytes: u64,
+    pub(crate) uploaded: Stamp,
+    pub(crate) uploader: Option<String>,
+}
+
+impl Binary {
+    fn of(record: &BinaryRecord) -> Option<Self> {
+        let mut versions = record.uploads().map(|(version, uploader)| Version {
+            sha256: version.hash.clone(),
+            binary_type: version.binary_type,
+            bytes: version.bytes,
+            uploaded: version.uploaded,
+            uploader,
+        });
+        Some(Self {
+            owner: record.owner().map(str::to_owned),
+            newest: versions.next()?,
+            earlier: versions.collect(),
+        })
+    }
+
+    /// Newest first.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+        std::iter::once(&self.newest).chain(&self.earlier)
+    }
+}
+
+/// A version that was stored.
+pub(crate) struct Uploaded {
+    pub(crate) sha256: String,
+    /// Why it may not run.
+    pub(crate) warning: Option<String>,
+}
+
+/// Why a caller gets no binary of a name. Only the audit log may tell the two apart.
+pub(super) enum Absent {
+    Missing,
+    Hidden,
+}
+
+impl Absent {
+    pub(super) fn error(&self, text: String) -> Error {
+        match self {
+            Self::Missing => Error::NotFound(text),
+            Self::Hidden => Error::NotTheOwner(text),
+        }
+    }
+}
+
+/// The binaries that the caller may see, by name.
 pub(crate) async fn list(
     service: &Service,
     caller: &Caller,
-) -> Result<BTreeMap<String, BinaryVersion>, Error> {
+) -> Result<BTreeMap<String, Binary>, Error> {
     caller.require(Permission::BinariesRead)?;
+    let policy = service.extras.upload_policy;
     let all = service.read_folder(service.layout()?.binaries(), "a binary");
-    let newest = |binary: BinaryRecord| Some((binary.name, binary.versions.into_iter().next()?));
-    Ok(all.await?.into_iter().filter_map(newest).collect())
+    let shown = |record: BinaryRecord| {
+        let binary = policy.right_to(&record, caller).and(Binary::of(&record))?;
+        Some((record.name, binary))
+    };
+    Ok(all.await?.into_iter().filter_map(shown).collect())
 }
 
-/// The newest version of a binary.
-pub(crate) async fn get(
+pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Binary, Error> {
+    caller.require(Permission::BinariesRead)?;
+    let record = visible(service, caller, name).await?;
+    Binary::of(&record).ok_or_else(|| Error::NotFound(not_found(name)))
+}
+
+fn not_found(name: &str) -> String {
+    format!("Can't find binary with name {name}")
+}
+
+pub(super) async fn visible(
     service: &Service,
     caller: &Caller,
     name: &str,
-) -> Result<BinaryVersion, Error> {
-    caller.require(Permission::BinariesRead)?;
-    let found = find(service, name).await?;
-    found.ok_or_else(|| Error::NotFound(format!("Can't find binary with name {name}")))
+) -> Result<BinaryRecord, Error> {
+    let found = find(service, caller, name).await?;
+    let (record, _) = found.map_err(|absent| absent.error(not_found(name)))?;
+    Ok(record)
 }
 
-/// The same for a class path, which waits for the store as a write does.
-pub(super) async fn newest(service: &Service, name: &str) -> Result<Option<BinaryVersion>, Error> {
-    service
-        .patiently(service.settings.gateway_hold, || find(service, name))
-        .await
+/// The newest version for a class path of the caller. It waits for the store as a write does.
+pub(super) async fn newest(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<Result<BinaryVersion, Absent>, Error> {
+    let found = service.patiently(service.settings.gateway_hold, || {
+        find(service, caller, name)
+    });
+    match found.await? {
+        Ok((record, Right::See)) => {
+            let owner = record.owner().unwrap_or_default();
+            Err(Kind::Binary.refusal(name, owner, Right::Use))
+        }
+        Ok((record, _)) => Ok(record.versions.into_iter().next().ok_or(Absent::Missing)),
+        Err(absent) => Ok(Err(absent)),
+    }
 }
 
-async fn find(service: &Service, name: &str) -> Result<Option<BinaryVersion>, Error> {
+/// A binary, and the caller's right to it.
+async fn find(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<Result<(BinaryRecord, Right), Absent>, Error> {
     let key = service.layout()?.binary(name);
     let snapshot = service.read(Query::keys([key.clone()])).await?;
-    let found = record::<BinaryRecord>(&snapshot, &key, "a binary");
-    Ok(found.and_then(|found| found.value.versions.into_iter().next()))
+    let Some(found) = record::<BinaryRecord>(&snapshot, &key, "a binary") else {
+        return Ok(Err(Absent::Missing));
+    };
+    let right = service.extras.upload_policy.right_to(&found.value, caller);
+    Ok(right
+        .map(|right| (found.value, right))
+        .ok_or(Absent::Hidden))
 }
 
-/// Stores a new version of a binary, and returns a warning if it may not run. `E` is the caller's
-/// error, for content that does not arrive.
+/// Refuses a change before its body is read, and with the reason. Core checks again when it commits.
+async fn check_may_change(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    if_hidden: Error,
+) -> Result<(), Error> {
+    if service.extras.upload_policy == UploadPolicy::Shared {
+        return Ok(());
+    }
+    let found = service.patiently(service.settings.gateway_hold, || {
+        find(service, caller, name)
+    });
+    match found.await? {
+        Ok((_, Right::Own)) | Err(Absent::Missing) => Ok(()),
+        Err(Absent::Hidden) => Err(if_hidden),
+        Ok((record, _)) => Err(match record.owner() {
+            Some(owner) => Kind::Binary.refusal(name, owner, Right::Own),
+            None => Error::NotAllowed(format!(
+                "binary {name} has no owner, so only a user with all-users may replace or delete it"
+            )),
+        }),
+    }
+}
+
+fn name_taken(name: &str) -> Error {
+    Error::NotAllowed(format!(
+        "binary {name} belongs to another user: choose another name"
+    ))
+}
+
+fn requester(service: &Service, caller: &Caller) -> Option<Requester> {
+    let policy = service.extras.upload_policy;
+    (caller.name()).map(|_| Requester::new(Box::new(caller.clone()), policy))
+}
+
+/// Stores a new version of a binary. `E` is the caller's error, for content that does not arrive.
 pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
     name: &str,
     format: Format,
     content: impl Stream<Item = Result<Bytes, E>>,
-) -> Result<Option<String>, E> {
+) -> Result<Uploaded, E> {
     caller
         .require(Permission::BinariesUpload)
         .map_err(Error::from)?;
@@ -79,6 +214,7 @@ pub(crate) async fn upload<E: From<Error>>(
         let text = format!("binary name of {length} bytes is too long: at most {NAME_BYTES_MAX}");
         return Err(Error::Invalid(text).into());
     }
+    check_may_change(service, caller, name, name_taken(name)).await?;
     let spooled = upload::spool(service, content, format.is_archive).await?;
     let shortest = if format.is_archive { 5 } else { 1 };
     if spooled.bytes < shortest {
@@ -101,21 +237,35 @@ pub(crate) async fn upload<E: From<Error>>(
     // A large object may have taken longer than that.
     let left = until.saturating_duration_since(Instant::now());
     let left = left.max(service.settings.short_timeout);
-    let changed = change(service, Edit::upload_binary(name.to_owned(), version), left).await?;
-    changed.map_err(|failed| upload::storage_failure(failed.reason()))?;
-    Ok(warning)
+    let sha256 = version.hash.clone();
+    let edit = match requester(service, caller) {
+        Some(requester) => Edit::upload_binary_as(name.to_owned(), version, requester),
+        None => Edit::upload_binary(name.to_owned(), version),
+    };
+    let changed = change(service, edit, left).await?;
+    changed.map_err(|failed| match failed.error {
+        ChangeError::NotOwner => name_taken(name),
+        _ => upload::storage_failure(failed.reason()),
+    })?;
+    Ok(Uploaded { sha256, warning })
 }
 
 /// Deletes all versions of a binary, unless a job that has not ended uses it.
 pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
     caller.require(Permission::BinariesDelete)?;
     service.check_ready()?;
-    let edit = Edit::delete_binary(name.to_owned());
+    let missing = || Error::NotFound(format!("can't find binary with name {name}"));
+    check_may_change(service, caller, name, missing().of_other_user()).await?;
+    let edit = match requester(service, caller) {
+        Some(requester) => Edit::delete_binary_as(name.to_owned(), requester),
+        None => Edit::delete_binary(name.to_owned()),
+    };
     let Err(failed) = change(service, edit, DELETE_TIMEOUT).await? else {
         return Ok(());
     };
     Err(match failed.error {
-        ChangeError::NotFound => Error::NotFound(format!("can't find binary with name {name}")),
+        ChangeError::NotFound => missing(),
+        ChangeError::NotOwner => missing().of_other_user(),
         ChangeError::InUse(jobs) => {
             let visible = jobs.iter().filter(|(_, user)| caller.may_access(user));
             let mut ids: Vec<&str> = visible.map(|(id, _)| id.as_str()).collect();

@@ -1,6 +1,7 @@
 //! The class path of a job: names of binaries, and URIs.
 
 use super::{Error, Service, binaries};
+use crate::auth::caller::Caller;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use serde_json::Value;
 
@@ -66,6 +67,7 @@ pub(crate) fn split(text: &str) -> Vec<String> {
 /// Resolves the class path: names become the hashes of their newest versions, URIs stay.
 pub(super) async fn resolve(
     service: &Service,
+    caller: &Caller,
     entries: &[String],
 ) -> Result<Vec<ClassPathEntry>, Error> {
     let mut resolved = Vec::with_capacity(entries.len());
@@ -76,16 +78,16 @@ pub(super) async fn resolve(
             continue;
         }
         // The name of a binary may look like a URI.
-        let newest = binaries::newest(service, entry).await?;
+        let newest = binaries::newest(service, caller, entry).await?;
         let newest = match (newest, scheme.as_deref()) {
-            (Some(newest), _) => newest,
+            (Ok(newest), _) => newest,
             // These two come after binaries, which earlier releases let have such names.
-            (None, Some("https" | "hdfs")) => {
+            (Err(_), Some("https" | "hdfs")) => {
                 resolved.push(by_uri(entry.clone()));
                 continue;
             }
-            (None, Some(scheme)) => return Err(unknown_protocol(scheme)),
-            (None, None) => return Err(Error::NotFound(format!("appName {entry} not found"))),
+            (Err(_), Some(scheme)) => return Err(unknown_protocol(scheme)),
+            (Err(absent), None) => return Err(absent.error(format!("appName {entry} not found"))),
         };
         resolved.push(ClassPathEntry {
             name: entry.clone(),

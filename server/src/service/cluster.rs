@@ -41,13 +41,12 @@ pub(crate) async fn view(service: &Service, caller: &Caller) -> Result<ClusterVi
     let has_drivers = view.members.iter().any(|member| member.context.is_some());
     if has_drivers && !caller.has(Permission::AllUsers) {
         // This must also work without the store, and then names no context.
-        let mut contexts = contexts::all_live(service).await.unwrap_or_default();
-        contexts.retain(|context| caller.visible_name(&context.name, &context.user).is_some());
+        let contexts = contexts::visible(service, caller).await.unwrap_or_default();
         for member in &mut view.members {
             member.context.take_if(|shown| {
                 !contexts
                     .iter()
-                    .any(|context| is_shown_as(&context.name, shown))
+                    .any(|context| is_shown_as(&context.record.name, shown))
             });
         }
     }

@@ -1,6 +1,7 @@
 //! Opens a tunnel to the Spark Connect service of a caller's context.
 
 use super::contexts::names::{self, Usage};
+use super::grants::GrantWatch;
 use super::{Error, NAME_BYTES_MAX, Service};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -11,6 +12,7 @@ use crate::storage::records::record;
 use crate::support::retry::RetryPolicy;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::context::ContextState;
+use doyen_core::records::grants::Right;
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::Query;
 use std::io;
@@ -24,13 +26,21 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Spark's service starts at the first connection, in a few seconds.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A tunnel to a driver.
+pub(crate) struct Opened {
+    pub(crate) tunnel: Tunnel,
+    pub(crate) offer: Offer,
+    /// If the caller relies on a grant: the door must close the tunnel when that is revoked.
+    pub(crate) watch: Option<GrantWatch>,
+}
+
 /// Waits for up to `request_timeout` while the context starts or restarts.
 pub(crate) async fn open(
     service: &Service,
     caller: &Caller,
     name: &str,
     tls: Option<&ServerTls>,
-) -> Result<(Tunnel, Offer), Error> {
+) -> Result<Opened, Error> {
     caller.require(Permission::SparkConnect)?;
     if name.len() > NAME_BYTES_MAX {
         return Err(Usage::Write.not_found("of this name"));
@@ -41,7 +51,14 @@ pub(crate) async fn open(
     loop {
         let since = missing_since.take();
         let opened = match locate(service, caller, name).await {
-            Ok(Some((endpoint, key))) => dial(name, endpoint, &key, tls).await,
+            Ok(Some((endpoint, key, watch))) => {
+                let dialled = dial(name, endpoint, &key, tls).await;
+                dialled.map(|(tunnel, offer)| Opened {
+                    tunnel,
+                    offer,
+                    watch,
+                })
+            }
             Ok(None) => {
                 let since = *missing_since.insert(since.unwrap_or_else(Instant::now));
                 Err(without_port(name, since.elapsed()))
@@ -60,7 +77,7 @@ async fn locate(
     service: &Service,
     caller: &Caller,
     name: &str,
-) -> Result<Option<(EndpointRecord, TunnelKey)>, Error> {
+) -> Result<Option<(EndpointRecord, TunnelKey, Option<GrantWatch>)>, Error> {
     let (context, status) = names::find_live(service, caller, name).await?;
     let state = context.state;
     if state == ContextState::Stopping {
@@ -83,7 +100,12 @@ async fn locate(
     let current = endpoint.filter(|endpoint| Some(endpoint.value.driver) == driver);
     Ok(current.map(|endpoint| {
         let key = TunnelKey::derive(&cluster.value.secret, &context.id, endpoint.value.driver);
-        (endpoint.value, key)
+        let watch = (!caller.may_access(&context.user)).then(|| GrantWatch {
+            caller: caller.clone(),
+            context: context.id,
+            needed: Right::Use,
+        });
+        (endpoint.value, key, watch)
     }))
 }
 

@@ -15,11 +15,13 @@ mod error;
 pub(crate) mod events;
 mod followers;
 mod gateway;
+pub(crate) mod grants;
 pub(crate) mod idempotency;
 pub(crate) mod jobs;
 pub(crate) mod livy;
 pub(crate) mod logs;
 mod payload;
+mod private_uploads;
 mod reads;
 mod rounds;
 pub(crate) mod selection;
@@ -33,11 +35,13 @@ pub(crate) use followers::Followers;
 pub use gateway::Gateway;
 pub(crate) use settings::Settings;
 
+use crate::auth::Logins;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
 use crate::storage::metadata::folders::FolderList;
 use crate::tasks::Supervisor;
 use crate::tasks::callbacks::Counts;
+use doyen_core::records::ownership::UploadPolicy;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use rounds::Rounds;
 use serde_json::Value;
@@ -58,6 +62,9 @@ pub(crate) struct Extras {
     pub(crate) callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
     pub(crate) has_engine_user: bool,
+    /// They know the users and roles that a grant may name.
+    pub(crate) logins: Option<Arc<Logins>>,
+    pub(crate) upload_policy: UploadPolicy,
     pub(crate) followers: Followers,
     /// Without them, Livy's objects are followed only once this server has created one.
     pub(crate) livy: Option<LivySettings>,

@@ -1,5 +1,6 @@
 //! The filters that the list of jobs and the events have in common.
 
+use super::grants::SharedContexts;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use doyen_core::identity::ContextId;
@@ -47,6 +48,7 @@ impl Search {
 pub(super) struct Selection {
     pub(super) caller: Caller,
     pub(super) criteria: Criteria,
+    pub(super) shared: SharedContexts,
 }
 
 impl Selection {
@@ -61,7 +63,7 @@ impl Selection {
         self.admits_status(status)
             && self.criteria.context.as_deref().is_none_or(is_its)
             && self.criteria.user.as_deref().is_none_or(is_owner)
-            && self.caller.may_access(user)
+            && (self.caller.may_access(user) || self.shared.contains(context))
     }
 
     /// Whether it may pass over whole classes of jobs.

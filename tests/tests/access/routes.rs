@@ -1,5 +1,5 @@
 //! Every route of the OpenAPI document against no login, a wrong one, an expired one, too few
-//! permissions and another user's object.
+//! permissions and another user's object. `sharing` has the same for grants and private uploads.
 
 use super::support::{Server, TokenFile};
 use doyen_tests::api::{Api, encode};
@@ -35,9 +35,16 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("POST /binaries/{name}", "binaries:upload", NoOwner, 201),
     ("GET /binaries", "binaries:read", NoOwner, 200),
     ("GET /binaries/{name}", "binaries:read", NoOwner, 200),
+    ("GET /binaries/{name}/versions", "binaries:read", NoOwner, 200),
+    ("POST /binaries/{name}/grants?user=bob&right=see", "binaries:upload", NoOwner, 200),
+    ("GET /binaries/{name}/grants", "binaries:read", NoOwner, 200),
+    ("DELETE /binaries/{name}/grants?user=bob", "binaries:upload", NoOwner, 200),
     ("DELETE /binaries/{name}", "binaries:delete", NoOwner, 200),
     ("GET /data", "data:read", Filtered, 200),
     ("GET /data/{name}", "data:read", Missing(404), 200),
+    ("POST /data/{name}/grants?user=bob&right=see", "data:upload", Missing(404), 200),
+    ("GET /data/{name}/grants", "data:read", Missing(404), 200),
+    ("DELETE /data/{name}/grants?user=bob", "data:upload", Missing(404), 200),
     ("DELETE /data/{name}", "data:delete", Missing(400), 200),
     ("POST /data/{name}", "data:upload", NoOwner, 200),
     ("PUT /data?reset=reboot", "data:reset", Filtered, 200),
@@ -79,6 +86,9 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /contexts/{name}/log", "contexts:log", Missing(404), 200),
     ("GET /contexts/{name}/objects", "objects:read", Missing(404), 200),
     ("DELETE /contexts/{name}/objects/{object}", "objects:delete", Missing(404), 404),
+    ("POST /contexts/{name}/grants?user=bob&right=see", "contexts:start", Missing(404), 200),
+    ("GET /contexts/{name}/grants", "contexts:read", Missing(404), 200),
+    ("DELETE /contexts/{name}/grants?user=bob", "contexts:start", Missing(404), 200),
     ("DELETE /contexts/{name}", "contexts:delete", Missing(404), 200),
     ("POST /contexts/{name}", "contexts:start", NoOwner, 200),
     ("PUT /contexts?reset=reboot", "contexts:reset", Filtered, 200),
@@ -124,7 +134,7 @@ impl Objects {
 
     async fn call(&self, api: &Api, route: &str) -> Reply {
         let (method, path) = route.split_once(' ').unwrap();
-        let is_file = path.starts_with("/data") && method != "POST";
+        let is_file = path.starts_with("/data") && route != "POST /data/{name}";
         let path = path
             .replace("{name}", if is_file { &self.file } else { "private" })
             .replace("/batches/{id}", "/batches/0")
@@ -158,7 +168,7 @@ fn without_query(route: &str) -> String {
     route.split('?').next().unwrap().to_owned()
 }
 
-async fn documented(api: &Api) -> BTreeSet<String> {
+pub(super) async fn documented(api: &Api) -> BTreeSet<String> {
     let document = api.get("/openapi.json").await.unwrap().json();
     let mut routes = BTreeSet::new();
     for (path, item) in document["paths"].as_object().unwrap() {

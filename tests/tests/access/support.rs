@@ -151,6 +151,19 @@ impl TokenFile {
     }
 
     pub(crate) fn add_until(&self, user: &str, permissions: &[&str], expires: &str) -> String {
+        self.append(json!({"user": user, "permissions": permissions, "expires": expires}))
+    }
+
+    pub(crate) fn add_with_roles(
+        &self,
+        user: &str,
+        permissions: &[&str],
+        roles: &[&str],
+    ) -> String {
+        self.append(json!({"user": user, "permissions": permissions, "roles": roles}))
+    }
+
+    fn append(&self, mut entry: Value) -> String {
         let hash = |text: &str| -> String {
             Sha256::digest(text)
                 .iter()
@@ -162,7 +175,7 @@ impl TokenFile {
             "doyen_{}",
             hash(&file.metadata().unwrap().len().to_string())
         );
-        let entry = json!({"user": user, "permissions": permissions, "expires": expires, "sha256": hash(&token)});
+        entry["sha256"] = hash(&token).into();
         file.write_all(format!("{entry}\n").as_bytes()).unwrap();
         token
     }

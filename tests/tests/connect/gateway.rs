@@ -8,6 +8,7 @@ use doyen_tests::api::{Api, Query};
 use doyen_tests::certificates::Authority;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{SOON, create_spark_context, stop_clean};
+use doyen_tests::http::Call;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::{ports, wait};
 use http_body_util::BodyExt;
@@ -155,6 +156,66 @@ async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_
     site.tokens.add("admin", &["*"]);
     let again = site.channel(&al, "own").await;
     again.call("Config", "s").await.is(16, "invalid");
+    stop_clean(site.cluster, &["own"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long_as_they_last() {
+    let site = Site::start("").await;
+    let permissions = ["contexts", "jobs", "spark-connect"];
+    let al = site.user("al");
+    site.create(&al, "own", &[]).await;
+    let post = async |token: &str, path: String, body: &'static str| {
+        site.api(token).call(Call::post(path, body)).await.unwrap()
+    };
+    for (user, grantee) in [("bo", "user=bo"), ("cy", "role=team")] {
+        let token = site.tokens.add_with_roles(user, &permissions, &["team"]);
+        let grants = format!("/contexts/own/grants?{grantee}");
+        let channel = site.channel(&token, "own").await;
+        channel
+            .call("Config", "s")
+            .await
+            .is(5, "context own not found");
+        assert_eq!(
+            post(&al, format!("{grants}&right=see"), "").await.status,
+            200
+        );
+        channel
+            .call("Config", "s")
+            .await
+            .is(7, "ask al for the right to use it");
+        assert_eq!(
+            post(&al, format!("{grants}&right=use"), "").await.status,
+            200
+        );
+        channel.call("Config", "s").await.is(0, "");
+        let running = channel.execute("slow").await;
+        let attach = r#"{"conf": {"doyen.context": "own"}}"#;
+        let session = post(&token, "/sessions".into(), attach)
+            .await
+            .expect(&[201])
+            .unwrap();
+        let session = format!("/sessions/{}", session.json()["id"]);
+        let idle = wait::until("the session is idle", SOON, async || {
+            let state = site.api(&token).get(&session).await.unwrap().json()["state"].clone();
+            (state == "idle").then_some(()).ok_or(state.to_string())
+        });
+        idle.await.unwrap();
+
+        site.api(&al)
+            .call(Call::delete(grants))
+            .await
+            .unwrap()
+            .expect(&[200])
+            .unwrap();
+        let ended = timeout(SOON, Answer::read(running)).await.unwrap();
+        assert!(ended.is_err(), "{ended:?}");
+        for action in ["statements", "completion"] {
+            let code = r#"{"code": "1", "kind": "sql"}"#;
+            let refused = post(&token, format!("{session}/{action}"), code).await;
+            assert_eq!(refused.status, 403, "{}", refused.brief());
+        }
+    }
     stop_clean(site.cluster, &["own"]).await;
 }
 

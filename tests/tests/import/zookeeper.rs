@@ -14,6 +14,7 @@ use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use object_store::ObjectStoreExt;
 use object_store::aws::AmazonS3Builder;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -177,7 +178,9 @@ fn large_config() -> String {
 }
 
 async fn assert_history_arrived(cluster: &Cluster, site: &OldSite) {
-    let binaries = json!({"count": {"binary-type": "Jar", "upload-time": shown(ago(100))}});
+    let (uploaded, sha256) = (shown(ago(100)), super::hex(&Sha256::digest(&site.jar)));
+    let binaries =
+        json!({"count": {"binary-type": "Jar", "upload-time": uploaded, "sha256": sha256}});
     assert_eq!(get(cluster, "/binaries").await, binaries);
     assert_stored(cluster, &site.jar).await;
     assert_eq!(listed(cluster).await, [1, 8, 2, 5].map(id));

@@ -182,9 +182,13 @@ async fn submit_once(api: &Api, key: &str) -> Value {
 
 /// A response without the fields that were added after release 0.1.0.
 fn released_fields(response: &Value) -> Value {
-    const ADDED: &[&str] = &["server"];
+    const ADDED: &[&str] = &["server", "user", "binaries", "sha256"];
     let mut response = response.clone();
     if let Some(fields) = response.as_object_mut() {
+        // A context has always had its name.
+        if fields.contains_key("jobId") {
+            fields.remove("name");
+        }
         fields.retain(|name, _| !ADDED.contains(&name.as_str()));
     }
     response

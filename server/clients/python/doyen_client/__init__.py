@@ -14,16 +14,19 @@ from .errors import (
 )
 from .models import Binary, Context, ErrorInfo, Job
 from .rows import Rows
+from .sharing import BinaryVersion, Grant
 
 __all__ = [
     "AccessDeniedError",
     "AmbiguousIdError",
     "Binary",
+    "BinaryVersion",
     "Client",
     "Context",
     "DataFile",
     "DoyenError",
     "ErrorInfo",
+    "Grant",
     "Job",
     "JobFailedError",
     "NotFoundError",

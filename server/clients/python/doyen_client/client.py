@@ -15,6 +15,7 @@ from .data import DataFile
 from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
 from .models import Binary, Context, Job
 from .rows import Rows, parameter
+from .sharing import Sharing
 from .transport import Request, Transport, log
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ _KINDS = {".jar": "jar", ".whl": "wheel", ".egg": "egg", ".zip": "egg", ".py": "
 _PAGE_JOBS = 1000
 
 
-class Client:
+class Client(Sharing):
     """Calls a Doyen cluster. Threads can share one client.
 
     A request goes to the server that answered last. If that fails, the others are tried in turn for

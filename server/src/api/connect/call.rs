@@ -153,6 +153,7 @@ async fn audit(client: &Client, head: &Parts, caller: &Caller, refusal: Option<&
         path: head.uri.path(),
         context: context_of(head),
         job: None,
+        detail: None,
         status: refusal.map_or(200, |refusal| http_status(refusal.status.code)),
         outcome,
         reason,
@@ -188,7 +189,9 @@ impl From<Status> for Refusal {
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         let (code, reason) = match &error {
-            Error::Forbidden(_) => (Code::PermissionDenied, Some(error.to_string())),
+            Error::Forbidden(_) | Error::NotAllowed(_) => {
+                (Code::PermissionDenied, Some(error.to_string()))
+            }
             Error::NotTheOwner(_) => (Code::NotFound, Some(NOT_THE_OWNER.to_owned())),
             Error::NotFound(_) => (Code::NotFound, None),
             Error::Invalid(_) => (Code::FailedPrecondition, None),

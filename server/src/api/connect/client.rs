@@ -9,6 +9,7 @@ use crate::api::http::access::Connection;
 use crate::auth::Identity;
 use crate::auth::caller::Caller;
 use crate::net::tunnel::{Offer, ServerTls};
+use crate::service::connect::Opened;
 use crate::service::{self, Error};
 use crate::support::lock::lock;
 use axum::body::Body;
@@ -127,8 +128,11 @@ impl Client {
         headers: &HeaderMap,
     ) -> Result<Link, Error> {
         let tls = self.cluster_tls.as_ref();
-        let (tunnel, offer) =
-            service::connect::open(&self.app.service, caller, context, tls).await?;
+        let Opened {
+            tunnel,
+            offer,
+            watch,
+        } = service::connect::open(&self.app.service, caller, context, tls).await?;
         let handshake = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(WINDOW_BYTES)
@@ -146,10 +150,17 @@ impl Client {
         let (caller, headers, connection) =
             (caller.clone(), headers.clone(), self.connection.clone());
         tokio::spawn(async move {
+            let revoked = async {
+                match &watch {
+                    Some(watch) => watch.revoked(&app.service).await,
+                    None => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}
                 _ = serving => {}
+                _ = revoked => closed.cancel(),
                 () = app.extras.access.logged_out(&caller, &headers, &connection) => closed.cancel(),
             }
         });

@@ -5,6 +5,7 @@ use super::widgets::{self, card, table, text, time, url};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::binaries::Binary;
 use crate::service::contexts::Listed;
 use crate::service::selection::Search;
 use crate::service::{Error, binaries};
@@ -31,7 +32,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Resu
     let contexts = contexts::live(app, caller).await?;
     let search = Search::new(name);
     let rows = binaries.iter().filter(|(name, _)| search.matches(name));
-    let rows = rows.map(|(name, newest)| {
+    let rows = rows.map(|(name, Binary { newest, .. })| {
         [
             html! { strong { (name) } },
             text(&format!("{:?}", newest.binary_type)),

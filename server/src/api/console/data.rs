@@ -13,7 +13,7 @@ use maud::{Markup, html};
 const FILES_SHOWN: usize = 50;
 
 pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Result<Markup, Error> {
-    let (list, search) = (|| data::records(&app.service, caller), Search::new(name));
+    let (list, search) = (|| data::list(&app.service, caller), Search::new(name));
     let mut files = app
         .service
         .patiently(app.settings.short_timeout, list)

@@ -79,6 +79,15 @@ impl Description {
         .error(422, "The `Idempotency-Key` was used with another request.")
     }
 
+    /// The parameter for fields that spark-jobserver's clients could not read.
+    pub(crate) fn with_details(self) -> Self {
+        self.query(
+            "details",
+            &boolean(false),
+            "Return objects with all their fields.",
+        )
+    }
+
     /// An optional body of JSON or HOCON.
     pub(crate) fn configuration(self, object: Value, text: &str) -> Self {
         let hocon = json!({"type": "string", "description": "HOCON"});

@@ -6,12 +6,13 @@ use crate::api::description::{Description, binary, schema};
 use crate::api::http::body::Bounded;
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
-use crate::service::binaries::{self, Format};
+use crate::auth::audit::Detail;
+use crate::service::binaries::{self, Format, Uploaded, Version};
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
-use doyen_core::records::job::{self, BinaryVersion};
+use doyen_core::records::job;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -29,7 +30,7 @@ const BINARY_TYPES: [&str; 7] = [
     "application/x-executable",
 ];
 
-/// The newest version of a binary.
+/// The newest version of a binary. Without `details` all values are strings, as in spark-jobserver.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct Binary {
@@ -40,6 +41,43 @@ pub(super) struct Binary {
     binary_type: BinaryType,
     #[schema(format = DateTime)]
     upload_time: String,
+    /// The checksum, by which a job names the version that it ran.
+    sha256: String,
+    /// Absent if it is not recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    owner: Option<String>,
+    /// Who uploaded this version; absent if it is not recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    uploader: Option<String>,
+    /// With `details`: its size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    bytes: Option<u64>,
+    /// With `details`: how many versions are remembered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    versions: Option<usize>,
+}
+
+/// The last 50 versions of a binary, newest first.
+#[derive(Serialize, ToSchema)]
+pub(super) struct BinaryVersions(Vec<BinaryVersion>);
+
+/// One upload of a binary.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+struct BinaryVersion {
+    sha256: String,
+    binary_type: BinaryType,
+    #[schema(format = DateTime)]
+    upload_time: String,
+    bytes: u64,
+    /// Absent if it is not recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    uploader: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -54,10 +92,10 @@ enum BinaryType {
 #[derive(Serialize, ToSchema)]
 pub(super) struct BinaryList(BTreeMap<String, Binary>);
 
-impl Binary {
-    fn new(app_name: Option<String>, version: &BinaryVersion) -> Self {
+impl BinaryVersion {
+    fn of(version: &Version) -> Self {
         Self {
-            app_name,
+            sha256: version.sha256.clone(),
             binary_type: match version.binary_type {
                 // Only the entry of a class path can be a URI.
                 job::BinaryType::Jar | job::BinaryType::Uri => BinaryType::Jar,
@@ -66,25 +104,48 @@ impl Binary {
                 job::BinaryType::Executable => BinaryType::Executable,
             },
             upload_time: instant(version.uploaded),
+            bytes: version.bytes,
+            uploader: version.uploader.clone(),
+        }
+    }
+}
+
+impl Binary {
+    fn new(app_name: Option<String>, binary: &binaries::Binary, has_details: bool) -> Self {
+        let newest = BinaryVersion::of(&binary.newest);
+        Self {
+            app_name,
+            binary_type: newest.binary_type,
+            upload_time: newest.upload_time,
+            sha256: newest.sha256,
+            owner: binary.owner.clone(),
+            uploader: newest.uploader,
+            bytes: has_details.then_some(newest.bytes),
+            versions: has_details.then(|| binary.versions().count()),
         }
     }
 }
 
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let has_details = super::wants_details(request)?;
     let all = binaries::list(&app.service, &request.caller).await?;
     let all = all
         .into_iter()
-        .map(|(name, newest)| (name, Binary::new(None, &newest)));
+        .map(|(name, binary)| (name, Binary::new(None, &binary, has_details)));
     Ok(reply::json(StatusCode::OK, &BinaryList(all.collect())))
 }
 
 pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
-    let name = request.segment(1);
-    let newest = binaries::get(&app.service, &request.caller, name).await?;
-    Ok(reply::json(
-        StatusCode::OK,
-        &Binary::new(Some(name.to_owned()), &newest),
-    ))
+    let (name, has_details) = (request.segment(1), super::wants_details(request)?);
+    let binary = binaries::get(&app.service, &request.caller, name).await?;
+    let binary = Binary::new(Some(name.to_owned()), &binary, has_details);
+    Ok(reply::json(StatusCode::OK, &binary))
+}
+
+pub(super) async fn versions(app: &App, request: &ApiRequest) -> Outcome {
+    let binary = binaries::get(&app.service, &request.caller, request.segment(1)).await?;
+    let versions = BinaryVersions(binary.versions().map(BinaryVersion::of).collect());
+    Ok(reply::json(StatusCode::OK, &versions))
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
@@ -100,12 +161,11 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
             is_archive,
         },
     );
-    let warning = binaries::upload(&app.service, &request.caller, name, format, content).await?;
-    Ok(reply::success_with(
-        StatusCode::CREATED,
-        None,
-        Vec::from_iter(warning),
-    ))
+    let Uploaded { sha256, warning } =
+        binaries::upload(&app.service, &request.caller, name, format, content).await?;
+    let mut response = reply::success_with(StatusCode::CREATED, None, Vec::from_iter(warning));
+    response.extensions_mut().insert(Detail::Upload { sha256 });
+    Ok(response)
 }
 
 /// The type that the content type names, and whether it is a ZIP archive; else the content type as
@@ -148,12 +208,21 @@ fn of_binary(summary: &str) -> Description {
 
 pub(super) fn describe_list() -> Description {
     let text = "The newest version of each.";
-    Description::new("binaries", "List the binaries").json(200, &schema("BinaryList"), text)
+    Description::new("binaries", "List the binaries")
+        .with_details()
+        .json(200, &schema("BinaryList"), text)
 }
 
 pub(super) fn describe_get() -> Description {
-    of_binary("Get a binary's type and upload time")
+    of_binary("Get the newest version of a binary")
+        .with_details()
         .json(200, &schema("Binary"), "Its newest version.")
+        .error(404, "There is no such binary.")
+}
+
+pub(super) fn describe_versions() -> Description {
+    of_binary("List the versions of a binary")
+        .json(200, &schema("BinaryVersions"), "Newest first.")
         .error(404, "There is no such binary.")
 }
 
@@ -176,12 +245,19 @@ pub(super) fn describe_upload() -> Description {
             400,
             "The body is empty or not the archive that its type says.",
         )
+        .error(
+            403,
+            "Binaries are protected, and this one is not the caller's.",
+        )
         .error(500, "The binary store has failed.")
 }
 
 pub(super) fn describe_delete() -> Description {
     of_binary("Delete all versions of a binary")
         .success(200, "It is deleted.")
-        .error(403, "A job that has not ended uses it.")
+        .error(
+            403,
+            "A job that has not ended uses it, or it is protected and not the caller's.",
+        )
         .error(404, "There is no such binary.")
 }

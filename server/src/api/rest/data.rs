@@ -32,9 +32,29 @@ struct DataFile {
     filename: String,
 }
 
+/// A data file in a list.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ListedData<'a> {
+    name: &'a str,
+    owner: &'a str,
+    bytes: u64,
+    sha256: &'a str,
+}
+
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
-    let names = data::list(&app.service, &request.caller).await?;
-    Ok(reply::json(StatusCode::OK, &names))
+    let has_details = super::wants_details(request)?;
+    let files = data::list(&app.service, &request.caller).await?;
+    if !has_details {
+        let names: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
+        return Ok(reply::json(StatusCode::OK, &names));
+    }
+    let listed = files.iter().map(|file| ListedData {
+        name: &file.name,
+        owner: &file.user,
+        bytes: file.bytes,
+        sha256: data::sha256(file),
+    });
+    Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()))
 }
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
@@ -100,8 +120,14 @@ fn of_data_file(summary: &str) -> Description {
 }
 
 pub(super) fn describe_list() -> Description {
-    let names = array(&string());
-    Description::new("data", "List the data files").json(200, &names, "Their names, oldest first.")
+    let files = array(&json!({"oneOf": [string(), schema("ListedData")]}));
+    Description::new("data", "List the data files")
+        .with_details()
+        .json(
+            200,
+            &files,
+            "Their names, or with `details` objects; oldest first.",
+        )
 }
 
 pub(super) fn describe_reset() -> Description {

@@ -19,13 +19,6 @@ use tokio::time::timeout;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Serialize)]
-struct JobEvent<'a> {
-    #[serde(flatten)]
-    report: JobReport<'a>,
-    user: &'a str,
-}
-
-#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ContextEvent<'a> {
     id: &'a str,
@@ -69,10 +62,7 @@ pub(super) async fn follow(app: &App, request: &ApiRequest) -> Outcome {
 fn frame_of(event: &Event) -> Bytes {
     match event {
         Event::Missed(reason) => frame("missed", &json!({ "reason": reason })),
-        Event::Job(job) => {
-            let (report, user) = (JobReport::of(job), job.user.as_str());
-            frame("job", &JobEvent { report, user })
-        }
+        Event::Job(job) => frame("job", &JobReport::of_event(job)),
         Event::Context(context) => {
             let ended = context.ended.unwrap_or(context.started);
             let data = ContextEvent {

@@ -6,6 +6,7 @@ mod cluster;
 mod contexts;
 mod data;
 mod events;
+mod grants;
 pub(super) mod jobs;
 mod logs;
 pub(crate) mod metrics;
@@ -14,7 +15,7 @@ pub(super) mod suggestions;
 
 use super::App;
 use super::http::operation::Operation;
-use super::http::reply::{self, Outcome};
+use super::http::reply::{self, Failure, Outcome};
 use super::http::request::ApiRequest;
 use super::http::server::Peer;
 use super::http::stale;
@@ -23,6 +24,10 @@ use axum::body::Body;
 use axum::http::StatusCode;
 
 /// Runs the handler of an operation.
+#[expect(
+    clippy::too_many_lines,
+    reason = "a table with one arm for each operation"
+)]
 pub(super) async fn perform(
     app: &App,
     operation: Operation,
@@ -66,6 +71,16 @@ pub(super) async fn perform(
         Operation::GetData => data::get(app, request).await,
         Operation::UploadData => data::upload(app, request, body).await,
         Operation::DeleteData => data::delete(app, request).await,
+        Operation::ListBinaryVersions => read!(binaries::versions),
+        Operation::ListBinaryGrants | Operation::ListContextGrants | Operation::ListDataGrants => {
+            read!(grants::list)
+        }
+        Operation::ShareBinary | Operation::ShareContext | Operation::ShareData => {
+            grants::share(app, request).await
+        }
+        Operation::UnshareBinary | Operation::UnshareContext | Operation::UnshareData => {
+            grants::unshare(app, request).await
+        }
         Operation::Events => events::follow(app, request).await,
         Operation::Health | Operation::Live => Ok(reply::success(StatusCode::OK, None)),
         Operation::Ready => Ok(cluster::ready(app)),
@@ -95,6 +110,11 @@ pub(super) async fn perform(
         Operation::CancelStatement => livy::statements::cancel(app, request).await,
         Operation::CompleteCode => livy::statements::complete(app, request, body).await,
     }
+}
+
+/// Whether the client can read more than spark-jobserver's form of a response.
+fn wants_details(request: &ApiRequest) -> Result<bool, Failure> {
+    Ok(request.query.boolean("details")? == Some(true))
 }
 
 /// The response to a reset without its parameter, as in spark-jobserver.

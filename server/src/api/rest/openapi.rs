@@ -2,11 +2,12 @@
 
 use super::jobs::report::JobReport;
 use super::jobs::submit::JobOutcome;
-use super::{applications, binaries, cluster, contexts, data, events, jobs, metrics};
+use super::{applications, binaries, cluster, contexts, data, events, grants, jobs, metrics};
 use crate::api::description::{Description, common};
 use crate::api::http::operation::{OPERATIONS, Operation};
 use crate::api::http::reply::{self, ErrorResponse, Success};
 use crate::api::livy;
+use crate::service::grants::Kind;
 use crate::storage::logs::status::ObjectList;
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -29,11 +30,15 @@ server is configured for one.";
     applications::Upload,
     binaries::Binary,
     binaries::BinaryList,
+    binaries::BinaryVersions,
     cluster::Cluster,
     cluster::Readiness,
     contexts::ContextConfig,
     contexts::ContextReport<'_>,
+    contexts::ListedContext<'_>,
+    data::ListedData<'_>,
     data::StoredData,
+    grants::GrantList,
     jobs::KillOutcome,
     livy::LivyLog,
     livy::LivyMessage,
@@ -110,6 +115,16 @@ fn describe(operation: Operation) -> Description {
         Operation::GetData => data::describe_get(),
         Operation::UploadData => data::describe_upload(),
         Operation::DeleteData => data::describe_delete(),
+        Operation::ListBinaryVersions => binaries::describe_versions(),
+        Operation::ListBinaryGrants => grants::describe_list(Kind::Binary),
+        Operation::ShareBinary => grants::describe_share(Kind::Binary),
+        Operation::UnshareBinary => grants::describe_unshare(Kind::Binary),
+        Operation::ListContextGrants => grants::describe_list(Kind::Context),
+        Operation::ShareContext => grants::describe_share(Kind::Context),
+        Operation::UnshareContext => grants::describe_unshare(Kind::Context),
+        Operation::ListDataGrants => grants::describe_list(Kind::DataFile),
+        Operation::ShareData => grants::describe_share(Kind::DataFile),
+        Operation::UnshareData => grants::describe_unshare(Kind::DataFile),
         Operation::Events => events::describe(),
         Operation::Health | Operation::Live => cluster::describe_live(),
         Operation::Ready => cluster::describe_ready(),

@@ -366,7 +366,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
     old.application_id = Some("app-0".into());
     world.put_context(&old);
     let ended = format!(
-        r#"{{"id":"{}","name":"etl","startTime":"2024-03-05T09:10:11.120Z","endTime":"2024-03-05T09:10:12.120Z","state":"FINISHED"}}"#,
+        r#"{{"id":"{}","name":"etl","user":"anonymous","startTime":"2024-03-05T09:10:11.120Z","endTime":"2024-03-05T09:10:12.120Z","state":"FINISHED"}}"#,
         old.id
     );
     world
@@ -376,7 +376,7 @@ async fn a_context_is_shown_in_whatever_state_the_live_one_first() {
     let live = context("etl", ContextState::Running);
     world.put_context(&live);
     let head = format!(
-        r#"{{"id":"{}","name":"etl","startTime":"2024-03-05T09:10:11.120Z","endTime":"Empty","state":"RUNNING""#,
+        r#"{{"id":"{}","name":"etl","user":"anonymous","startTime":"2024-03-05T09:10:11.120Z","endTime":"Empty","state":"RUNNING""#,
         live.id
     );
     world

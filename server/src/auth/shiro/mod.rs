@@ -12,7 +12,7 @@ mod tests;
 use super::identity::UserName;
 use super::settings::Grants;
 use super::watched::Content;
-use super::{Identity, Permissions, Rejection, Verdict};
+use super::{Identity, KnownNames, Permissions, Rejection, Verdict};
 use crate::support::hex::hex;
 use accounts::{Stored, User};
 use ini::{Line, Section};
@@ -155,6 +155,16 @@ impl Shiro {
         self.users.keys()
     }
 
+    /// Adds the users and roles that the file names.
+    pub(super) fn add_names(&self, names: &mut KnownNames) {
+        let of_users = self.users.values().flat_map(|user| &user.roles);
+        let groups = self.directories.iter().flat_map(LdapRealm::allowed_groups);
+        let roles = self.roles.keys().chain(of_users).chain(groups);
+        names.roles.extend(roles.cloned());
+        names.users.extend(self.users.keys().cloned());
+        names.has_other_users |= !self.directories.is_empty();
+    }
+
     pub(super) fn has_user(&self, name: &str) -> bool {
         self.users.contains_key(name)
     }
@@ -208,9 +218,10 @@ impl Shiro {
             .flat_map(|user| &user.roles);
         let roles = listed.chain(&member.groups).map(String::as_str);
         let mut permissions = grants.of(&member.name, roles.clone());
+        let all_roles = grants.roles_of(&member.name, roles.clone());
         permissions |= roles
             .filter_map(|role| self.roles.get(role).copied())
             .collect();
-        Identity::verified(member.name.clone(), permissions, method)
+        Identity::verified(member.name.clone(), permissions, all_roles, method)
     }
 }

@@ -1,6 +1,7 @@
 //! The commands that call servers, as clap reads them.
 
 use super::data;
+use super::grants;
 use super::settings::Setting;
 use crate::client::connection::{ConnectionArgs, duration};
 use crate::support::typed_time::moment;
@@ -126,6 +127,18 @@ pub(crate) enum ClientVerb {
     /// List, show, create or delete contexts
     #[command(after_help = CONTEXTS_EXAMPLES)]
     Contexts(Remote<ContextsArgs>),
+    /// List the versions of a binary
+    #[command(after_help = grants::VERSIONS_EXAMPLES)]
+    Versions(Remote<grants::VersionsArgs>),
+    /// Let a user or a role see or use a context, binary or data file
+    #[command(after_help = grants::EXAMPLES)]
+    Share(Remote<grants::ShareArgs>),
+    /// Revoke the grant of a user or a role
+    #[command(after_help = grants::EXAMPLES)]
+    Unshare(Remote<grants::GranteeArgs>),
+    /// List the owner and the grants of a context, binary or data file
+    #[command(after_help = grants::EXAMPLES)]
+    Grants(Remote<grants::ObjectArgs>),
     /// Run a Spark application, as spark-submit does
     #[command(after_help = RUN_EXAMPLES, args_override_self = true)]
     Run(Box<RunArgs>),

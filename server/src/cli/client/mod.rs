@@ -4,6 +4,7 @@ mod args;
 mod binaries;
 mod contexts;
 mod data;
+mod grants;
 mod ids;
 mod interrupts;
 mod jobs;
@@ -36,6 +37,10 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
             let verb = args.verb.as_ref().unwrap_or(&ContextsVerb::List);
             contexts::run(client, verb, json).await
         }),
+        ClientVerb::Versions(remote) => command(remote, grants::versions),
+        ClientVerb::Share(remote) => command(remote, grants::share),
+        ClientVerb::Unshare(remote) => command(remote, grants::unshare),
+        ClientVerb::Grants(remote) => command(remote, grants::list),
         ClientVerb::Run(args) => {
             let mut code = 0;
             let done = with_client(&args.connection, RETRY_FOR, async |client| {

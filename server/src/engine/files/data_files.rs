@@ -4,15 +4,21 @@
 //! process of the host can connect to that, so a request begins with a secret from the job's environment.
 //! Request and response are one line of JSON each.
 
+use crate::auth::ANONYMOUS;
 use crate::engine::driver_setup::BinaryFetcher;
 use crate::engine::environment::DATA_FILES;
+use crate::storage::records::{record, records};
 use crate::support::hex::random_secret;
 use crate::support::retry::RetryPolicy;
+use doyen_core::identity::ContextId;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::data::DataRecord;
+use doyen_core::records::grants::{Grantee, Right};
+use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
 use doyen_core::store::key::Key;
-use doyen_core::store::transaction::{Query, ReadOutcome};
+use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
 use doyen_runtime::store::MetaDataDao;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -39,6 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How often the copies of deleted files are removed, and how many records one read checks for that.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 const PRUNE_KEYS: usize = 200;
+const JOBS_PER_READ: usize = 100;
 
 /// The path of the copy, or why there is none.
 type Response = Result<PathBuf, String>;
@@ -50,6 +57,8 @@ pub(crate) struct DataFiles {
     fetcher: Arc<dyn BinaryFetcher>,
     /// It lies in the driver's temporary folder, which goes with the engine.
     folder: PathBuf,
+    /// With private uploads, the context whose rights are checked.
+    checked: Option<ContextId>,
     /// The copies, by the keys of their records.
     copies: Mutex<BTreeMap<Key, PathBuf>>,
     /// Held during a download, so that jobs that start together fetch a file once.
@@ -62,12 +71,14 @@ impl DataFiles {
         metadata: Arc<dyn MetaDataDao>,
         fetcher: Arc<dyn BinaryFetcher>,
         folder: PathBuf,
+        checked: Option<ContextId>,
     ) -> Self {
         Self {
             layout,
             metadata,
             fetcher,
             folder,
+            checked,
             copies: Mutex::default(),
             downloading: tokio::sync::Mutex::default(),
         }
@@ -129,6 +140,12 @@ impl DataFiles {
         let key = self.layout.data_file(name).ok_or_else(unknown)?;
         let file = self.record(&key).await?.filter(|file| file.name == name);
         let file = file.ok_or_else(unknown)?;
+        if let Some(context) = &self.checked
+            && file.user != ANONYMOUS
+            && !self.may_use(context, &key, &file).await?
+        {
+            return Err(unknown());
+        }
         let path = self.folder.join(local_name(name));
         if path.is_file() {
             return Ok(path);
@@ -150,17 +167,69 @@ impl DataFiles {
         Ok(path)
     }
 
-    async fn record(&self, key: &Key) -> Result<Option<DataRecord>, String> {
+    /// Whether the context or one of its unfinished jobs has the right to a file.
+    async fn may_use(
+        &self,
+        context: &ContextId,
+        key: &Key,
+        file: &DataRecord,
+    ) -> Result<bool, String> {
+        let grants: Vec<_> = file.grants().entries().collect();
+        let is_user = |user: &str| {
+            user == file.user || grants.contains(&(Grantee::User(user.to_owned()), Right::Use))
+        };
+        // Only a server knows the roles of a login, and it has checked the files that a request names.
+        let is_named = |text: &str| self.layout.data_files_in(text).contains_key(key);
+        let (own, jobs) = (self.layout.context(context), self.layout.jobs(context));
+        let mut next = Some(Query::keys([own.clone()]).with_page(jobs.clone(), JOBS_PER_READ));
+        while let Some(query) = next {
+            let found = self.read(query.clone()).await?;
+            let context = record::<ContextRecord>(&found, &own, "a context");
+            if context.is_some_and(|context| {
+                is_user(&context.value.user) || is_named(&context.value.settings)
+            }) {
+                return Ok(true);
+            }
+            let jobs = records::<JobRecord>(&found, &jobs, "a job");
+            for job in jobs.into_iter().filter(|job| !job.state.is_final()) {
+                if is_user(&job.user) || is_named(&self.text(job.config).await?) {
+                    return Ok(true);
+                }
+            }
+            next = query.next_pages(&found);
+        }
+        Ok(false)
+    }
+
+    async fn text(&self, config: Payload) -> Result<String, String> {
+        let object = match config {
+            Payload::Inline(text) => return Ok(text),
+            Payload::Object(object) => object,
+        };
+        let fetch = async {
+            let path = self.fetcher.object(&object).await?;
+            let text = tokio::fs::read_to_string(&path).await;
+            tokio::fs::remove_file(&path).await.and(text)
+        };
+        let fetched = fetch.await;
+        fetched.map_err(|error| format!("cannot read the configuration of a job: {error}"))
+    }
+
+    async fn read(&self, query: Query) -> Result<Snapshot, String> {
         let mut retry = RetryPolicy::every(RETRY_PAUSE).within(STORE_WITHIN).start();
-        let found = loop {
-            match self.metadata.read(Query::keys([key.clone()])).await {
-                ReadOutcome::Snapshot(found) => break found,
+        loop {
+            match self.metadata.read(query.clone()).await {
+                ReadOutcome::Snapshot(found) => return Ok(found),
                 ReadOutcome::Failed { .. } if retry.wait().await => {}
                 ReadOutcome::Failed { reason } => {
                     return Err(format!("the store is out of reach: {reason}"));
                 }
             }
-        };
+        }
+    }
+
+    async fn record(&self, key: &Key) -> Result<Option<DataRecord>, String> {
+        let found = self.read(Query::keys([key.clone()])).await?;
         let stored = found.records.get(key);
         let file = stored.map(|stored| decode::<DataRecord>(key, "a data file", stored));
         let file = file.transpose().map_err(|error| error.to_string())?;

@@ -12,6 +12,7 @@ pub(crate) mod settings;
 pub(super) use names::OwnerCache;
 pub(crate) use names::explain_missing;
 
+use super::grants::SharedContexts;
 use super::{Error, NAME_BYTES_MAX, Service, idempotency};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -57,15 +58,24 @@ pub(crate) enum Stopped {
     InProgress,
 }
 
-/// The caller's contexts that have not ended, newest first.
+/// The contexts that the caller may see and that have not ended, newest first.
 pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
     caller.require(Permission::ContextsRead)?;
-    let mut all = all_live(service).await?;
+    visible(service, caller).await
+}
+
+/// The same without the permission. A context of another user has its stored name.
+pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
+    let (mut all, shared) =
+        tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
     all.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
-    Ok(all
-        .into_iter()
-        .filter_map(|context| Listed::of(context, caller))
-        .collect())
+    let listed = |record: ContextRecord| {
+        let granted = shared.contains(&record.id).then_some(record.name.as_str());
+        let own = caller.visible_name(&record.name, &record.user);
+        let name = own.or(granted)?.to_owned();
+        Some(Listed { name, record })
+    };
+    Ok(all.into_iter().filter_map(listed).collect())
 }
 
 /// The contexts of all users that have not ended.
@@ -216,7 +226,7 @@ pub(crate) async fn stop(
     how: DeletionMode,
 ) -> Result<Stopped, Error> {
     caller.require(Permission::ContextsDelete)?;
-    let named = names::resolve(service, caller, name, Usage::Write).await?;
+    let named = names::resolve(service, caller, name, Usage::Stop).await?;
     let call = deletion(service, caller.owner(), &named.name, how);
     match service.gateway.call_pinned(call, named.pin()).await {
         Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),

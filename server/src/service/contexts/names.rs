@@ -1,8 +1,10 @@
-//! From the name that a caller gives to the stored one. Another user's context is not found.
+//! From the name that a caller gives to the stored one. Another user's context is not found,
+//! unless it is shared with the caller.
 
 use super::history::describe_end;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::grants::{self, Kind};
 use crate::service::{Error, Service, idempotency};
 use crate::storage::records::record;
 use crate::support::lock::lock;
@@ -10,6 +12,7 @@ use crate::support::time::instant;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord};
+use doyen_core::records::grants::Right;
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -41,6 +44,8 @@ pub(crate) enum Usage {
     Read,
     /// It needs a live context: the name of one that has ended is free for any user.
     Write,
+    /// The same, and only for its owner.
+    Stop,
 }
 
 impl Usage {
@@ -48,15 +53,23 @@ impl Usage {
     pub(crate) fn not_found(self, name: &str) -> Error {
         Error::NotFound(match self {
             Self::Read => format!("can't find context with name {name}"),
-            Self::Write => format!("context {name} not found"),
+            Self::Write | Self::Stop => format!("context {name} not found"),
         })
+    }
+
+    const fn needs(self) -> Right {
+        match self {
+            Self::Read => Right::See,
+            Self::Write => Right::Use,
+            Self::Stop => Right::Own,
+        }
     }
 
     /// How long the check waits for a store that is unavailable: as long as the request would.
     const fn patience(self, service: &Service) -> Duration {
         match self {
             Self::Read => service.settings.read_deadline,
-            Self::Write => service.settings.gateway_hold,
+            Self::Write | Self::Stop => service.settings.gateway_hold,
         }
     }
 }
@@ -67,12 +80,17 @@ pub(crate) struct Named {
     pub(crate) name: String,
     /// The id and the owner of that context, unless the caller may use all.
     checked: Option<(ContextId, Arc<str>)>,
+    /// The caller relies on a grant, which holds for no other context of that owner.
+    is_granted: bool,
 }
 
 impl Named {
     fn unchecked(name: &str) -> Self {
-        let (name, checked) = (name.into(), None);
-        Self { name, checked }
+        Self {
+            name: name.into(),
+            checked: None,
+            is_granted: false,
+        }
     }
 
     /// The only context that a submission or deletion may reach (rule C7).
@@ -92,6 +110,8 @@ pub(crate) async fn find(
     let owner = named.checked.as_ref().map(|(_, owner)| &**owner);
     let found = super::find(service, &named.name).await?;
     let found = found.filter(|(context, _)| owner.is_none_or(|owner| context.user == owner));
+    let granted = named.pin().filter(|_| named.is_granted);
+    let found = found.filter(|(context, _)| granted.is_none_or(|id| context.id == id));
     found.ok_or_else(|| Usage::Read.not_found(&named.name))
 }
 
@@ -176,11 +196,24 @@ pub(super) async fn resolve(
         let Some((id, owner)) = found.await? else {
             continue;
         };
-        if caller.visible_name(&name, &owner).is_some() {
-            let checked = Some((id, owner));
-            return Ok(Named { name, checked });
+        let is_granted = caller.visible_name(&name, &owner).is_none();
+        let granted = || grants::right_in(service, caller, &id);
+        let right = match is_granted {
+            true => service.patiently(patience, granted).await?,
+            false => Some(Right::Own),
+        };
+        match right {
+            Some(right) if right >= usage.needs() => {
+                let checked = Some((id, owner));
+                return Ok(Named {
+                    name,
+                    checked,
+                    is_granted,
+                });
+            }
+            Some(_) => return Err(Kind::Context.refusal(&name, &owner, usage.needs())),
+            None => missing = missing.of_other_user(),
         }
-        missing = missing.of_other_user();
     }
     Err(missing)
 }

@@ -3,12 +3,14 @@
 
 mod changes;
 
+use super::grants::Kind;
 use super::{Error, Service, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
 use bytes::Bytes;
 use doyen_core::records::data::{DATA_OBJECT, DataRecord};
+use doyen_core::records::grants::Right;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_runtime::store::{BinaryError, Content};
@@ -20,18 +22,16 @@ use std::time::Instant;
 const PREFIX_BYTES_MAX: usize = 200;
 const PAGE_RECORDS: usize = 1_000;
 
-/// The names of the caller's files, oldest first.
-pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<String>, Error> {
+/// The files that the caller may see, oldest first.
+pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<DataRecord>, Error> {
     caller.require(Permission::DataRead)?;
-    let files = all(service, caller).await?;
-    Ok(files.into_iter().map(|(_, file)| file.name).collect())
+    let files = all(service, caller, Right::See).await?;
+    Ok(files.into_iter().map(|(_, file)| file).collect())
 }
 
-/// The caller's files, oldest first.
-pub(crate) async fn records(service: &Service, caller: &Caller) -> Result<Vec<DataRecord>, Error> {
-    caller.require(Permission::DataRead)?;
-    let files = all(service, caller).await?;
-    Ok(files.into_iter().map(|(_, file)| file).collect())
+/// The checksum of a file, with which the name of its object begins.
+pub(crate) fn sha256(file: &DataRecord) -> &str {
+    file.object.split('-').next().unwrap_or_default()
 }
 
 /// Stores a file, and returns its name. `E` is the door's error, for content that does not arrive.
@@ -78,12 +78,12 @@ pub(crate) async fn read(
     name: &str,
 ) -> Result<(u64, Content), Error> {
     caller.require(Permission::DataRead)?;
-    let (_, file) = find(service, caller, name).await?;
+    let (_, file) = find(service, caller, name, Right::Use).await?;
     match service.binaries.get(&file.object).await {
         Ok(content) => Ok((file.bytes, one_piece_behind(content).boxed())),
         Err(error @ BinaryError::NotFound(_)) => {
             // It may have been deleted just now.
-            find(service, caller, name).await?;
+            find(service, caller, name, Right::Use).await?;
             let text = format!("the content of data file {name} is lost: {error}; upload it again");
             Err(Error::Internal(text))
         }
@@ -108,7 +108,7 @@ fn one_piece_behind(content: Content) -> impl Stream<Item = Result<Bytes, Binary
 pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
     caller.require(Permission::DataDelete)?;
     service.check_ready()?;
-    let (key, file) = find(service, caller, name).await?;
+    let (key, file) = find(service, caller, name, Right::Own).await?;
     changes::remove_one(service, key, file).await
 }
 
@@ -119,12 +119,19 @@ pub(crate) async fn reset(
 ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
     caller.require(Permission::DataReset)?;
     service.check_ready()?;
-    let files = service.patiently(service.settings.gateway_hold, || all(service, caller));
+    let files = service.patiently(service.settings.gateway_hold, || {
+        all(service, caller, Right::Own)
+    });
     let (files, service) = (files.await?, Arc::clone(service));
     Ok(async move { changes::remove(&service, &files).await })
 }
 
-async fn find(service: &Service, caller: &Caller, name: &str) -> Result<(Key, DataRecord), Error> {
+pub(super) async fn find(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    needed: Right,
+) -> Result<(Key, DataRecord), Error> {
     let missing = || Error::NotFound(format!("No such data file {name}"));
     let key = service.layout()?.data_file(name).ok_or_else(missing)?;
     let query = Query::keys([key.clone()]);
@@ -133,14 +140,37 @@ async fn find(service: &Service, caller: &Caller, name: &str) -> Result<(Key, Da
         .await?;
     let file = record::<DataRecord>(&found, &key, "a data file").map(|file| file.value);
     let file = file.filter(|file| file.name == name).ok_or_else(missing)?;
+    check_right(caller, &file, needed, missing)?;
+    Ok((key, file))
+}
+
+fn right_to(caller: &Caller, file: &DataRecord) -> Option<Right> {
     match caller.may_access(&file.user) {
-        true => Ok((key, file)),
-        false => Err(missing().of_other_user()),
+        true => Some(Right::Own),
+        false => file.grants().right_of(&file.user, caller),
     }
 }
 
-/// All files that the caller may access.
-async fn all(service: &Service, caller: &Caller) -> Result<Vec<(Key, DataRecord)>, Error> {
+/// A caller without any right gets the error for a missing file.
+pub(super) fn check_right(
+    caller: &Caller,
+    file: &DataRecord,
+    needed: Right,
+    missing: impl FnOnce() -> Error,
+) -> Result<(), Error> {
+    match right_to(caller, file) {
+        Some(right) if right >= needed => Ok(()),
+        Some(_) => Err(Kind::DataFile.refusal(&file.name, &file.user, needed)),
+        None => Err(missing().of_other_user()),
+    }
+}
+
+/// All files to which the caller has this right.
+async fn all(
+    service: &Service,
+    caller: &Caller,
+    needed: Right,
+) -> Result<Vec<(Key, DataRecord)>, Error> {
     let folder = service.layout()?.data_files();
     let mut files = Vec::new();
     let mut next = Some(Query::default().with_page(folder.clone(), PAGE_RECORDS));
@@ -152,6 +182,6 @@ async fn all(service: &Service, caller: &Caller) -> Result<Vec<(Key, DataRecord)
         }
         next = query.next_pages(&found);
     }
-    files.retain(|(_, file)| caller.may_access(&file.user));
+    files.retain(|(_, file)| right_to(caller, file) >= Some(needed));
     Ok(files)
 }

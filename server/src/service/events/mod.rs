@@ -5,6 +5,7 @@ mod transitions;
 pub(super) use transitions::Transitions;
 
 use super::followers::Follower;
+use super::grants::{CHECK_INTERVAL, SharedContexts};
 use super::selection::{Criteria, Selection};
 use super::{Error, Service};
 use crate::auth::Permission;
@@ -13,8 +14,9 @@ use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::JobRecord;
 use std::sync::Arc;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::time::{Instant, sleep_until};
 
-/// The records have no configuration, result, class path or stack trace.
+/// The records have no configuration, result or stack trace, and of a class path only an executable.
 pub(crate) enum Event {
     Job(Box<JobRecord>),
     Context(Box<ContextRecord>),
@@ -37,6 +39,9 @@ pub(crate) struct EventQuery {
 }
 
 pub(crate) struct Subscription {
+    service: Arc<Service>,
+    /// When the caller's grants are read again.
+    renewal: Instant,
     follower: Follower,
     events: Receiver<Arc<Event>>,
     selection: Selection,
@@ -56,23 +61,43 @@ pub(crate) async fn subscribe(
         kind,
         job,
     } = query;
+    let shared = || SharedContexts::of(service, caller);
+    let shared = service
+        .patiently(service.settings.short_timeout, shared)
+        .await?;
     let caller = caller.clone();
     Ok(Subscription {
+        service: Arc::clone(service),
+        renewal: Instant::now() + CHECK_INTERVAL,
         follower: service.extras.followers.admit()?,
         events: service.transitions.subscribe(service).await?,
-        selection: Selection { caller, criteria },
+        selection: Selection {
+            caller,
+            criteria,
+            shared,
+        },
         kind,
         job,
     })
 }
 
 impl Subscription {
-    /// `None` when the server stops. Cancelling this loses no event.
+    /// `None` when the server stops, or the caller has lost a grant. Cancelling this loses no event.
     pub(crate) async fn next(&mut self) -> Option<Arc<Event>> {
+        let has_grants = !self.selection.caller.has(Permission::AllUsers);
         loop {
             let event = tokio::select! {
                 biased;
                 () = self.follower.stopped() => return None,
+                () = sleep_until(self.renewal), if has_grants => {
+                    let Selection { caller, shared, .. } = &mut self.selection;
+                    // While the store is unavailable there are no events either.
+                    if matches!(shared.renew(&self.service, caller).await, Ok(false)) {
+                        return None;
+                    }
+                    self.renewal = Instant::now() + CHECK_INTERVAL;
+                    continue;
+                }
                 event = self.events.recv() => event,
             };
             match event {

@@ -4,6 +4,7 @@
 //! names a record and the task reads it, so a state that lasts for less than a read may be skipped.
 
 use super::Event;
+use crate::service::jobs::executable;
 use crate::service::jobs::list::{all_live, without_payloads};
 use crate::service::{Error, Service};
 use crate::storage::records::{record, records};
@@ -235,7 +236,8 @@ impl Tracker {
         let ended = (job.state.is_final()).then(|| job.ended.unwrap_or(job.started));
         if job.is_listed() && self.is_news(self.layout.done(&job.id), job.status(), ended) {
             let mut job = without_payloads(job);
-            (job.error, job.class_path) = (job.error.map(brief), Vec::new());
+            job.class_path = Vec::from_iter(executable(&job).cloned());
+            job.error = job.error.map(brief);
             self.send(Event::Job(Box::new(job)));
         }
     }

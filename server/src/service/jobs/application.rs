@@ -7,9 +7,12 @@ use super::submit::{self, Checked, Submitted};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::engine::application::{PREFIX, Resource, Spec, check_name};
+use crate::service::binaries::Absent;
 use crate::service::contexts::names;
 use crate::service::contexts::settings::{self, Layer};
-use crate::service::{Error, Service, binaries, class_path, idempotency, payload, upload};
+use crate::service::{
+    Error, Service, binaries, class_path, idempotency, payload, private_uploads, upload,
+};
 use crate::storage::records::record;
 use bytes::Bytes;
 use doyen_core::identity::ContextId;
@@ -134,6 +137,7 @@ pub(crate) async fn prepare(
     };
     let mut files = Files {
         service,
+        caller,
         key,
         class_path: Vec::new(),
     };
@@ -151,12 +155,15 @@ pub(crate) async fn prepare(
     let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
     class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
+    let config = spec.to_config();
+    let data_files = private_uploads::check_config(service, caller, &config).await;
+    idempotency::unless_known(service, key, data_files).await?;
     Ok(Prepared {
         user: caller.owner().to_owned(),
         proxy_user,
         main_class,
         class_path: files.class_path,
-        config: spec.to_config(),
+        config,
         place,
     })
 }
@@ -195,8 +202,8 @@ pub(crate) async fn submit(
     submit::send(service, job).await
 }
 
-/// Stores one file for an application, and returns what names it in a [`Source::Named`]. It gets no
-/// record: the sweep deletes it after a day, once no job that has not ended uses it.
+/// Stores one file for an application, and returns what names it in a [`Source::Named`]. It is the
+/// caller's. The sweep deletes it after a day, once no job that has not ended uses it.
 pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
@@ -207,7 +214,8 @@ pub(crate) async fn upload<E: From<Error>>(
     allowed.map_err(Error::from)?;
     service.check_ready()?;
     check_name(name).map_err(Error::Invalid)?;
-    let hash = store(service, content).await?;
+    let (hash, bytes) = store(service, content).await?;
+    private_uploads::record_owner(service, caller, &hash, bytes).await?;
     Ok(format!("{UPLOAD}{hash}/{name}"))
 }
 
@@ -317,15 +325,17 @@ async fn own_place(
 /// Resolves the files of one application.
 pub(in crate::service) struct Files<'a> {
     service: &'a Service,
+    caller: &'a Caller,
     key: Option<&'a RequestKey>,
     /// Those in the binary store.
     class_path: Vec<ClassPathEntry>,
 }
 
 impl<'a> Files<'a> {
-    pub(in crate::service) const fn new(service: &'a Service) -> Self {
+    pub(in crate::service) const fn new(service: &'a Service, caller: &'a Caller) -> Self {
         Self {
             service,
+            caller,
             key: None,
             class_path: Vec::new(),
         }
@@ -355,7 +365,8 @@ impl<'a> Files<'a> {
                     Error::Invalid(format!("cannot read {}: {error}", path.display()))
                 };
                 let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-                let hash = store(self.service, ReaderStream::new(file).map_err(unreadable)).await?;
+                let (hash, _) =
+                    store(self.service, ReaderStream::new(file).map_err(unreadable)).await?;
                 (self.uploaded(name, hash)?, alias.clone())
             }
             Source::Named(text) => match text.split_once('#') {
@@ -373,6 +384,8 @@ impl<'a> Files<'a> {
             };
             let (hash, name) = (rest.split_once('/').filter(|(hash, _)| is_hash(hash)))
                 .ok_or_else(|| Error::Invalid(format!("{text} is not what an upload returns")))?;
+            let own = private_uploads::check_owner(self.service, self.caller, name, hash).await;
+            idempotency::unless_known(self.service, self.key, own).await?;
             return self.uploaded(name, hash.to_owned());
         }
         if text.is_empty() || text.contains(',') || text.starts_with('/') {
@@ -399,13 +412,13 @@ impl<'a> Files<'a> {
 
     /// The newest version of a binary. Its name gets the ending of its type.
     async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
-        let missing = || {
-            Error::NotFound(format!(
+        let missing = |absent: Absent| {
+            absent.error(format!(
                 "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
             ))
         };
-        let newest = binaries::newest(self.service, binary).await?;
-        let newest = newest.ok_or_else(missing).map(Some);
+        let newest = binaries::newest(self.service, self.caller, binary).await;
+        let newest = newest.and_then(|found| found.map_err(missing)).map(Some);
         let newest = idempotency::unless_known(self.service, self.key, newest).await?;
         let ending = match newest.as_ref().map(|version| version.binary_type) {
             Some(BinaryType::Jar) | None => ".jar",
@@ -452,16 +465,14 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Returns the SHA-256 under which the binary store has the content.
+/// Returns the SHA-256 under which the binary store has the content, and its size.
 async fn store<E: From<Error>>(
     service: &Service,
     content: impl Stream<Item = Result<Bytes, E>>,
-) -> Result<String, E> {
+) -> Result<(String, u64), E> {
     let spooled = upload::spool(service, content, false).await?;
-    let (hash, until) = (
-        spooled.hash.clone(),
-        Instant::now() + service.settings.gateway_hold,
-    );
+    let (hash, bytes) = (spooled.hash.clone(), spooled.bytes);
+    let until = Instant::now() + service.settings.gateway_hold;
     upload::store(service, &hash, spooled, until).await?;
-    Ok(hash)
+    Ok((hash, bytes))
 }

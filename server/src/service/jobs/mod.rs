@@ -10,7 +10,7 @@ pub(crate) mod submit;
 
 pub(super) use locate::JobPlaces;
 
-use super::{Error, Service, payload};
+use super::{Error, Service, grants, payload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::config::spark_settings::masked;
@@ -18,13 +18,15 @@ use crate::storage::logs::status::{Progress, ProgressRecord, progress_key};
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
-use doyen_core::records::job::{JobRecord, JobState, Payload};
+use doyen_core::records::grants::Right;
+use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobState, Payload};
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryError, Content};
 use locate::locate;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -74,7 +76,7 @@ pub(crate) async fn get(
             job
         }
     };
-    check_owner(caller, &job.record, id)?;
+    check_right(service, caller, &job.record, Right::See).await?;
     // Clients poll, and most jobs are not in the record of progress.
     let progress = found
         .progress
@@ -93,7 +95,7 @@ pub(crate) async fn record(
     id: &str,
 ) -> Result<JobRecord, Error> {
     caller.require(Permission::JobsRead)?;
-    let mut job = find_own(service, caller, id).await?;
+    let mut job = find_visible(service, caller, id).await?;
     if let Payload::Inline(text) = &job.config {
         job.config = Payload::Inline(shown_to(caller, &job, text.clone())?);
     }
@@ -103,7 +105,7 @@ pub(crate) async fn record(
 /// The posted configuration as JSON. As in spark-jobserver, a synchronous job has none.
 pub(crate) async fn config(service: &Service, caller: &Caller, id: &str) -> Result<String, Error> {
     caller.require(Permission::JobsRead)?;
-    let job = find_own(service, caller, id).await?;
+    let job = find_visible(service, caller, id).await?;
     let text = match job.sync {
         true => None,
         false => payload::load(service, &job.config).await?,
@@ -216,21 +218,62 @@ pub(super) async fn find_stamped(
     Ok(found.and_then(|found| Some((found.decode()?, found.stored.modified))))
 }
 
+/// A job that the caller may kill: their own, or one in a context that they have shared.
 pub(super) async fn find_own(
     service: &Service,
     caller: &Caller,
     id: &str,
 ) -> Result<JobRecord, Error> {
     let job = find(service, id).await?.ok_or_else(|| not_found(id))?;
-    check_owner(caller, &job, id)?;
+    check_right(service, caller, &job, Right::Own).await?;
     Ok(job)
 }
 
-fn check_owner(caller: &Caller, job: &JobRecord, id: &str) -> Result<(), Error> {
-    match caller.may_access(&job.user) {
-        true => Ok(()),
-        false => Err(not_found(id).of_other_user()),
+/// Such a job, or one in a context that is shared with the caller.
+pub(super) async fn find_visible(
+    service: &Service,
+    caller: &Caller,
+    id: &str,
+) -> Result<JobRecord, Error> {
+    let job = find(service, id).await?.ok_or_else(|| not_found(id))?;
+    check_right(service, caller, &job, Right::See).await?;
+    Ok(job)
+}
+
+async fn check_right(
+    service: &Service,
+    caller: &Caller,
+    job: &JobRecord,
+    needed: Right,
+) -> Result<(), Error> {
+    if caller.may_access(&job.user) {
+        return Ok(());
     }
+    match grants::right_in(service, caller, &job.context).await? {
+        Some(right) if right >= needed => Ok(()),
+        Some(_) => Err(Error::NotAllowed(format!(
+            "job {} belongs to {}: only that user, the owner of context {} or a user with \
+             all-users may do this",
+            job.id, job.user, job.context_name
+        ))),
+        None => Err(not_found(job.id.as_str()).of_other_user()),
+    }
+}
+
+/// What a job is called in lists: its main class, or an executable with its argument.
+pub(crate) fn title(job: &JobRecord) -> Cow<'_, str> {
+    match executable(job) {
+        Some(entry) if entry.name != job.main_class => {
+            format!("{} {}", entry.name, job.main_class).into()
+        }
+        _ => Cow::Borrowed(&job.main_class),
+    }
+}
+
+/// The program of a job that is one.
+pub(super) fn executable(job: &JobRecord) -> Option<&ClassPathEntry> {
+    let first = job.class_path.first();
+    first.filter(|entry| entry.binary_type == BinaryType::Executable)
 }
 
 pub(crate) fn not_found(id: &str) -> Error {

@@ -10,7 +10,7 @@ use crate::auth::caller::Caller;
 use crate::engine::application::{PREFIX, Spec};
 use crate::engine::spark::statement;
 use crate::service::contexts::{names, settings};
-use crate::service::{Error, Service, class_path, idempotency, payload};
+use crate::service::{Error, Service, class_path, grants, idempotency, payload, private_uploads};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
 use doyen_core::input::{NewAdhoc, RequestKey};
@@ -152,8 +152,10 @@ async fn plan(
         check_entry(service, caller, &job, entry).await?;
     }
     let config = payload::load(service, &job.config).await?;
+    let config = config.ok_or_else(|| gone(&job, "its configuration is no longer stored"))?;
+    private_uploads::check_config(service, caller, &config).await?;
     Ok(Plan {
-        config: config.ok_or_else(|| gone(&job, "its configuration is no longer stored"))?,
+        config,
         main_class: job.main_class,
         class_path: job.class_path,
         place,
@@ -196,6 +198,7 @@ async fn same_place(
     match context {
         Some(context) if context.adhoc && caller.sees_secrets_of(&context.user) => {
             let reused = settings::reuse::check(service, caller, &context.settings)?;
+            private_uploads::check_settings(service, caller, &context.settings).await?;
             for entry in &reused.class_path {
                 check_entry(service, caller, job, entry).await?;
             }
@@ -209,8 +212,7 @@ async fn same_place(
             })
         }
         Some(context) if !context.state.is_final() => {
-            // The caller may have lost the right to use it.
-            names::of_job(service, caller, &context.name, None).await?;
+            grants::check_still_usable(service, caller, &context).await?;
             Ok(Place {
                 name: context.name,
                 pin: Some(context.id),
@@ -253,7 +255,7 @@ async fn other_place(
 /// Checks that a binary still has this version, and that an application's upload is still stored.
 async fn check_entry(
     service: &Service,
-    _caller: &Caller,
+    caller: &Caller,
     job: &JobRecord,
     entry: &ClassPathEntry,
 ) -> Result<(), Error> {
@@ -286,7 +288,7 @@ async fn check_entry(
         return Err(gone(job, &reason));
     }
     // The checks of an ordinary submission.
-    class_path::resolve(service, std::slice::from_ref(name))
+    class_path::resolve(service, caller, std::slice::from_ref(name))
         .await
         .map(drop)
 }

@@ -1,7 +1,7 @@
 //! Reads the rows of a query, one piece at a time. Decoding and encoding run off the async threads,
 //! where a panic over a hostile piece is an error of its request.
 
-use super::find_own;
+use super::find_visible;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::{Error, Service};
@@ -79,7 +79,7 @@ pub(crate) async fn open(
     limit: Option<u64>,
 ) -> Result<Rows, Error> {
     caller.require(Permission::JobsRead)?;
-    let job = find_own(service, caller, id).await?;
+    let job = find_visible(service, caller, id).await?;
     let result = result_of(&job)?;
     let row_count = result.row_count;
     let end = offset.saturating_add(limit.unwrap_or(u64::MAX));

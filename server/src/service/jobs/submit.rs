@@ -5,7 +5,9 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::contexts::names::{self, Usage};
 use crate::service::contexts::settings::{self, Layer};
-use crate::service::{Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload};
+use crate::service::{
+    Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
+};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
 use doyen_core::output::Answer;
@@ -95,11 +97,13 @@ pub(crate) async fn submit(
     };
     // Both read the store, and so they share one read.
     let (class_path, context) = tokio::join!(
-        class_path::resolve(service, job.class_path),
+        class_path::resolve(service, caller, job.class_path),
         context(service, caller, job.context, job.main_class, key)
     );
     let class_path = idempotency::unless_known(service, key, class_path).await?;
     let (context_name, pin, adhoc) = context?;
+    let data_files = private_uploads::check_config(service, caller, &job.config).await;
+    idempotency::unless_known(service, key, data_files).await?;
     let checked = Checked {
         main_class: job.main_class,
         class_path,

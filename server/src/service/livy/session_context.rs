@@ -2,14 +2,20 @@
 
 use super::Client;
 use super::launch::Launch;
+use crate::auth::Permission;
+use crate::auth::caller::Caller;
 use crate::engine::settings::Settings;
 use crate::engine::spark::context_files::StoredFile;
 use crate::service::contexts::names;
 use crate::service::contexts::settings::{self, Layer};
 use crate::service::jobs::application::{Application, Files};
 use crate::service::jobs::submit::context_prefix;
-use crate::service::{Error, Service};
+use crate::service::{Error, Service, grants};
 use doyen_core::jobs::livy::NewContext;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::livy::ObjectRecord;
+use doyen_core::store::decode;
+use doyen_core::store::transaction::Query;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -40,6 +46,26 @@ pub(super) async fn resolve(
         Error::NotFound(text) | Error::NotTheOwner(text) => Error::Invalid(text),
         other => other,
     })
+}
+
+/// Refuses code for an attached session once its user has lost the right to the context.
+pub(super) async fn check_attached(
+    service: &Service,
+    caller: &Caller,
+    session: &ObjectRecord,
+) -> Result<(), Error> {
+    if session.owns_context || caller.has(Permission::AllUsers) {
+        return Ok(());
+    }
+    let key = service.layout()?.context(&session.context);
+    let found = service.read(Query::keys([key.clone()])).await?;
+    // The session itself reports the end of its context.
+    let Some(stored) = found.records.get(&key) else {
+        return Ok(());
+    };
+    let context = decode::<ContextRecord>(&key, "a context", stored);
+    let context = context.map_err(|error| Error::Internal(error.to_string()))?;
+    grants::check_still_usable(service, caller, &context.value).await
 }
 
 async fn existing(
@@ -101,7 +127,7 @@ async fn own(
             )));
         }
     }
-    let class_path = add_files(service, &application, &mut conf).await?;
+    let class_path = add_files(service, client.caller, &application, &mut conf).await?;
     let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
     let asked = Layer::of_query(pairs)?.for_caller(client.caller);
     let resolved = settings::resolve(service, asked.with_class_path(class_path)).await?;
@@ -115,10 +141,11 @@ async fn own(
 /// Puts URIs into Spark's settings. Returns the files of the binary store, for the context's class path.
 async fn add_files(
     service: &Service,
+    caller: &Caller,
     application: &Application,
     conf: &mut BTreeMap<String, String>,
 ) -> Result<Vec<Value>, Error> {
-    let (mut files, mut class_path) = (Files::new(service), Vec::new());
+    let (mut files, mut class_path) = (Files::new(service, caller), Vec::new());
     let mut sources = BTreeMap::new();
     for (setting, list) in [
         ("spark.jars", &application.jars),

@@ -6,7 +6,7 @@ use crate::auth::Permission;
 use crate::engine::spark::statement::{self, Kind as Language, MAIN_CLASS};
 use crate::service::jobs::submit::{self, Checked, Taken};
 use crate::service::jobs::{self, JobResult};
-use crate::service::{Error, Service, payload};
+use crate::service::{Error, Service, payload, private_uploads};
 use crate::storage::records::error_of;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, StatementState};
@@ -68,9 +68,10 @@ pub(crate) async fn post(
         code: code.clone(),
         rows,
     };
+    let config = checked_config(service, client, &session, action).await?;
     let job = JobId::new(uuid::Uuid::now_v7().to_string());
     let planned = PlannedJob {
-        config: payload::store(service, &job, config(&session, action)).await?,
+        config: payload::store(service, &job, config).await?,
         id: job.clone(),
         main_class: MAIN_CLASS.to_owned(),
         class_path: Vec::new(),
@@ -182,10 +183,11 @@ pub(crate) async fn complete(
     let session = super::find(service, client, Kind::Session, id).await?;
     let session = ready(service, client, session).await?;
     let kind = language(&Details::of(&session), kind)?;
+    let action = statement::Action::Complete { kind, code };
     let job = Checked {
         main_class: MAIN_CLASS,
         class_path: Vec::new(),
-        config: config(&session, statement::Action::Complete { kind, code }),
+        config: checked_config(service, client, &session, action).await?,
         memory: None,
         user: &session.owner,
         context_name: session.context_name.clone(),
@@ -269,14 +271,27 @@ fn language(details: &Details, kind: Option<&str>) -> Result<Language, Error> {
     })
 }
 
-fn config(session: &ObjectRecord, action: statement::Action) -> String {
+/// The configuration of a statement's job, if the client may run that.
+async fn checked_config(
+    service: &Service,
+    client: &Client<'_>,
+    session: &ObjectRecord,
+    action: statement::Action,
+) -> Result<String, Error> {
     let statement = statement::Statement {
         session: session.token.clone(),
         driver: session.driver,
         attached: !session.owns_context,
         action,
     };
-    json!(statement).to_string()
+    let (caller, config) = (client.caller, json!(statement).to_string());
+    let attached = || super::session_context::check_attached(service, caller, session);
+    client.patiently(attached).await?;
+    match private_uploads::check_config(service, caller, &config).await {
+        // To Livy's clients, 404 means that a session is missing.
+        Err(Error::NotFound(text) | Error::NotTheOwner(text)) => Err(Error::Invalid(text)),
+        checked => checked.map(|()| config),
+    }
 }
 
 /// Without `reads_objects`, long code and large outputs are left out.

@@ -12,11 +12,14 @@ pub(crate) use view::{LogState, Owner};
 
 use super::contexts::names::{self, Usage};
 use super::followers::Follower;
+use super::grants::GrantWatch;
 use super::{Error, Service, jobs};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::logs::log::note;
 use bytes::Bytes;
+use doyen_core::identity::ContextId;
+use doyen_core::records::grants::Right;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
@@ -53,11 +56,15 @@ pub(crate) async fn of_job(
     range: Range,
 ) -> Result<Log, Error> {
     caller.require(Permission::JobsLog)?;
-    let find = || jobs::find_own(service, caller, id);
+    let find = || jobs::find_visible(service, caller, id);
     let job = service
         .patiently(service.settings.short_timeout, find)
         .await?;
-    open(service, Owner::Job(job.id), range).await
+    let log = open(service, Owner::Job(job.id), range).await?;
+    Ok(match caller.may_access(&job.user) {
+        true => log,
+        false => log.while_granted(service, caller, job.context),
+    })
 }
 
 pub(crate) async fn of_context(
@@ -71,7 +78,23 @@ pub(crate) async fn of_context(
     let (context, _) = service
         .patiently(service.settings.short_timeout, find)
         .await?;
-    open(service, Owner::Context(context.id), range).await
+    let log = open(service, Owner::Context(context.id.clone()), range).await?;
+    Ok(match caller.may_access(&context.user) {
+        true => log,
+        false => log.while_granted(service, caller, context.id),
+    })
+}
+
+impl Log {
+    fn while_granted(self, service: &Arc<Service>, caller: &Caller, context: ContextId) -> Self {
+        let watch = GrantWatch {
+            caller: caller.clone(),
+            context,
+            needed: Right::See,
+        };
+        let content = watch.guard(Arc::clone(service), self.content);
+        Self { content, ..self }
+    }
 }
 
 async fn open(service: &Arc<Service>, owner: Owner, range: Range) -> Result<Log, Error> {

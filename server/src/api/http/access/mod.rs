@@ -9,7 +9,7 @@ use super::operation::Operation;
 use super::reply::{Failure, Refusal};
 use super::request::{ApiRequest, Params};
 use super::server::Peer;
-use crate::auth::audit::{AuditLog, Entry, Outcome};
+use crate::auth::audit::{AuditLog, Detail, Entry, Outcome};
 use crate::auth::caller::Caller;
 use crate::auth::{Logins, Permission, Rejection, Verdict};
 use crate::net::tls::https::ClientCertificate;
@@ -21,7 +21,7 @@ use axum::response::Response;
 use doyen_core::identity::JobId;
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The server's log mentions an unavailable provider at most this often.
@@ -63,7 +63,7 @@ pub(crate) struct Submitted {
 /// The default admits everybody and audits nothing.
 #[derive(Default)]
 pub(crate) struct Access {
-    logins: Option<Logins>,
+    logins: Option<Arc<Logins>>,
     audit_log: Option<AuditLog>,
     policy: Policy,
     warned: Mutex<Option<Instant>>,
@@ -72,11 +72,16 @@ pub(crate) struct Access {
 impl Access {
     pub(crate) fn new(logins: Option<Logins>, audit_log: Option<AuditLog>, policy: Policy) -> Self {
         Self {
-            logins,
+            logins: logins.map(Arc::new),
             audit_log,
             policy,
             ..Self::default()
         }
+    }
+
+    /// The logins, for the service, which checks typed names against them.
+    pub(crate) fn logins(&self) -> Option<Arc<Logins>> {
+        self.logins.clone()
     }
 
     /// Logs the sender in, which sets `request.caller`, and checks the operation's permission.
@@ -156,6 +161,7 @@ impl Access {
                 .map(|job| job.context.as_str())
                 .or(request.query.get("context")),
             job: submitted.and_then(|submitted| submitted.job.as_ref().map(JobId::as_str)),
+            detail: response.extensions().get::<Detail>(),
             status: response.status().as_u16(),
             outcome,
             reason: refusal.map(|refusal| &*refusal.0),

@@ -9,7 +9,7 @@ use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
 use crate::service::contexts::settings::Layer;
-use crate::service::contexts::{self, Stopped, history, reset};
+use crate::service::contexts::{self, Listed, Stopped, history, reset};
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue, LOCATION};
@@ -31,6 +31,8 @@ pub(super) struct ContextReport<'a> {
     /// Unique, unlike the name, which can be used again.
     id: &'a str,
     name: &'a str,
+    /// Its owner.
+    user: &'a str,
     #[schema(format = DateTime)]
     start_time: String,
     /// A time, or `Empty` until it has ended.
@@ -90,6 +92,33 @@ enum ContextState {
     Error,
 }
 
+impl From<State> for ContextState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Started => Self::Started,
+            State::Running => Self::Running,
+            State::Restarting => Self::Restarting,
+            State::Stopping => Self::Stopping,
+            State::Finished => Self::Finished,
+            State::Killed => Self::Killed,
+            State::Error => Self::Error,
+        }
+    }
+}
+
+/// A context in a list.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ListedContext<'a> {
+    id: &'a str,
+    name: &'a str,
+    /// Its owner.
+    user: &'a str,
+    state: ContextState,
+    #[schema(format = DateTime)]
+    start_time: String,
+}
+
 /// What a context was started with. Secrets are masked.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -113,9 +142,20 @@ pub(super) struct ContextConfig {
     spark_conf: Option<BTreeMap<String, Value>>,
 }
 
-/// Those that are still starting are left out, as in spark-jobserver.
+/// Without `details`, those that are still starting are left out, as in spark-jobserver.
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let has_details = super::wants_details(request)?;
     let all = contexts::list(&app.service, &request.caller).await?;
+    if has_details {
+        let listed = all.iter().map(|Listed { name, record }| ListedContext {
+            id: record.id.as_str(),
+            name,
+            user: &record.user,
+            state: record.state.into(),
+            start_time: instant(record.started),
+        });
+        return Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()));
+    }
     let started = all
         .iter()
         .filter(|context| context.record.state != State::Started);
@@ -130,17 +170,10 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let report = ContextReport {
         id: record.id.as_str(),
         name: &record.name,
+        user: &record.user,
         start_time: instant(record.started),
         end_time: record.ended.map_or_else(|| "Empty".to_owned(), instant),
-        state: match record.state {
-            State::Started => ContextState::Started,
-            State::Running => ContextState::Running,
-            State::Restarting => ContextState::Restarting,
-            State::Stopping => ContextState::Stopping,
-            State::Finished => ContextState::Finished,
-            State::Killed => ContextState::Killed,
-            State::Error => ContextState::Error,
-        },
+        state: record.state.into(),
         application_id: context.application_id,
         url: context.url,
         error: record.error.clone().map(Exception::from),

@@ -13,8 +13,11 @@ fn of_existing(summary: &str) -> Description {
 }
 
 pub(crate) fn list() -> Description {
-    let names = array(&string());
-    Description::new(TAG, "List the live contexts").json(200, &names, "Their names, newest first.")
+    let contexts = array(&json!({"oneOf": [string(), schema("ListedContext")]}));
+    let text = "Their names, newest first. With `details` objects, also of those that still start.";
+    Description::new(TAG, "List the live contexts")
+        .with_details()
+        .json(200, &contexts, text)
 }
 
 pub(crate) fn reset() -> Description {

@@ -2,7 +2,7 @@
 
 use crate::api::http::reply::{self, Exception};
 use crate::service::jobs::application::{SparkApplication, exit_code};
-use crate::service::jobs::{Job, JobResult};
+use crate::service::jobs::{Job, JobResult, title};
 use crate::storage::logs::status::Progress;
 use crate::storage::records::error_of;
 use crate::support::time::{duration, instant};
@@ -14,6 +14,7 @@ use doyen_core::records::callback::{self, CallbackReport};
 use doyen_core::records::job::{JobRecord, JobState};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use std::borrow::Cow;
 use utoipa::ToSchema;
 
 /// A job.
@@ -26,6 +27,15 @@ pub(crate) struct JobReport<'a> {
     start_time: String,
     /// The main class.
     class_path: &'a str,
+    /// What to call it: the main class, or an executable with its argument.
+    #[schema(value_type = String)]
+    name: Cow<'a, str>,
+    /// Who submitted it.
+    user: &'a str,
+    /// The uploads in its class path. Absent if there is none, and in events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    binaries: Option<Vec<JobBinary<'a>>>,
     /// The name of its context.
     context: &'a str,
     context_id: &'a str,
@@ -53,6 +63,13 @@ pub(crate) struct JobReport<'a> {
     application: Option<ApplicationState>,
 }
 
+/// The version of a binary that a job runs, fixed at its submission.
+#[derive(Serialize, ToSchema)]
+struct JobBinary<'a> {
+    name: &'a str,
+    sha256: &'a str,
+}
+
 /// What is known of an application.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -73,7 +90,23 @@ struct ApplicationState {
 
 impl<'a> JobReport<'a> {
     pub(crate) fn of(job: &'a JobRecord) -> Self {
+        let binaries = job.class_path.iter().filter_map(|entry| {
+            let (name, sha256) = (entry.name.as_str(), entry.hash.as_deref()?);
+            Some(JobBinary { name, sha256 })
+        });
+        let binaries: Vec<_> = binaries.collect();
         Self {
+            binaries: (!binaries.is_empty()).then_some(binaries),
+            ..Self::of_event(job)
+        }
+    }
+
+    /// The record of an event has only a part of the class path.
+    pub(crate) fn of_event(job: &'a JobRecord) -> Self {
+        Self {
+            name: title(job),
+            user: &job.user,
+            binaries: None,
             job_id: job.id.as_str(),
             start_time: instant(job.started),
             class_path: &job.main_class,

@@ -2,7 +2,7 @@
 
 use crate::config::key::Effect::None as NoEffect;
 use crate::config::key::Kind::{
-    Any, Class, Duration, DurationOr, Name, Object, Path, Size, Switch, Text,
+    Any, Choice, Class, Duration, DurationOr, Name, Object, Path, Size, Switch, Text,
 };
 use crate::config::key::{KeyDoc, key, other};
 
@@ -148,6 +148,14 @@ pub(in crate::config::features) const KEYS: &[KeyDoc] = &[
         Any,
         "[]",
         "List of roles and permissions that every user has. Does not apply to tokens of the token file.",
+    ),
+    key(
+        "doyen.access.uploads",
+        Choice(&["shared", "protected", "private"]),
+        "shared",
+        "What users may do with the uploads of others. shared: use, replace and delete binaries. \
+         protected: only use them. private: only what the owner has granted, also for the files of \
+         applications and for data files in jobs.",
     ),
     key(
         "doyen.access.cache-ttl",

@@ -10,10 +10,11 @@ use crate::auth::settings::{Grants, KeycloakSettings, LoginSettings, OidcSetting
 use crate::auth::{Logins, Permissions, is_confidential};
 use crate::config::checks::{self, Context};
 use crate::config::report::{Problem, Source};
+use doyen_core::records::ownership::UploadPolicy;
 use ipnet::IpNet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,6 +25,7 @@ const ALLOW_ALL: &str = "spark.jobserver.auth.AllowAllAccessControl";
 const SHIRO: &str = "spark.jobserver.auth.ShiroAccessControl";
 const KEYCLOAK: &str = "spark.jobserver.auth.KeycloakAccessControl";
 const PROXY_USER: &str = "access-control.shiro.use-as-proxy-user";
+const UPLOADS: &str = "doyen.access.uploads";
 const SHIRO_FILE: &str = "access-control.shiro.config.path";
 const KEYCLOAK_URL: &str = "access-control.keycloak.authServerUrl";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -36,6 +38,7 @@ pub(crate) struct AccessSettings {
     pub(crate) engine_user: Option<String>,
     pub(crate) logins: LoginSettings,
     pub(crate) use_as_proxy_user: bool,
+    pub(crate) uploads: UploadPolicy,
     pub(crate) protects_metrics: bool,
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) audit_log: Option<PathBuf>,
@@ -67,6 +70,11 @@ pub(super) fn read(context: &mut Context<'_>) -> AccessSettings {
         engine_user: super::engine_user::read(context),
         logins: logins(context),
         use_as_proxy_user: values.switch(PROXY_USER),
+        uploads: match values.text(UPLOADS).as_str() {
+            "shared" => UploadPolicy::Shared,
+            "protected" => UploadPolicy::Protected,
+            _ => UploadPolicy::Private,
+        },
         protects_metrics: values.switch("doyen.access.protect-metrics"),
         trusted_proxies: trusted_proxies(context),
         audit_log: checks::path(context, "doyen.access.audit-log"),
@@ -250,7 +258,18 @@ fn grants(context: &mut Context<'_>) -> Grants {
     let roles = table(context, "doyen.access.roles", &BTreeMap::new());
     let key = "doyen.access.default-roles";
     let everyone = granted(&context.values.json(key), &roles);
+    let roles_in = |list: &Value| {
+        let names = texts(list).into_iter().flatten();
+        let defined = names.filter(|name| roles.contains_key(*name));
+        defined.map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    let users = context.values.json("doyen.access.users");
+    let roles_of_users = (users.as_object().into_iter().flatten())
+        .map(|(user, list)| (user.clone(), roles_in(list)))
+        .collect();
     Grants {
+        roles_of_users,
+        roles_of_everyone: roles_in(&context.values.json(key)),
         users: table(context, "doyen.access.users", &roles),
         everyone: everyone.unwrap_or_else(|message| {
             context.refuse(key, message);
@@ -354,7 +373,8 @@ fn check_open_server(context: &mut Context<'_>, settings: &AccessSettings) {
     let metrics = settings
         .protects_metrics
         .then(|| "doyen.access.protect-metrics".to_owned());
-    for key in grants.into_iter().chain(metrics) {
+    let uploads = (settings.uploads != UploadPolicy::Shared).then(|| UPLOADS.to_owned());
+    for key in grants.into_iter().chain(metrics).chain(uploads) {
         if is_set(context, &key) {
             context.refuse(
                 &key,

@@ -1,13 +1,17 @@
 //! The class path of a context: JARs for Spark, uploaded ones by name and others by URI.
 
 use super::Layer;
+use crate::auth::caller::Caller;
 use crate::service::class_path::{check_entries, scheme, texts, uri};
-use crate::service::{Error, Service, binaries};
+use crate::service::{Error, Service, binaries, private_uploads};
 use doyen_core::records::job::BinaryType;
 use serde_json::{Value, json};
 
 /// The settings that have it, in the order in which they count.
 const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
+
+/// The setting that the driver reads.
+pub(super) const RESOLVED: &str = "doyen.class-path";
 
 /// The class path as the driver takes it: URIs, and names with the hashes of their newest versions, so
 /// that an upload meanwhile changes nothing.
@@ -26,6 +30,11 @@ pub(super) async fn resolve(
     for key in KEYS {
         let entries = texts(settings.get(key));
         let is_asked = asked.get(key).is_some();
+        // The server's own file may name any user's binary.
+        let caller = match is_asked {
+            true => asked.caller.clone(),
+            false => Caller::default(),
+        };
         // Each name is a read.
         let names: Vec<String> = entries.iter().filter(|e| is_name(e)).cloned().collect();
         if let Err(text) = check_entries(&names) {
@@ -40,7 +49,7 @@ pub(super) async fn resolve(
                 path.push(Value::from(entry));
                 continue;
             }
-            match jar(service, &entry).await? {
+            match jar(service, &caller, &entry).await? {
                 Ok(jar) => path.push(jar),
                 Err(error) if is_asked => return Err(error),
                 Err(error) => {
@@ -57,6 +66,18 @@ pub(super) async fn resolve(
     Ok(path)
 }
 
+/// The resolved class path names objects by their checksums, which a user who may only see a binary
+/// knows too. So with private uploads, a client cannot give it.
+pub(super) fn refuse_resolved(service: &Service, asked: &Layer) -> Result<(), Error> {
+    let is_given = asked.values.keys().any(|path| path.starts_with(RESOLVED));
+    match is_given && private_uploads::are_checked_for(service, &asked.caller) {
+        true => Err(Error::NotAllowed(format!(
+            "only the server sets {RESOLVED}: name binaries in the setting cp"
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// Whether it may be the name of a binary, which may have a colon.
 fn is_name(entry: &str) -> bool {
     let known = scheme(entry).and_then(|scheme| uri(entry, &scheme));
@@ -64,13 +85,19 @@ fn is_name(entry: &str) -> bool {
 }
 
 /// An uploaded JAR, or why there is none.
-async fn jar(service: &Service, name: &str) -> Result<Result<Value, Error>, Error> {
-    let Some(newest) = binaries::newest(service, name).await? else {
-        let text = format!(
-            "binary {name} of the context's class path not found: upload it as a JAR, or give a \
-             URI, as file:///path/to/it.jar"
-        );
-        return Ok(Err(Error::NotFound(text)));
+async fn jar(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<Result<Value, Error>, Error> {
+    let newest = match binaries::newest(service, caller, name).await? {
+        Ok(newest) => newest,
+        Err(absent) => {
+            return Ok(Err(absent.error(format!(
+                "binary {name} of the context's class path not found: upload it as a JAR, or give \
+                 a URI, as file:///path/to/it.jar"
+            ))));
+        }
     };
     Ok(match newest.binary_type {
         BinaryType::Jar => Ok(json!({"name": name, "hash": newest.hash})),

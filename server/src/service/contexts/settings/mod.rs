@@ -10,7 +10,7 @@ use crate::auth::caller::Caller;
 use crate::config::Hidden;
 use crate::config::context_settings::{self, Flat, HIDDEN, restart};
 use crate::config::spark_settings::{DEFAULTED, WARNINGS, context_setting, spark_key};
-use crate::service::{Error, Service};
+use crate::service::{Error, Service, private_uploads};
 use crate::support::text::cut;
 use doyen_core::records::restart::RestartPolicy;
 use serde_json::{Map, Value};
@@ -42,6 +42,8 @@ pub(crate) struct Layer {
     warnings: Vec<String>,
     /// The user that the context runs as, whatever any layer says.
     proxy_user: Option<String>,
+    /// Who asks, and must have the right to the uploads that it names.
+    caller: Caller,
     /// Whether the context is for one application, which starts Spark itself.
     is_for_application: bool,
     /// Entries of the class path that are resolved already.
@@ -150,9 +152,10 @@ impl Layer {
         Ok(layer)
     }
 
-    /// Makes this top layer enforce `use-as-proxy-user`.
+    /// Makes this top layer enforce `use-as-proxy-user`, and the caller's rights.
     pub(crate) fn for_caller(mut self, caller: &Caller) -> Self {
         self.proxy_user = caller.proxy_user().map(str::to_owned);
+        self.caller = caller.clone();
         self
     }
 
@@ -275,6 +278,7 @@ pub(crate) fn has_block(body: &Map<String, Value>) -> bool {
 /// A setting is invalid, or the store is unavailable.
 pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved, Error> {
     let asked = asked.reviewed();
+    class_path::refuse_resolved(service, &asked)?;
     let mut settings = merged(&asked, &service.settings.context_defaults);
     context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
     let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
@@ -288,11 +292,12 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     if settings.get("doyen.engine") != Some(&Value::from("process")) {
         let path = class_path::resolve(service, &settings, &asked).await?;
         if !path.is_empty() {
-            settings.set("doyen.class-path", Value::Array(path));
+            settings.set(class_path::RESOLVED, Value::Array(path));
         }
     }
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
     let text = bounded(&settings.to_json()).map_err(Error::Invalid)?;
+    private_uploads::check_settings(service, &asked.caller, &text).await?;
     if service.extras.has_engine_user {
         let of_client = if asked.is_configured {
             &Layer::default()

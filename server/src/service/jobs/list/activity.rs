@@ -7,6 +7,7 @@ use super::filter::{JobClass, JobFilter, position_at};
 use super::{JobPage, JobQuery, all_live, history};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::grants::SharedContexts;
 use crate::service::{Error, Service};
 use crate::support::lock::lock;
 use doyen_core::time::Stamp;
@@ -72,7 +73,8 @@ pub(crate) async fn get(
         submitted: [0; MINUTES],
         failed: [0; MINUTES],
     };
-    let filter = JobFilter::new(caller, &JobQuery::default());
+    let mut filter = JobFilter::new(caller, &JobQuery::default());
+    filter.selection.shared = SharedContexts::of(service, caller).await?;
     for ((minute, class), jobs) in &count.jobs {
         if filter.admits_class(class) {
             activity.submitted[*minute] += jobs;

@@ -5,6 +5,7 @@
 
 use super::{IdPrefix, JobQuery};
 use crate::auth::caller::Caller;
+use crate::service::grants::SharedContexts;
 use crate::service::selection::{Search, Selection};
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
@@ -89,6 +90,7 @@ impl JobFilter {
             selection: Selection {
                 caller: caller.clone(),
                 criteria: query.criteria.clone(),
+                shared: SharedContexts::default(),
             },
             name: query.name.clone(),
             started,

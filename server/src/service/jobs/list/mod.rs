@@ -11,6 +11,7 @@ pub(crate) use prefix::IdPrefix;
 
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::grants::SharedContexts;
 use crate::service::selection::{Criteria, Search};
 use crate::service::{Error, Service};
 use crate::storage::records::record;
@@ -75,6 +76,7 @@ pub(crate) async fn list(
         finals: 0,
         census: None,
     };
+    page.filter.selection.shared = SharedContexts::of(service, caller).await?;
     let reads_history = page.filter.admits_final_jobs();
     if reads_history && page.filter.is_selective() {
         service.history.touch(service, &service.layout()?);

@@ -1,0 +1,180 @@
+//! `doyen share`, `doyen unshare`, `doyen grants` and `doyen versions`.
+
+use super::args::name;
+use super::output;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use crate::support::text;
+use clap::{ArgGroup, Args, ValueEnum};
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  doyen share context etl use --with-user bob
+  doyen share binary wordcount see --with-role analysts
+  doyen grants context etl
+  doyen unshare context etl --with-user bob
+
+see shows the object, and of a context all its jobs with their logs and results.
+use also allows jobs in it or with it. A job runs with the settings and
+credentials of its context.";
+
+pub(super) const VERSIONS_EXAMPLES: &str = "\
+Examples:
+  doyen versions wordcount
+  doyen versions wordcount --json | jq -r '.[0].sha256'
+
+A job names the version that it ran by its SHA-256.";
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Kind {
+    Context,
+    Binary,
+    Data,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ObjectArgs {
+    /// The kind of object
+    kind: Kind,
+    /// Its name
+    #[arg(value_parser = name)]
+    name: String,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("grantee").required(true).args(["with_user", "with_role"])))]
+pub(crate) struct GranteeArgs {
+    #[command(flatten)]
+    object: ObjectArgs,
+    /// The user who gets or loses the right
+    #[arg(long, value_name = "USER")]
+    with_user: Option<String>,
+    /// The role that gets or loses the right
+    #[arg(long, value_name = "ROLE")]
+    with_role: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ShareArgs {
+    #[command(flatten)]
+    grantee: GranteeArgs,
+    /// The right; it replaces the present one
+    #[arg(value_parser = ["see", "use"])]
+    right: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VersionsArgs {
+    /// The binary
+    #[arg(value_parser = name)]
+    name: String,
+}
+
+impl ObjectArgs {
+    fn request(&self, method: Method) -> Request {
+        let root = match self.kind {
+            Kind::Context => "contexts",
+            Kind::Binary => "binaries",
+            Kind::Data => "data",
+        };
+        Request::new(method, &[root, &self.name, "grants"])
+    }
+}
+
+impl GranteeArgs {
+    fn request(&self, method: Method) -> Request {
+        let request = self.object.request(method);
+        request
+            .query("user", self.with_user.as_ref())
+            .query("role", self.with_role.as_ref())
+    }
+
+    fn grantee(&self) -> String {
+        let role = self.with_role.as_ref().map(|role| format!("role {role}"));
+        role.or_else(|| self.with_user.clone()).unwrap_or_default()
+    }
+}
+
+pub(super) async fn share(client: &Client, args: &ShareArgs, json: bool) -> Result<(), Error> {
+    let (grantee, right) = (&args.grantee, &args.right);
+    let request = grantee.request(Method::POST).query("right", Some(right));
+    let done = format!(
+        "Shared {}: {} may {right} it",
+        grantee.object.name,
+        grantee.grantee()
+    );
+    report(client, &client.call(&request).await?.json()?, &done, json)
+}
+
+pub(super) async fn unshare(client: &Client, args: &GranteeArgs, json: bool) -> Result<(), Error> {
+    let response = client.send(&args.request(Method::DELETE)).await?;
+    // An attempt whose response was lost may have revoked it.
+    let result = match response.status == StatusCode::NOT_FOUND && response.is_repeat {
+        true => serde_json::json!({"status": "SUCCESS"}),
+        false => response.success()?.json()?,
+    };
+    let done = format!(
+        "Revoked the grant of {} to {}",
+        args.object.name,
+        args.grantee()
+    );
+    report(client, &result, &done, json)
+}
+
+fn report(client: &Client, result: &Value, done: &str, json: bool) -> Result<(), Error> {
+    for warning in result["warnings"].as_array().into_iter().flatten() {
+        let warning = output::cell(warning);
+        client.progress.note(&format!("warning: {warning}"));
+    }
+    if json {
+        return output::json(result.to_string().as_bytes());
+    }
+    text::line(done);
+    Ok(())
+}
+
+pub(super) async fn list(client: &Client, args: &ObjectArgs, json: bool) -> Result<(), Error> {
+    let response = client.call(&args.request(Method::GET)).await?;
+    let list: Value = response.json()?;
+    if json {
+        return output::json(&response.body);
+    }
+    let owner = list["owner"].as_str();
+    let owner = owner.map(|owner| vec![owner.to_owned(), String::new(), "own".to_owned()]);
+    let columns = ["user", "role", "right"];
+    let grants = list["grants"].as_array().into_iter().flatten();
+    let grants = grants.map(|grant| columns.map(|name| output::cell(&grant[name])).to_vec());
+    output::table(&columns, &[], owner.into_iter().chain(grants).collect());
+    Ok(())
+}
+
+pub(super) async fn versions(
+    client: &Client,
+    args: &VersionsArgs,
+    json: bool,
+) -> Result<(), Error> {
+    let request = Request::get(&["binaries", &args.name, "versions"]);
+    let response = client.call(&request).await?;
+    let versions: Vec<Value> = response.json()?;
+    if json {
+        return output::json(&response.body);
+    }
+    let rows = versions.iter().map(|version| {
+        let size = indicatif::HumanBytes(version["bytes"].as_u64().unwrap_or_default());
+        vec![
+            output::time(&version["upload-time"]),
+            output::cell(&version["uploader"]),
+            size.to_string(),
+            output::cell(&version["sha256"]),
+        ]
+    });
+    output::table(
+        &["uploaded", "uploader", "size", "sha256"],
+        &[],
+        rows.collect(),
+    );
+    Ok(())
+}

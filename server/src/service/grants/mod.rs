@@ -1,0 +1,226 @@
+//! Sharing: an owner gives users and roles the right to see or to use an object.
+
+mod contexts;
+
+pub(crate) use contexts::GrantWatch;
+pub(super) use contexts::{CHECK_INTERVAL, SharedContexts, check_still_usable, right_in};
+
+use super::catalog::{FailedChange, change};
+use super::contexts::names::{self, Usage};
+use super::{Error, NAME_BYTES_MAX, Service, binaries, data};
+use crate::auth::caller::Caller;
+use crate::auth::{ANONYMOUS, Permission};
+use crate::storage::records::record;
+use doyen_core::jobs::catalog::{ChangeError, Edit, GrantChange, Shareable};
+use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee, Grants, Right};
+use doyen_core::records::ownership::UploadPolicy;
+use doyen_core::store::transaction::Query;
+
+/// The kinds of objects that can be shared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Context,
+    Binary,
+    DataFile,
+}
+
+impl Kind {
+    pub(crate) const fn noun(self) -> &'static str {
+        match self {
+            Self::Context => "context",
+            Self::Binary => "binary",
+            Self::DataFile => "data file",
+        }
+    }
+
+    const fn permission_to_read(self) -> Permission {
+        match self {
+            Self::Context => Permission::ContextsRead,
+            Self::Binary => Permission::BinariesRead,
+            Self::DataFile => Permission::DataRead,
+        }
+    }
+
+    /// Whoever may create such an object may share it.
+    const fn permission_to_share(self) -> Permission {
+        match self {
+            Self::Context => Permission::ContextsStart,
+            Self::Binary => Permission::BinariesUpload,
+            Self::DataFile => Permission::DataUpload,
+        }
+    }
+
+    /// The error for a caller who sees an object, and lacks the right that a request needs.
+    pub(super) fn refusal(self, name: &str, owner: &str, needed: Right) -> Error {
+        let what = format!("{} {name} belongs to {owner}", self.noun());
+        Error::NotAllowed(match needed {
+            Right::Own => format!("{what}: only its owner or a user with all-users may do this"),
+            Right::See | Right::Use => {
+                format!("{what}, and you may only see it: ask {owner} for the right to use it")
+            }
+        })
+    }
+}
+
+/// The owner of an object, and its grants: all for the owner, and for others those that apply to them.
+pub(crate) struct GrantList {
+    /// `None` for what was created without a login.
+    pub(crate) owner: Option<String>,
+    pub(crate) grants: Vec<(Grantee, Right)>,
+}
+
+/// An object that the caller may see.
+struct Found {
+    object: Shareable,
+    owner: Option<String>,
+    grants: Grants,
+}
+
+impl Found {
+    fn is_managed_by(&self, caller: &Caller) -> bool {
+        caller.has(Permission::AllUsers) || self.owner.as_ref().is_some_and(|user| caller.is(user))
+    }
+}
+
+pub(crate) async fn list(
+    service: &Service,
+    caller: &Caller,
+    kind: Kind,
+    name: &str,
+) -> Result<GrantList, Error> {
+    caller.require(kind.permission_to_read())?;
+    let found = find(service, caller, kind, name).await?;
+    let sees_all = found.is_managed_by(caller);
+    let grants = found.grants.entries();
+    let grants = grants.filter(|(grantee, _)| sees_all || grantee.includes(caller));
+    Ok(GrantList {
+        grants: grants.collect(),
+        owner: found.owner,
+    })
+}
+
+/// Gives a right in place of the grantee's present one, or with `None` revokes that. Returns a warning
+/// if this has no effect.
+pub(crate) async fn set(
+    service: &Service,
+    caller: &Caller,
+    (kind, name): (Kind, &str),
+    grantee: &Grantee,
+    right: Option<Right>,
+) -> Result<Option<String>, Error> {
+    caller.require(kind.permission_to_share())?;
+    service.check_ready()?;
+    let timeout = service.settings.gateway_hold;
+    let found = service.patiently(timeout, || find(service, caller, kind, name));
+    let (found, noun) = (found.await?, kind.noun());
+    let Some(owner) = &found.owner else {
+        return Err(Error::Invalid(format!(
+            "{noun} {name} has no owner who could share it: create it again with a login"
+        )));
+    };
+    if !found.is_managed_by(caller) {
+        return Err(kind.refusal(name, owner, Right::Own));
+    }
+    if right.is_some() {
+        check_grantee(service, caller, owner, grantee).await?;
+    }
+    let wanted = GrantChange {
+        principal: Box::new(caller.clone()),
+        grantee: grantee.clone(),
+        right,
+    };
+    let changed = change(service, Edit::change_grant(found.object, wanted), timeout).await?;
+    changed.map_err(|failed| failure(&format!("{noun} {name}"), grantee, failed))?;
+    let is_idle = kind == Kind::Binary && service.extras.upload_policy != UploadPolicy::Private;
+    let warning = "every user may use every binary, because doyen.access.uploads is not private";
+    Ok(is_idle.then(|| warning.to_owned()))
+}
+
+async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Result<Found, Error> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(Error::NotFound(format!(
+            "no {} has such a long name",
+            kind.noun()
+        )));
+    }
+    let (object, owner, grants) = match kind {
+        Kind::Binary => {
+            let binary = binaries::visible(service, caller, name).await?;
+            let owner = binary.owner().map(str::to_owned);
+            (Shareable::Binary(name.to_owned()), owner, binary.grants())
+        }
+        Kind::DataFile => {
+            let (key, file) = data::find(service, caller, name, Right::See).await?;
+            let grants = file.grants();
+            (Shareable::DataFile(key), Some(file.user), grants)
+        }
+        Kind::Context => {
+            let (context, _) = names::find(service, caller, name, Usage::Read).await?;
+            if context.state.is_final() {
+                let text = format!("context {name} has ended, and its grants with it");
+                return Err(Error::NotFound(text));
+            }
+            let key = service.layout()?.context_grants(&context.id);
+            let found = service.read(Query::keys([key.clone()])).await?;
+            let shared = record::<ContextGrants>(&found, &key, "a context's grants");
+            let grants = shared.map(|shared| shared.value.grants).unwrap_or_default();
+            (Shareable::Context(context.id), Some(context.user), grants)
+        }
+    };
+    Ok(Found {
+        object,
+        owner: owner.filter(|owner| owner != ANONYMOUS),
+        grants,
+    })
+}
+
+async fn check_grantee(
+    service: &Service,
+    caller: &Caller,
+    owner: &str,
+    grantee: &Grantee,
+) -> Result<(), Error> {
+    let Some(logins) = &service.extras.logins else {
+        let text = "this server has no logins, so every caller may use everything";
+        return Err(Error::Invalid(text.to_owned()));
+    };
+    let known = logins.known_names().await.map_err(|_| {
+        Error::unavailable(
+            "the users and roles cannot be read now; the server's log has the reason",
+        )
+    })?;
+    let checked = match grantee {
+        Grantee::User(user) if user == owner => {
+            Err(format!("{user} is the owner, and needs no grant"))
+        }
+        Grantee::User(user) if caller.is(user) => {
+            Err("you cannot give a right to yourself".to_owned())
+        }
+        Grantee::User(user) => known.check_user(user),
+        Grantee::Role(role) => known.check_role(role),
+    };
+    checked.map_err(Error::Invalid)
+}
+
+fn failure(object: &str, grantee: &Grantee, failed: FailedChange) -> Error {
+    match &failed.error {
+        ChangeError::NotFound | ChangeError::NotOwner => {
+            Error::NotFound(format!("{object} was deleted just now"))
+        }
+        ChangeError::Grant(GrantError::Missing) => Error::NotFound(format!(
+            "{object} has no grant to {grantee}; the case of a name matters"
+        )),
+        ChangeError::Grant(GrantError::TooMany) => Error::Invalid(format!(
+            "{object} has {GRANTS_MAX} grants, which is the limit: revoke one, or grant to a role"
+        )),
+        ChangeError::Grant(GrantError::OtherCase(known)) => Error::Invalid(format!(
+            "{object} has a grant to user {known}: use that spelling, or revoke it first"
+        )),
+        ChangeError::Damaged(why) => Error::Internal(why.clone()),
+        _ if failed.is_in_doubt => Error::unavailable(format!(
+            "unknown: the store failed after the write ({}); repeat the request",
+            failed.reason()
+        )),
+        _ => Error::StoreUnavailable(failed.reason()),
+    }
+}
