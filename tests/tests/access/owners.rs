@@ -259,10 +259,9 @@ async fn shared_routes_name_no_context_or_job_of_another_user() {
         "/binaries/long",
     ] {
         let text = bob.get(route).await.unwrap().expect(&[200]).unwrap().text();
-        if ["private", "alice", &job]
-            .iter()
-            .any(|name| text.contains(name))
-        {
+        // A binary that everybody may use shows who uploaded it.
+        let names_user = text.contains("alice") && !route.starts_with("/binaries");
+        if names_user || text.contains("private") || text.contains(&job) {
             leaks.push(text);
         }
     }
