@@ -4,6 +4,7 @@ use crate::identity::{Address, CallId, ContextId, Identity, Incarnation, JobId};
 use crate::records::call::{CallOperation, DeletionMode};
 use crate::records::context::IntentNumber;
 use crate::records::job::{ClassPathEntry, JobError, JobRefusal, Payload};
+use crate::records::quota::Account;
 use crate::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use crate::wire::{Beat, Message};
 use serde::{Deserialize, Serialize};
@@ -126,6 +127,13 @@ pub enum Command {
         /// A [`Self::Submit`] or a [`Self::Call`].
         command: Box<Self>,
     },
+    /// A submission or a creation that must fit its user's quotas (Q1). A pin goes around it.
+    Charged {
+        /// The user and the quotas.
+        account: Box<Account>,
+        /// A [`Self::Submit`] or a [`Self::Call`].
+        command: Box<Self>,
+    },
 }
 
 impl Command {
@@ -141,11 +149,23 @@ impl Command {
         }
     }
 
-    /// The command without its pin.
+    /// The same, charged to an account if one is given.
+    #[must_use]
+    pub fn charged(self, account: Option<Account>) -> Self {
+        match account.map(Box::new) {
+            None => self,
+            Some(account) => {
+                let command = Box::new(self);
+                Self::Charged { account, command }
+            }
+        }
+    }
+
+    /// The command without its pin and its account.
     #[must_use]
     pub fn unpinned(&self) -> &Self {
         match self {
-            Self::Pinned { command, .. } => command.unpinned(),
+            Self::Pinned { command, .. } | Self::Charged { command, .. } => command.unpinned(),
             command => command,
         }
     }
@@ -158,7 +178,7 @@ impl Command {
             | Self::Submit { request, .. }
             | Self::KillJob { request, .. }
             | Self::Forget { request } => Some(*request),
-            Self::Pinned { command, .. } => command.request(),
+            Self::Pinned { command, .. } | Self::Charged { command, .. } => command.request(),
             Self::Leave => None,
         }
     }

@@ -6,6 +6,7 @@ use crate::records::call::CallOutcome;
 use crate::records::cluster::{Generation, Secret};
 use crate::records::context::{ContextRecord, IntentNumber, Owner};
 use crate::records::job::{JobRecord, JobRefusal};
+use crate::records::quota::Exceeded;
 use crate::records::singleton::Epoch;
 use crate::store::transaction::{Query, Transaction};
 use crate::time::Time;
@@ -179,6 +180,8 @@ pub enum Answer {
         /// The id by which the client can ask again.
         job: JobId,
     },
+    /// A quota has no room for it; nothing was written (Q1).
+    QuotaExceeded(Exceeded),
 }
 
 /// What people and metrics want to know.

@@ -431,6 +431,18 @@ mod catalogue {
         /// A binary is deleted while a job uses it.
         DeletesBinaryInUse "deletes-binary-in-use" ["atomic_uploads"],
 
+        // Quotas
+        /// A quota's record is written whatever its version (Q1).
+        QuotaUnguarded "quota-unguarded" ["guarded_writes", "exact_quotas"],
+        /// A context that is requested and not yet created is not counted (Q3).
+        QuotaIgnoresRequested "quota-ignores-requested" ["exact_quotas"],
+        /// Waiting statements and starting batches are not counted (Q3).
+        QuotaIgnoresLivy "quota-ignores-livy" ["exact_quotas"],
+        /// A retry is refused for the place that its first request has taken (Q5).
+        QuotaRefusesRetry "quota-refuses-retry" ["exact_quotas"],
+        /// The bound is taken for the use, so what has ended keeps its place (Q2).
+        QuotaLeaks "quota-leaks" ["exact_quotas"],
+
         // Livy's batches and sessions
         /// The number of the newest batch or session is free again once that is removed (L1).
         ReusesNumber "reuses-number" ["unique_livy_ids"],

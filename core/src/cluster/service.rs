@@ -9,6 +9,7 @@ use crate::identity::Identity;
 use crate::input::Input;
 use crate::output::{ClusterEvent, Output};
 use crate::planted::planted;
+use crate::records::cluster::Generation;
 use crate::records::layout::Layout;
 use crate::records::singleton::Epoch;
 use crate::store::Versioned;
@@ -246,6 +247,11 @@ impl<T> Handle<'_, T> {
     /// Reads the cluster's records soon, to learn whether the singleton moved.
     pub(crate) fn refresh(&mut self) {
         self.protocol.follower.want(&mut self.protocol.state);
+    }
+
+    /// The last known generation of the roster.
+    pub(crate) fn generation(&self) -> Generation {
+        self.protocol.state.generation()
     }
 
     pub(crate) const fn times(&self) -> &Times {

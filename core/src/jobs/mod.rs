@@ -20,6 +20,8 @@ pub mod livy;
 pub mod proof;
 mod purpose;
 #[doc(hidden)]
+pub mod quota;
+#[doc(hidden)]
 pub mod retention;
 pub mod server;
 mod settings;

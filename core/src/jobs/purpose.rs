@@ -24,6 +24,15 @@ pub(crate) enum GatewayOp {
     Look(RequestId),
     /// The removal of its record.
     Withdraw(RequestId),
+    /// A read for its quotas.
+    Admit(RequestId),
+}
+
+impl GatewayOp {
+    pub(crate) const fn request(&self) -> &RequestId {
+        let (Self::Write(id) | Self::Look(id) | Self::Withdraw(id) | Self::Admit(id)) = self;
+        id
+    }
 }
 
 /// A store operation of the supervisor.

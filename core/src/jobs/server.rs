@@ -134,8 +134,9 @@ impl Service for JobService {
     ) {
         match &pending.tag {
             Purpose::Gateway(op) => {
+                let transaction = pending.transaction.as_ref();
                 self.gateway
-                    .committed(node, &self.drivers, op, pending, outcome);
+                    .committed(node, &self.drivers, op, transaction, outcome);
             }
             Purpose::Supervisor(op) => {
                 self.supervisor.committed(node, op, pending, outcome);

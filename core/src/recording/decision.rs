@@ -128,6 +128,7 @@ fn of_answer(answer: &Answer) -> Value {
         Answer::CallInProgress { context } => json!(["call-in-progress", context]),
         Answer::Unknown => json!("unknown"),
         Answer::TooMany { .. } => json!("too-many"),
+        Answer::QuotaExceeded(quota) => json!(["quota-exceeded", quota.resource, quota.used]),
         Answer::NotReady { .. } => json!("not-ready"),
         Answer::KeyMismatch => json!("key-mismatch"),
         Answer::ContextNotFound => json!("context-not-found"),

@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | a text | its size, raw and as a JSON string | the limits of transactions and settings (W6, C6) |
 //! | a request's digest | which digests are equal | idempotency keys (C5) |
+//! | a user's name | which names are equal | quotas (Q3) |
 //! | a context's settings | its size, and [`DECISIVE_SETTINGS`] | placement and restarts (E10, E12) |
 
 use crate::records::cluster::Secret;

@@ -42,7 +42,7 @@ const PROGRESS: Shape = Object(&["state", "context", "until"], &[("outcome", CAL
 const CALL: Shape = Object(
     &["id", "route", "key", "deadline_ms", "pin"],
     &[
-        ("user", Text),
+        ("user", Digest),
         ("operation", OPERATION),
         ("progress", PROGRESS),
     ],
@@ -66,7 +66,7 @@ pub(super) const CONTEXT: Shape = Object(
     ],
     &[
         ("settings", Settings),
-        ("user", Text),
+        ("user", Digest),
         ("intent", INTENT),
         ("given_up", GIVEN_UP),
         ("error", ERROR),
@@ -113,12 +113,29 @@ pub(super) const JOB: Shape = Object(
         ("main_class", Text),
         ("class_path", CLASS_PATH),
         ("config", PAYLOAD),
-        ("user", Text),
+        ("user", Digest),
         ("state", Object(&["state"], &[("refusal", REFUSAL)])),
         ("error", ERROR),
         ("result", PAYLOAD),
     ],
 );
+const QUOTA_RECORD: Shape = Object(
+    &["bound", "generation"],
+    &[("members_digest", Digest), ("users", Digest)],
+);
+/// A batch or a session, as far as quotas count it.
+const LIVY_OBJECT: Shape = Object(
+    &["context_name", "owns_context", "driver"],
+    &[
+        ("id", Object(&["kind", "number"], &[])),
+        ("owner", Digest),
+        ("planned", LIVY_STATEMENT),
+        ("statements", STATEMENTS),
+        ("end", Object(&[], &[])),
+    ],
+);
+const STATEMENTS: Shape = Object(&["first", "submitted", "next", "cancelled"], &[]);
+const LIVY_STATEMENT: Shape = Object(&["id"], &[]);
 /// A record that names a context or another record.
 const POINTER: Shape = Object(&["context", "record"], &[]);
 
@@ -126,7 +143,7 @@ const REQUEST_KEY: Shape = Object(&["digest"], &[("request", Digest)]);
 const NEW_CALL: Shape = Object(
     &["id", "route"],
     &[
-        ("user", Text),
+        ("user", Digest),
         ("key", REQUEST_KEY),
         ("operation", OPERATION),
         ("wait", DURATION),
@@ -140,19 +157,35 @@ const NEW_JOB: Shape = Object(
         ("main_class", Text),
         ("class_path", CLASS_PATH),
         ("config", PAYLOAD),
-        ("user", Text),
+        ("user", Digest),
         ("key", REQUEST_KEY),
         ("wait", DURATION),
     ],
 );
 const CALL_COMMAND: (&str, Shape) = ("Call", Object(&["request"], &[("call", NEW_CALL)]));
 const SUBMIT_COMMAND: (&str, Shape) = ("Submit", Object(&["request"], &[("job", NEW_JOB)]));
-const PINNED_COMMAND: Shape = Object(&[], &[CALL_COMMAND, SUBMIT_COMMAND]);
+const QUOTA: Shape = Object(
+    &["id", "is_member"],
+    &[
+        ("subject", Object(&[], &[("user", Text), ("role", Text)])),
+        ("limits", Object(&["contexts", "jobs", "bytes"], &[])),
+        ("members", Digest),
+        ("members_digest", Digest),
+    ],
+);
+const ACCOUNT: Shape = Object(&[], &[("user", Digest), ("quotas", QUOTA)]);
+const REQUEST: Shape = Object(&[], &[CALL_COMMAND, SUBMIT_COMMAND]);
+const CHARGED_COMMAND: (&str, Shape) = (
+    "Charged",
+    Object(&[], &[("account", ACCOUNT), ("command", REQUEST)]),
+);
+const PINNED_COMMAND: Shape = Object(&[], &[CALL_COMMAND, SUBMIT_COMMAND, CHARGED_COMMAND]);
 pub(super) const COMMAND: Shape = Object(
     &["Leave"],
     &[
         CALL_COMMAND,
         SUBMIT_COMMAND,
+        CHARGED_COMMAND,
         (
             "Pinned",
             Object(&["context"], &[("command", PINNED_COMMAND)]),
@@ -225,6 +258,9 @@ pub(super) fn of_record(key: &Key) -> Option<Shape> {
         "owner" => Some(OWNERSHIP),
         "life" => Some(LIFE),
         "job" | "done" => Some(JOB),
+        "quota" => Some(QUOTA_RECORD),
+        "livy-batch" | "livy-session" => Some(LIVY_OBJECT),
+        "livy-statement" => Some(LIVY_STATEMENT),
         "context-name" | "context-last" | "job-context" | "long-lived" | "imported" => {
             Some(POINTER)
         }

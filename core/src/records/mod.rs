@@ -27,6 +27,8 @@ pub mod orphans;
 pub mod ownership;
 mod placement;
 #[doc(hidden)]
+pub mod quota;
+#[doc(hidden)]
 pub mod reports;
 pub mod restart;
 pub mod restore;

@@ -67,6 +67,11 @@ impl Layout {
     #[doc(hidden)]
     #[must_use]
     pub fn uploads_of(&self, user: &str) -> Key {
-        self.root().child("uploads").child(&escape(user))
+        self.uploads().child(&escape(user))
+    }
+
+    /// The folder of those of all users.
+    pub(crate) fn uploads(&self) -> Key {
+        self.root().child("uploads")
     }
 }

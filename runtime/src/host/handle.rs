@@ -4,6 +4,7 @@ use super::task::Request;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{Command, NewCall, NewJob, RequestId};
 use doyen_core::output::{Answer, ClusterEvent};
+use doyen_core::records::quota::Account;
 use doyen_core::view::ClusterView;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -90,6 +91,25 @@ impl HostHandle {
         let job = job.into();
         self.ask(|request| Command::Submit { request, job }.pinned(pin))
             .await
+    }
+
+    /// Makes a call that must fit the account's quotas; see [`Command::Charged`].
+    pub async fn call_charged(&self, call: NewCall, account: Account) -> Answer {
+        let call = call.into();
+        self.ask(|request| Command::Call { request, call }.charged(Some(account)))
+            .await
+    }
+
+    /// Submits a job that must fit the account's quotas; see [`Command::Charged`].
+    pub async fn submit_charged(
+        &self,
+        job: NewJob,
+        pin: Option<ContextId>,
+        account: Account,
+    ) -> Answer {
+        let job = job.into();
+        let submit = |request| Command::Submit { request, job }.charged(Some(account));
+        self.ask(|request| submit(request).pinned(pin)).await
     }
 
     /// Kills a job.

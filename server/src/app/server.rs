@@ -27,6 +27,7 @@ use doyen_core::output::{Answer, Effect, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::quota::Account;
 use doyen_core::time::Time;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;
@@ -90,6 +91,7 @@ impl Site<'_> {
             upload_policy: features.access.uploads,
             followers: super::tasks::followers(self),
             livy: Some(features.livy.clone()),
+            quotas: service::quotas::Quotas::new(features.quotas.clone()),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };
@@ -491,6 +493,14 @@ impl Gateway for HostGateway {
 
     async fn submit_pinned(&self, job: NewJob, pin: Option<ContextId>) -> Answer {
         self.0.submit_pinned(job, pin).await
+    }
+
+    async fn call_charged(&self, call: NewCall, account: Account) -> Answer {
+        self.0.call_charged(call, account).await
+    }
+
+    async fn submit_charged(&self, job: NewJob, pin: Option<ContextId>, to: Account) -> Answer {
+        self.0.submit_charged(job, pin, to).await
     }
 
     async fn kill(&self, job: JobId) -> Answer {

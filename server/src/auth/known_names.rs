@@ -1,18 +1,52 @@
 //! The users and roles that a server knows, against which a typed name is checked.
 
 use super::identity::{check_name, check_role, lower_case};
-use std::collections::BTreeSet;
+use super::settings::LoginSettings;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The names in the configuration, the token file and `shiro.ini`.
 #[derive(Default)]
 pub(crate) struct KnownNames {
     pub(super) users: BTreeSet<String>,
     pub(super) roles: BTreeSet<String>,
+    /// By role. A provider may give a role to other users too.
+    members: BTreeMap<String, BTreeSet<String>>,
     /// A provider or an authority may log in users that no file names.
     pub(super) has_other_users: bool,
 }
 
 impl KnownNames {
+    pub(super) fn of_settings(settings: &LoginSettings) -> Self {
+        let mut names = Self {
+            users: settings.grants.users.keys().cloned().collect(),
+            roles: settings.grants.roles.keys().cloned().collect(),
+            members: BTreeMap::new(),
+            has_other_users: settings.client_certificates
+                || settings.keycloak.is_some()
+                || settings.oidc.is_some(),
+        };
+        for (user, roles) in &settings.grants.roles_of_users {
+            names.add_member(user, roles);
+        }
+        names
+    }
+
+    pub(super) fn add_member<'a>(
+        &mut self,
+        user: &str,
+        roles: impl IntoIterator<Item = &'a String>,
+    ) {
+        for role in roles {
+            let members = self.members.entry(role.clone()).or_default();
+            members.insert(user.to_owned());
+        }
+    }
+
+    /// The users whom the configuration or a file gives this role.
+    pub(crate) fn members_of(&self, role: &str) -> BTreeSet<String> {
+        self.members.get(role).cloned().unwrap_or_default()
+    }
+
     /// # Errors
     /// The role is not known; the text has the remedy.
     pub(crate) fn check_role(&self, role: &str) -> Result<(), String> {

@@ -134,14 +134,7 @@ impl Logins {
 
     /// The users and roles that the configuration and the files name now.
     pub(crate) async fn known_names(&self) -> Result<KnownNames, Rejection> {
-        let settings = &self.settings;
-        let mut names = KnownNames {
-            users: settings.grants.users.keys().cloned().collect(),
-            roles: settings.grants.roles.keys().cloned().collect(),
-            has_other_users: settings.client_certificates
-                || self.keycloak.is_some()
-                || self.oidc.is_some(),
-        };
+        let mut names = KnownNames::of_settings(&self.settings);
         if let Some(file) = &self.tokens {
             self.in_time(file.latest()).await?.add_names(&mut names);
         }
@@ -149,6 +142,30 @@ impl Logins {
             self.in_time(file.latest()).await?.add_names(&mut names);
         }
         Ok(names)
+    }
+
+    /// The same as of a moment ago, which mostly needs no look at the files.
+    pub(crate) async fn recent_names(&self) -> Result<KnownNames, Rejection> {
+        let mut names = KnownNames::of_settings(&self.settings);
+        if let Some(file) = &self.tokens {
+            self.in_time(file.recent()).await?.add_names(&mut names);
+        }
+        if let Some((file, _)) = &self.shiro {
+            self.in_time(file.recent()).await?.add_names(&mut names);
+        }
+        Ok(names)
+    }
+
+    /// The same right after [`Self::open`].
+    pub(crate) fn names_at_start(&self) -> KnownNames {
+        let mut names = KnownNames::of_settings(&self.settings);
+        if let Some(tokens) = self.tokens.as_ref().and_then(Watched::peek) {
+            tokens.add_names(&mut names);
+        }
+        if let Some(shiro) = self.shiro.as_ref().and_then(|(file, _)| file.peek()) {
+            shiro.add_names(&mut names);
+        }
+        names
     }
 
     pub(crate) async fn log_in(&self, credentials: &Credentials<'_>, address: IpAddr) -> Verdict {

@@ -172,6 +172,7 @@ impl Tokens {
         for Token { identity, .. } in self.0.values() {
             names.users.insert(identity.name.as_str().to_owned());
             names.roles.extend(identity.roles.iter().cloned());
+            names.add_member(identity.name.as_str(), &identity.roles);
         }
     }
 

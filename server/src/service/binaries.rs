@@ -1,8 +1,8 @@
 //! Binaries: list, get, upload and delete.
 
-use super::catalog::change;
+use super::catalog::{change, charged_change};
 use super::grants::Kind;
-use super::{Error, NAME_BYTES_MAX, Service, upload};
+use super::{Error, NAME_BYTES_MAX, Service, quotas, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
@@ -203,6 +203,7 @@ pub(crate) async fn upload<E: From<Error>>(
     caller: &Caller,
     name: &str,
     format: Format,
+    length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, E>>,
 ) -> Result<Uploaded, E> {
     caller
@@ -215,7 +216,13 @@ pub(crate) async fn upload<E: From<Error>>(
         return Err(Error::Invalid(text).into());
     }
     check_may_change(service, caller, name, name_taken(name)).await?;
-    let spooled = upload::spool(service, content, format.is_archive).await?;
+    let account = quotas::account(service, caller).await?;
+    let expected = upload::Expected {
+        account: account.as_ref(),
+        length,
+        is_archive: format.is_archive,
+    };
+    let spooled = upload::spool(service, content, expected).await?;
     let shortest = if format.is_archive { 5 } else { 1 };
     if spooled.bytes < shortest {
         return Err(upload::wrong_format().into());
@@ -233,7 +240,7 @@ pub(crate) async fn upload<E: From<Error>>(
         bytes: spooled.bytes,
     };
     let until = Instant::now() + service.settings.gateway_hold;
-    upload::store(service, &version.hash, spooled, until).await?;
+    upload::store(service, &version.hash, spooled, account.as_ref(), until).await?;
     // A large object may have taken longer than that.
     let left = until.saturating_duration_since(Instant::now());
     let left = left.max(service.settings.short_timeout);
@@ -242,7 +249,7 @@ pub(crate) async fn upload<E: From<Error>>(
         Some(requester) => Edit::upload_binary_as(name.to_owned(), version, requester),
         None => Edit::upload_binary(name.to_owned(), version),
     };
-    let changed = change(service, edit, left).await?;
+    let changed = charged_change(service, edit, account, left).await?;
     changed.map_err(|failed| match failed.error {
         ChangeError::NotOwner => name_taken(name),
         _ => upload::storage_failure(failed.reason()),

@@ -1,13 +1,13 @@
 //! Runs a change of a binary or data file, which [`Change`] decides.
 
-use super::{Error, Service};
-use crate::support::task_runner::{TaskStore, run_task};
+use super::{Error, Service, quotas};
+use crate::support::task_runner::TaskStore;
 use async_trait::async_trait;
 use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
+use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, Transaction, TransactionId,
 };
-use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,12 +36,22 @@ pub(super) async fn change(
     edit: Edit,
     timeout: Duration,
 ) -> Result<Result<Changed, FailedChange>, Error> {
-    let mut change = Change::new(service.layout()?, edit, transaction_id(service), timeout);
-    let outcome = run_task(&mut change, service, ready).await;
+    charged_change(service, edit, None, timeout).await
+}
+
+/// The same for an upload, which must fit the account's quotas.
+pub(super) async fn charged_change(
+    service: &Service,
+    edit: Edit,
+    account: Option<Account>,
+    timeout: Duration,
+) -> Result<Result<Changed, FailedChange>, Error> {
+    let change = Change::new(service.layout()?, edit, transaction_id(service), timeout);
+    let (outcome, change) = quotas::run(service, change, account).await?;
     if let Err(ChangeError::Damaged(error)) = &outcome {
         tracing::error!(error, "a record cannot be read");
     }
-    let is_in_doubt = change.is_in_doubt();
+    let is_in_doubt = change.task().is_in_doubt();
     Ok(outcome.map_err(|error| FailedChange { error, is_in_doubt }))
 }
 

@@ -37,6 +37,9 @@ pub(crate) enum Error {
     /// There is no room for another data file.
     #[error("{0}")]
     Full(String),
+    /// A quota has no room for it, at any server.
+    #[error("{0}")]
+    QuotaExceeded(String),
     #[error("Callback Url has to be 'http'/'https'")]
     CallbackScheme,
     #[error("Context stop in progress")]

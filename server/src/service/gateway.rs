@@ -1,6 +1,6 @@
 //! The interface to core, which decides about contexts and jobs.
 
-use super::{Error, Service};
+use super::{Error, Service, quotas};
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
@@ -8,6 +8,7 @@ use doyen_core::output::Answer;
 use doyen_core::process::ClusterView;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::quota::Account;
 use std::sync::Arc;
 
 /// Hands requests to core and waits for its answers. Dropping a future means that the client is
@@ -30,6 +31,16 @@ pub trait Gateway: Send + Sync + 'static {
         self.submit(job).await
     }
 
+    /// A creation that must fit the account's quotas (rule Q1). By default it is refused.
+    async fn call_charged(&self, _call: NewCall, _account: Account) -> Answer {
+        no_quotas()
+    }
+
+    /// A job that must fit the account's quotas (rule Q1). By default it is refused.
+    async fn submit_charged(&self, _job: NewJob, _pin: Option<ContextId>, _to: Account) -> Answer {
+        no_quotas()
+    }
+
     /// The end of a job.
     async fn kill(&self, job: JobId) -> Answer;
 
@@ -43,6 +54,11 @@ pub trait Gateway: Send + Sync + 'static {
     async fn waiting_for(&self, _context: &ContextRecord) -> Option<String> {
         None
     }
+}
+
+fn no_quotas() -> Answer {
+    let reason = "its gateway cannot check quotas".to_owned();
+    Answer::NotReady { reason }
 }
 
 impl Service {
@@ -63,6 +79,7 @@ impl Service {
                 Error::unavailable(format!("too many requests: {limit}"))
             }
             Answer::NotReady { reason } => Error::not_ready(&reason),
+            Answer::QuotaExceeded(exceeded) => quotas::refuse(self, &exceeded),
             Answer::KeyMismatch => Error::KeyMismatch,
             other => {
                 tracing::error!(?other, "an answer does not fit its request");

@@ -22,11 +22,13 @@ pub(crate) mod livy;
 pub(crate) mod logs;
 mod payload;
 mod private_uploads;
+pub(crate) mod quotas;
 mod reads;
 mod rounds;
 pub(crate) mod selection;
 mod settings;
 pub(crate) mod suggestions;
+mod turns;
 mod upload;
 pub(crate) mod workload;
 
@@ -68,6 +70,7 @@ pub(crate) struct Extras {
     pub(crate) followers: Followers,
     /// Without them, Livy's objects are followed only once this server has created one.
     pub(crate) livy: Option<LivySettings>,
+    pub(crate) quotas: quotas::Quotas,
     pub(crate) tasks: Supervisor,
     /// Without it, a list reads every hour of the retention.
     pub(crate) folders: Option<Arc<dyn FolderList>>,

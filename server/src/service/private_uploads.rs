@@ -1,7 +1,7 @@
 //! With `doyen.access.uploads = private`: checks the data files and the files of applications that a
 //! request names.
 
-use super::catalog::change;
+use super::catalog::charged_change;
 use super::{Error, Service, data, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -10,6 +10,7 @@ use doyen_core::jobs::catalog::Edit;
 use doyen_core::records::data::DataRecord;
 use doyen_core::records::grants::Right;
 use doyen_core::records::ownership::UploadPolicy;
+use doyen_core::records::quota::Account;
 use doyen_core::records::uploads::UploadsRecord;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
@@ -83,12 +84,13 @@ pub(super) async fn record_owner(
     caller: &Caller,
     hash: &str,
     bytes: u64,
+    account: Option<Account>,
 ) -> Result<(), Error> {
     let Some(user) = caller.name() else {
         return Ok(());
     };
     let edit = Edit::add_application_file(user.to_owned(), hash.to_owned(), bytes);
-    let changed = change(service, edit, service.settings.gateway_hold).await?;
+    let changed = charged_change(service, edit, account, service.settings.gateway_hold).await?;
     changed.map_err(|failed| upload::storage_failure(failed.reason()))?;
     Ok(())
 }

@@ -1,9 +1,10 @@
 //! An upload is spooled to a file while it is hashed, and then copied to the binary store.
 
-use super::{Error, Service};
+use super::{Error, Service, quotas};
 use crate::support::hex::hex;
 use crate::support::script::HEAD_BYTES;
 use bytes::Bytes;
+use doyen_core::records::quota::Account;
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{Stream, StreamExt};
 use sha2::{Digest, Sha256};
@@ -15,6 +16,16 @@ use tokio_util::io::ReaderStream;
 
 const ZIP_SIGNATURE: [u8; 4] = [0x50, 0x4B, 0x03, 0x04];
 const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
+/// A body of unknown length is checked against its quotas at this size, and whenever it has doubled.
+const FIRST_CHECK_BYTES: u64 = 1 << 20;
+
+/// What is known of an upload before its body.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Expected<'a> {
+    pub(super) account: Option<&'a Account>,
+    pub(super) length: Option<u64>,
+    pub(super) is_archive: bool,
+}
 
 /// A body on the disk of this host; the file has no name and vanishes with its handle.
 pub(super) struct Spooled {
@@ -26,12 +37,17 @@ pub(super) struct Spooled {
 }
 
 /// Writes the body to a file while hashing it; a body that is no archive is refused at its first
-/// bytes.
+/// bytes, and one that exceeds a quota as soon as that shows.
 pub(super) async fn spool<E: From<Error>>(
     service: &Service,
     body: impl Stream<Item = Result<Bytes, E>>,
-    is_archive: bool,
+    expected: Expected<'_>,
 ) -> Result<Spooled, E> {
+    let (account, is_archive) = (expected.account, expected.is_archive);
+    if let Some(length) = expected.length {
+        quotas::check_room(service, account, None, length).await?;
+    }
+    let mut next_check = expected.length.map_or(FIRST_CHECK_BYTES, |_| u64::MAX);
     let mut body = std::pin::pin!(body);
     let directory = service.settings.spool_dir.clone();
     let file = tokio::task::spawn_blocking(move || tempfile::tempfile_in(directory))
@@ -49,6 +65,10 @@ pub(super) async fn spool<E: From<Error>>(
             return Err(wrong_format().into());
         }
         bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
+        if bytes >= next_check {
+            quotas::check_room(service, account, None, bytes).await?;
+            next_check = bytes.saturating_mul(2);
+        }
         hasher.update(&piece);
         if let Err(error) = file.write_all(&piece).await {
             return Err(spool_failure(service, &error).into());
@@ -70,13 +90,16 @@ pub(super) async fn spool<E: From<Error>>(
     })
 }
 
-/// Puts the object into the binary store, and retries while that is unavailable.
+/// Puts the object into the binary store, unless a quota has no room for it, and retries while the store
+/// is unavailable.
 pub(super) async fn store(
     service: &Service,
     name: &str,
     spooled: Spooled,
+    account: Option<&Account>,
     until: Instant,
 ) -> Result<(), Error> {
+    quotas::check_room(service, account, Some(name), spooled.bytes).await?;
     let mut file = spooled.file;
     loop {
         let begun = Instant::now();

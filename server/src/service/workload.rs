@@ -1,11 +1,13 @@
 //! The live contexts and jobs of the whole cluster, counted in the store when a scrape asks.
 
-use super::{Error, Service, jobs};
+use super::{Error, Service, jobs, quotas};
 use crate::storage::records::records;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::context::ContextState::{Restarting, Running, Started, Stopping};
 use doyen_core::records::job::JobState;
+use doyen_core::records::quota::Resource;
 use doyen_core::store::transaction::Query;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -25,6 +27,7 @@ pub(crate) struct Workload {
     pub(crate) running_jobs: usize,
     pub(crate) queued_jobs: usize,
     pub(crate) longest_wait: Duration,
+    pub(crate) quota_ratios: BTreeMap<Resource, f64>,
 }
 
 /// The last count and its time.
@@ -56,6 +59,7 @@ async fn count(service: &Service) -> Result<Workload, Error> {
             let of_state = contexts.iter().filter(|context| context.state == state);
             (state.name(), of_state.count())
         }),
+        quota_ratios: quotas::usage::highest_ratios(service).await?,
         ..Workload::default()
     };
     for restarts in contexts.iter().map(ContextRecord::restarts) {

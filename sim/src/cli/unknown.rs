@@ -5,6 +5,7 @@ use crate::env::random::PURPOSES;
 use crate::schedule::measures::{BASELINE, MEASURES};
 use crate::schedule::model::{FaultKind, Rest, Schedule};
 use crate::schedule::options::SERVER_OPTIONS;
+use crate::schedule::quotas::QUOTAS;
 
 /// The keys that have no effect, as `faults[3].untill`.
 pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
@@ -13,7 +14,7 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         found.extend(rest.keys().map(|key| format!("{place}{key}")));
     };
     let mut rest = schedule.rest.clone();
-    rest.retain(|key, _| key != BASELINE && key != MEASURES);
+    rest.retain(|key, _| ![BASELINE, MEASURES, QUOTAS].contains(&key));
     look(String::new(), &rest);
     look("phases.".to_owned(), &schedule.phases.rest);
     for (index, server) in schedule.servers.iter().enumerate() {

@@ -50,11 +50,13 @@ fn instant(stamp: Stamp) -> String {
 
 impl<X: Executor, S: Sink> Env<X, S> {
     /// Handles a request about a binary or data file. A server that cannot take it refuses it unseen.
-    pub(super) fn request_change(&mut self, node: NodeId, what: &Request) {
+    pub(super) fn request_change(&mut self, node: NodeId, what: &Request, user: String) {
         let Some(layout) = self.layout_for_objects(node) else {
             return;
         };
         let id = self.new_id();
+        let is_charged = matches!(what, Request::UploadData { .. });
+        let account = self.schedule.account(&user).filter(|_| is_charged);
         let edit = match what {
             Request::UploadBinary { binary, content } => {
                 let hash = hash(u64::from(*content));
@@ -73,14 +75,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let object = format!("{}-{DATA_OBJECT}{id}", hash(0));
                 self.put_object(&object, &id);
                 Edit::add_data_file(
-                    DataRecord::new(file.clone(), object, 1, String::new()),
+                    DataRecord::new(
+                        file.clone(),
+                        object,
+                        1,
+                        account.as_ref().map(|_| user).unwrap_or_default(),
+                    ),
                     instant,
                 )
             }
             Request::DeleteData { file } => Edit::delete_data_files(self.data_files(&layout, file)),
             other => unreachable!("{other:?} changes no binary or data file"),
         };
-        self.start_change(self.nodes[node].life, layout, edit, id, what);
+        self.start_change(self.nodes[node].life, layout, (edit, account), id, what);
     }
 
     fn data_files(&self, layout: &Layout, prefix: &str) -> Vec<(Key, String)> {

@@ -181,6 +181,7 @@ oracles! {
     drivers::truthful_endings::TruthfulEndings,
     store::valid_timestamps::ValidTimestamps = "clocks",
     requests::job_admission::JobAdmission = "slots",
+    requests::exact_quotas::ExactQuotas,
     requests::no_lost_request::NoLostRequest = "no_lost_call",
     requests::no_lost_job::NoLostJob,
     requests::truthful_answers::TruthfulAnswers,

@@ -62,7 +62,9 @@ pub(crate) fn request(command: &Command) -> Option<String> {
         },
         Command::Submit { job, .. } => format!("to run job {} in {}", job.id, job.context_name),
         Command::KillJob { job, .. } => format!("to kill job {job}"),
-        Command::Pinned { command, .. } => return request(command),
+        Command::Pinned { command, .. } | Command::Charged { command, .. } => {
+            return request(command);
+        }
         Command::Forget { .. } | Command::Leave => return None,
     })
 }

@@ -16,6 +16,7 @@ pub mod model;
 pub(crate) mod names;
 pub(crate) mod options;
 mod path;
+pub(crate) mod quotas;
 pub mod settings;
 mod tagged;
 mod words;

@@ -15,6 +15,7 @@ pub(crate) const FORCE: &str = "force";
 pub(crate) const PINNED: &str = "pinned";
 pub(crate) const CALLBACK: &str = "callback";
 pub(crate) const BINARY: &str = "binary";
+pub(crate) const USER: &str = "user";
 pub(crate) const MACHINE: &str = "machine";
 pub(crate) const SHARES_DATA: &str = "shares-data";
 pub(crate) const MAIN_PROCESS: &str = "main-process";
@@ -97,12 +98,23 @@ impl Ask {
     /// The options that its kind of request has.
     pub(crate) const fn option_names(&self) -> &'static [&'static str] {
         match self.what {
-            Request::CreateContext { .. } => &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY],
-            Request::Submit { adhoc: true, .. } => {
-                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, CALLBACK, BINARY]
+            Request::CreateContext { .. } => {
+                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY, USER]
             }
+            Request::Submit { adhoc: true, .. } => &[
+                SETTINGS,
+                RESTART,
+                LEASE,
+                MAX_RESTARTS,
+                CALLBACK,
+                BINARY,
+                USER,
+            ],
             Request::DeleteContext { .. } => &[FORCE, PINNED],
-            Request::Submit { .. } => &[PINNED, CALLBACK, BINARY],
+            Request::Submit { .. } => &[PINNED, CALLBACK, BINARY, USER],
+            Request::UploadData { .. }
+            | Request::CreateBatch { .. }
+            | Request::CreateSession { .. } => &[USER],
             _ => &[],
         }
     }
@@ -157,6 +169,12 @@ impl Ask {
         self.option(BINARY)
     }
 
+    /// The owner of what it creates.
+    pub(crate) fn user(&self) -> String {
+        let user = self.option(USER).ok().flatten();
+        user.unwrap_or_else(|| "anonymous".to_owned())
+    }
+
     /// # Errors
     /// The first option with an invalid value.
     pub(crate) fn check_options(&self) -> Result<(), InvalidOption> {
@@ -164,6 +182,7 @@ impl Ask {
         self.is_forced()?;
         self.callback()?;
         self.binary()?;
+        self.option::<String>(USER)?;
         self.is_pinned().map(drop)
     }
 

@@ -246,6 +246,13 @@ pub(crate) fn answer(answer: &Answer) -> String {
         Answer::Unknown => "outcome unknown".to_owned(),
         Answer::TooMany { limit } => format!("over the limit {limit}"),
         Answer::NotReady { reason } => format!("not ready: {reason}"),
+        Answer::QuotaExceeded(quota) => {
+            format!(
+                "{} has no room for {}",
+                quota.subject,
+                quota.resource.name()
+            )
+        }
         Answer::KeyMismatch => "the idempotency key belongs to another request".to_owned(),
         Answer::ContextNotFound => "context not found".to_owned(),
         Answer::JobNotFound => "job not found".to_owned(),

@@ -36,6 +36,7 @@ pub(super) const SUITES: [(&str, &str); 8] = [
     ("long: floods", "run --suite sim/suites/floods.toml"),
     ("long: seldom", "run --suite sim/suites/seldom.toml"),
     ("long: restarts", "run --suite sim/suites/restarts.toml"),
+    ("long: quotas", "run --suite sim/suites/quotas.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),
     (
         "long: unknown outcomes",

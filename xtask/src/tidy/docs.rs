@@ -19,6 +19,7 @@ const DOYEN_VERBS: &[&str] = &[
     "run",
     "sql",
     "wait",
+    "quotas",
     "jobs",
     "logs",
     "kill",

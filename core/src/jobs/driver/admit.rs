@@ -167,21 +167,36 @@ impl Jobs {
         }
     }
 
+    /// The waiting jobs that get those of so many slots that are free.
+    fn next_to_start(&mut self, slots: usize) -> BTreeSet<JobId> {
+        planted!(SlotTooMany if slots > 0 => let slots = slots.saturating_add(1));
+        let free = slots.saturating_sub(self.engaged());
+        let waits = |job: &&Job| {
+            let is_killed = job.record.kill;
+            planted!(KillForgotten => let is_killed = false);
+            job.stage == Stage::Waiting && !is_killed
+        };
+        let waiting = self.table.values().filter(waits).map(|job| &job.record);
+        self.turns.choose(waiting, free)
+    }
+
     /// Decides about every job, in order of their ids.
     pub(super) fn decide(&mut self, engine: Engine, reason: Option<&Reason>, env: &mut Env) {
         let max = env.config.limits().jobs_per_context;
         let slots = usize::try_from(max).unwrap_or(usize::MAX);
         let blocked = self.is_blocked();
         planted!(StartsWhileBlocked => let blocked = false);
-        let (mut engaged, mut busy) = (self.engaged(), self.busy());
+        let may_start = engine.is_ready() && !blocked && reason.is_none();
+        let starting = self.next_to_start(if may_start { slots } else { 0 });
+        let busy = self.busy().saturating_add(starting.len());
         let mut queue = Queue::default();
-        let queued = self.table.values().filter(|job| job.is_queued());
+        let stays = |job: &&Job| job.is_queued() && !starting.contains(&job.record.id);
+        let queued = self.table.values().filter(stays);
         queued.for_each(|job| queue.add(&job.record));
         let hands_over = reason.is_some_and(|reason| reason.is_restartable(env));
         for (id, job) in &mut self.table {
-            let (is_killed, has_slot) = (job.record.kill, engaged < slots);
+            let is_killed = job.record.kill;
             planted!(KillForgotten => let is_killed = false);
-            planted!(SlotTooMany => let has_slot = engaged <= slots);
             match job.stage {
                 Stage::Waiting | Stage::Numbering if is_killed => {
                     let outcome = Outcome::killed(id, "not started", env.stamp());
@@ -193,12 +208,8 @@ impl Jobs {
                 }
                 Stage::Numbering if job.is_numbered() && !blocked => job.start(env),
                 Stage::Waiting => {
-                    if engine.is_ready() && !blocked && has_slot {
-                        if job.is_queued() {
-                            queue.remove(&job.record);
-                        }
+                    if starting.contains(id) {
                         job.take_slot(env);
-                        (engaged, busy) = (engaged.saturating_add(1), busy.saturating_add(1));
                     } else if engine.is_ready() && !blocked && busy >= slots && !job.is_queued() {
                         if queue.has_room(&job.record, env) {
                             queue.add(&job.record);

@@ -27,6 +27,7 @@ mod slots;
 mod take;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod view;
 
 use crate::config::ValidConfig;

@@ -31,12 +31,6 @@ impl Queue {
         self.bytes = self.bytes.saturating_add(job.given_bytes());
     }
 
-    /// Removes a job.
-    pub(super) fn remove(&mut self, job: &JobRecord) {
-        self.jobs = self.jobs.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(job.given_bytes());
-    }
-
     /// How many more jobs may wait; 0 while the queue is empty.
     fn free(self, env: &Env) -> usize {
         let large = BYTES_MAX.saturating_sub(self.bytes) / JOB_BYTES;

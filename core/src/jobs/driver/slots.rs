@@ -12,6 +12,7 @@
 
 use super::queue::{Queue, QueueCredits};
 use super::restart::attempts_of;
+use super::turns::Turns;
 use crate::identity::JobId;
 use crate::input::Ticket;
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
@@ -212,6 +213,8 @@ pub(super) struct Jobs {
     pub(super) queue: Queue,
     /// The credits with which servers add to the queue.
     pub(super) room: QueueCredits,
+    /// Whose job gets the next slot.
+    pub(super) turns: Turns,
     /// A job was seen.
     pub(super) seen: bool,
     /// The store has a job in a terminal state, or a refused one.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | looking (jobs: for its context) | the records are read |
 //! | creating (jobs: a context of its own) | that runs, see `adhoc` |
+//! | being admitted (with an account) | its transaction fits the quotas, see `quotas` |
 //! | writing | its transaction is answered |
 //! | waiting | its record is where the route wants it, or its time is over |
 //! | expiring (an open call) | the store's clock is past its deadline, or a bound of our own |
@@ -18,10 +19,10 @@ mod jobs;
 mod kills;
 mod known_contexts;
 mod overdue;
+mod quotas;
 
 pub(crate) use calls::settle;
 
-use crate::cluster::Pending;
 use crate::identity::ContextId;
 use crate::input::{Command, RequestId, RequestKey};
 use crate::jobs::contacts::Contacts;
@@ -39,6 +40,7 @@ use calls::CallRequest;
 use jobs::JobRequest;
 use kills::KillRequest;
 use known_contexts::KnownContexts;
+use quotas::{Charge, Charges};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -99,6 +101,7 @@ struct HeldRequest {
 pub(crate) struct Gateway {
     held: BTreeMap<RequestId, HeldRequest>,
     contexts: KnownContexts,
+    charges: Charges,
 }
 
 impl Gateway {
@@ -142,6 +145,11 @@ impl Gateway {
             Command::Leave => return,
             Command::Pinned { context, command } => {
                 return self.take(node, *command, Some(context));
+            }
+            Command::Charged { account, command } => {
+                let charge = command.request().map(|id| (id, Charge::new(*account)));
+                self.charges.extend(charge);
+                return self.take(node, *command, pin);
             }
         };
         if let Some(limit) = self.limit_against(node, settings_bytes) {
@@ -266,6 +274,7 @@ impl Gateway {
                 self.go_on(node, request);
             }
         }
+        self.pass_turns(node);
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -278,11 +287,13 @@ impl Gateway {
         node: &mut NodeHandle<'_>,
         drivers: &Contacts,
         op: &GatewayOp,
-        call: &Pending<Purpose>,
+        transaction: Option<&Transaction>,
         outcome: &CommitOutcome,
     ) {
-        let (GatewayOp::Write(request) | GatewayOp::Look(request) | GatewayOp::Withdraw(request)) =
-            op;
+        let request = op.request();
+        if self.is_overtaken(*request, outcome) {
+            return;
+        }
         let withdrawn = matches!(op, GatewayOp::Withdraw(_));
         let Some(mut held) = self.held.remove(request) else {
             return;
@@ -290,17 +301,14 @@ impl Gateway {
         held.busy = false;
         let next = match &mut held.asked {
             Request::Call(one) => one.committed(node, withdrawn, outcome),
-            Request::Job(one) => {
-                let transaction = call.transaction.as_ref();
-                one.committed(
-                    node,
-                    &mut self.contexts,
-                    drivers,
-                    withdrawn,
-                    outcome,
-                    transaction,
-                )
-            }
+            Request::Job(one) => one.committed(
+                node,
+                &mut self.contexts,
+                drivers,
+                withdrawn,
+                outcome,
+                transaction,
+            ),
             Request::Kill(one) => one.committed(node, drivers, outcome),
         };
         self.carry_out(node, *request, held, next);
@@ -312,8 +320,10 @@ impl Gateway {
         op: &GatewayOp,
         outcome: &ReadOutcome,
     ) {
-        let (GatewayOp::Write(request) | GatewayOp::Look(request) | GatewayOp::Withdraw(request)) =
-            op;
+        let request = op.request();
+        if matches!(op, GatewayOp::Admit(_)) {
+            return self.admission_was_read(node, *request, outcome);
+        }
         let Some(mut held) = self.held.remove(request) else {
             return;
         };
@@ -411,6 +421,9 @@ impl Gateway {
                 held.dirty = false;
                 node.read(query, Purpose::Gateway(GatewayOp::Look(request)));
             }
+            Next::Write(transaction) if self.holds_back(node, request, &transaction) => {
+                held.busy = true;
+            }
             Next::Write(transaction) => {
                 (held.busy, held.wrote) = (true, true);
                 node.commit(transaction, Purpose::Gateway(GatewayOp::Write(request)));
@@ -477,7 +490,9 @@ fn settings_bytes(command: &Command) -> usize {
     match command {
         Command::Call { call, .. } => call.operation.settings_bytes(),
         Command::Submit { job, .. } => job.adhoc.as_ref().map_or(0, |own| own.settings.len()),
-        Command::Pinned { command, .. } => settings_bytes(command),
+        Command::Pinned { command, .. } | Command::Charged { command, .. } => {
+            settings_bytes(command)
+        }
         Command::KillJob { .. } | Command::Forget { .. } | Command::Leave => 0,
     }
 }

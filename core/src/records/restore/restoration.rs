@@ -100,7 +100,7 @@ impl Restoration {
         let key = self.layout.root().child(&record.path);
         let changed = match record.kind() {
             "singleton" | "pulse" | "challenge" | "split" | "call" | "owner" | "life"
-            | "context-name" | "context-last" | "job-context" | CONTEXT_GRANTS => {
+            | "context-name" | "context-last" | "job-context" | "quota" | CONTEXT_GRANTS => {
                 return Vec::new();
             }
             "job" => return self.unfinished_job(key, record),

@@ -8,11 +8,13 @@ from .errors import (
     DoyenError,
     JobFailedError,
     NotFoundError,
+    QuotaExceededError,
     RequestError,
     UnavailableError,
     WaitTimeoutError,
 )
 from .models import Binary, Context, ErrorInfo, Job
+from .quotas import Quota
 from .rows import Rows
 from .sharing import BinaryVersion, Grant
 
@@ -30,6 +32,8 @@ __all__ = [
     "Job",
     "JobFailedError",
     "NotFoundError",
+    "Quota",
+    "QuotaExceededError",
     "RequestError",
     "Rows",
     "UnavailableError",

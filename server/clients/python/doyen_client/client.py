@@ -14,6 +14,7 @@ from . import applications, connection, data, following, logs, lookup
 from .data import DataFile
 from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
 from .models import Binary, Context, Job
+from .quotas import Quota
 from .rows import Rows, parameter
 from .sharing import Sharing
 from .transport import Request, Transport, log
@@ -118,6 +119,10 @@ class Client(Sharing):
     def delete_data(self, name: str) -> None:
         """Deletes a data file."""
         self._delete(Request("DELETE", ["data", name]))
+
+    def quotas(self) -> list[Quota]:
+        """The caller's quota and those of its roles; with `all-users`, everybody's."""
+        return [Quota.from_json(quota) for quota in self._get("quotas")]
 
     def contexts(self) -> list[str]:
         """The names of the live contexts, newest first."""

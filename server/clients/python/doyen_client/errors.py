@@ -33,6 +33,10 @@ class AccessDeniedError(RequestError):
     """The login is missing or wrong, or lacks a permission."""
 
 
+class QuotaExceededError(RequestError):
+    """A quota of the user, or of one of the user's roles, has no room. Nothing was created."""
+
+
 class UnavailableError(DoyenError):
     """No server took the request in time.
 

@@ -17,7 +17,14 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, quote, urlencode
 
-from .errors import AccessDeniedError, DoyenError, NotFoundError, RequestError, UnavailableError
+from .errors import (
+    AccessDeniedError,
+    DoyenError,
+    NotFoundError,
+    QuotaExceededError,
+    RequestError,
+    UnavailableError,
+)
 
 log = logging.getLogger("doyen_client")
 
@@ -90,6 +97,8 @@ class Response:
             return NotFoundError(message, self.status, body, code)
         if self.status in (401, 403) and code != "in-use":
             return AccessDeniedError(message, self.status, body, code)
+        if code == "quota-exceeded":
+            return QuotaExceededError(message, self.status, body, code)
         return RequestError(message, self.status, body, code)
 
     def code(self) -> str:

@@ -50,6 +50,9 @@ pub(crate) fn complete(own: Description, operation: Operation, method: &Method) 
                 "The server cannot take the request now: try again, at any server.",
             );
     }
+    if operation.is_charged() {
+        all = all.error(409, "A quota of the user, or of a role, has no room.");
+    }
     let may_be_stale = operation.needs_cluster() && !operation.is_of_livy();
     if may_be_stale && operation.returns_json() && method == Method::GET {
         let text = "Present if the store is unavailable: the age of this response in seconds.";

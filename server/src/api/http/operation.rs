@@ -44,6 +44,7 @@ pub(crate) enum Operation {
     ListDataGrants,
     ShareData,
     UnshareData,
+    ListQuotas,
     Events,
     Health,
     Live,
@@ -118,6 +119,7 @@ pub(crate) const OPERATIONS: &[(Operation, Method, &str)] = &[
     (Operation::ListDataGrants, Method::GET, "/data/{name}/grants"),
     (Operation::ShareData, Method::POST, "/data/{name}/grants"),
     (Operation::UnshareData, Method::DELETE, "/data/{name}/grants"),
+    (Operation::ListQuotas, Method::GET, "/quotas"),
     (Operation::Events, Method::GET, "/events"),
     (Operation::Health, Method::GET, "/healthz"),
     (Operation::Live, Method::GET, "/livez"),
@@ -196,6 +198,25 @@ impl Operation {
         OPERATIONS.iter().any(|(operation, _, path)| {
             *operation == self && roots.iter().any(|root| path.starts_with(root))
         })
+    }
+
+    /// Whether it creates a context, a job or an upload, which a quota may refuse.
+    pub(crate) const fn is_charged(self) -> bool {
+        matches!(
+            self,
+            Self::UploadBinary
+                | Self::CreateContext
+                | Self::SubmitJob
+                | Self::RerunJob
+                | Self::SubmitApplication
+                | Self::UploadApplicationFile
+                | Self::SubmitQuery
+                | Self::UploadData
+                | Self::CreateBatch
+                | Self::CreateSession
+                | Self::PostStatement
+                | Self::CompleteCode
+        )
     }
 
     /// Whether a successful response is JSON.

@@ -78,6 +78,12 @@ fn without_code(failure: Error) -> Response {
         Error::NoRows(_) => error(StatusCode::CONFLICT, &text),
         Error::InUse(_) | Error::NotAllowed(_) => error(StatusCode::FORBIDDEN, &text),
         Error::Full(_) => error(StatusCode::INSUFFICIENT_STORAGE, &text),
+        // Clients take 403 for a refused login, and repeat a request after 429 or 5xx.
+        Error::QuotaExceeded(message) => labelled(
+            StatusCode::CONFLICT,
+            "QUOTA EXCEEDED",
+            ErrorReason::Message(message),
+        ),
         Error::CallbackScheme => thrown("ERROR", "java.lang.IllegalArgumentException"),
         Error::ContextStopping => error(StatusCode::CONFLICT, &text),
         Error::NoSlots(_) => unavailable("NO SLOTS AVAILABLE", &text, 1),

@@ -146,8 +146,8 @@ async fn run(
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::upload(app, &request.headers, body)?.into_stream();
-    let name = request.segment(2);
-    let file = application::upload(&app.service, &request.caller, name, content).await?;
+    let (name, length) = (request.segment(2), body::announced(&request.headers));
+    let file = application::upload(&app.service, &request.caller, name, length, content).await?;
     Ok(reply::json(StatusCode::CREATED, &Upload { file }))
 }
 

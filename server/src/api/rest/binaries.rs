@@ -3,7 +3,7 @@
 use crate::api::App;
 use crate::api::description::common::name;
 use crate::api::description::{Description, binary, schema};
-use crate::api::http::body::Bounded;
+use crate::api::http::body::{Bounded, announced};
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::auth::audit::Detail;
@@ -150,6 +150,7 @@ pub(super) async fn versions(app: &App, request: &ApiRequest) -> Outcome {
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::upload(app, &request.headers, body)?.into_stream();
+    let length = announced(&request.headers);
     let (binary_type, is_archive) = binary_type(&request.headers).map_err(|content_type| {
         let text = format!("Unsupported binary type {content_type}: {ACCEPTED_TYPES}");
         reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text)
@@ -162,7 +163,7 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
         },
     );
     let Uploaded { sha256, warning } =
-        binaries::upload(&app.service, &request.caller, name, format, content).await?;
+        binaries::upload(&app.service, &request.caller, name, format, length, content).await?;
     let mut response = reply::success_with(StatusCode::CREATED, None, Vec::from_iter(warning));
     response.extensions_mut().insert(Detail::Upload { sha256 });
     Ok(response)

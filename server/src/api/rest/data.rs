@@ -3,7 +3,7 @@
 use crate::api::App;
 use crate::api::description::common::name;
 use crate::api::description::{Description, JSON, TEXT, array, binary, schema, string};
-use crate::api::http::body::Bounded;
+use crate::api::http::body::{Bounded, announced};
 use crate::api::http::error_code::ErrorCode;
 use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
@@ -59,7 +59,8 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::upload(app, &request.headers, body)?.into_stream();
-    let filename = data::upload(&app.service, &request.caller, request.segment(1), content).await?;
+    let (prefix, length) = (request.segment(1), announced(&request.headers));
+    let filename = data::upload(&app.service, &request.caller, prefix, length, content).await?;
     let result = DataFile { filename };
     Ok(reply::json(StatusCode::OK, &StoredData { result }))
 }

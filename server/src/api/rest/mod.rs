@@ -11,6 +11,7 @@ pub(super) mod jobs;
 mod logs;
 pub(crate) mod metrics;
 mod openapi;
+mod quotas;
 pub(super) mod suggestions;
 
 use super::App;
@@ -81,6 +82,7 @@ pub(super) async fn perform(
         Operation::UnshareBinary | Operation::UnshareContext | Operation::UnshareData => {
             grants::unshare(app, request).await
         }
+        Operation::ListQuotas => read!(quotas::list),
         Operation::Events => events::follow(app, request).await,
         Operation::Health | Operation::Live => Ok(reply::success(StatusCode::OK, None)),
         Operation::Ready => Ok(cluster::ready(app)),

@@ -162,6 +162,9 @@ impl Shiro {
         let roles = self.roles.keys().chain(of_users).chain(groups);
         names.roles.extend(roles.cloned());
         names.users.extend(self.users.keys().cloned());
+        for (name, user) in &self.users {
+            names.add_member(name, &user.roles);
+        }
         names.has_other_users |= !self.directories.is_empty();
     }
 

@@ -166,6 +166,9 @@ pub(crate) enum ClientVerb {
     /// List, upload, download or delete data files
     #[command(after_help = data::EXAMPLES)]
     Data(Remote<data::DataArgs>),
+    /// Show quotas and how much of them is in use
+    #[command(after_help = super::quotas::EXAMPLES)]
+    Quotas(Remote<super::quotas::QuotasArgs>),
 }
 
 /// A command's own arguments, and those that all share.

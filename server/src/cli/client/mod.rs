@@ -10,6 +10,7 @@ mod interrupts;
 mod jobs;
 mod logs;
 pub(super) mod output;
+mod quotas;
 mod run;
 mod settings;
 mod sql;
@@ -61,6 +62,7 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
         }
         ClientVerb::Kill(remote) => command(remote, jobs::kill),
         ClientVerb::Data(remote) => command(remote, data::run),
+        ClientVerb::Quotas(remote) => command(remote, quotas::list),
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod livy;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
+pub(crate) mod quotas;
 pub(crate) mod recorder;
 pub(crate) mod tls;
 
@@ -31,6 +32,7 @@ pub(crate) struct Features {
     pub(crate) data: data::DataSettings,
     pub(crate) livy: livy::LivySettings,
     pub(crate) observe: observe::ObserveSettings,
+    pub(crate) quotas: quotas::QuotaSettings,
     pub(crate) recorder: recorder::RecorderSettings,
     pub(crate) stops_drivers: bool,
     pub(crate) tls: tls::TlsSettings,
@@ -51,6 +53,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         livy::KEYS,
         object_stores::KEYS,
         observe::KEYS,
+        quotas::KEYS,
         recorder::KEYS,
         engine_user::KEYS,
         tls::KEYS,
@@ -62,8 +65,10 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
 impl Features {
     /// Reads and checks them; what is wrong goes to the report.
     pub(super) fn read(context: &mut Context<'_>) -> Self {
+        let access = access::read(context);
         Self {
-            access: access::read(context),
+            quotas: quotas::read(context, &access),
+            access,
             callbacks: callbacks::read(context),
             cluster_mode: cluster_mode::read(context),
             connect: connect::read(context),
@@ -84,5 +89,6 @@ impl Features {
         self.tls.verify(context);
         engine_user::verify(self.access.engine_user.as_deref(), context);
         self.access.verify(context);
+        self.quotas.verify(&self.access, context);
     }
 }

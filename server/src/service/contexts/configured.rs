@@ -34,9 +34,8 @@ async fn ensure(service: Arc<Service>, name: String, settings: Value) {
         let answer = async {
             let settings = settings::resolve(&service, Layer::of_configured(&settings)).await?;
             // All users share the objects of this owner.
-            Ok::<_, Error>(
-                super::ask_to_create(&service, ANONYMOUS, &name, settings.text, None).await,
-            )
+            let call = super::creation(&service, ANONYMOUS, &name, settings.text, None);
+            Ok::<_, Error>(service.gateway.call(call).await)
         };
         let reason = match answer.await {
             Ok(Answer::Call(CallOutcome::ContextCreated { .. })) => {

@@ -13,7 +13,7 @@ pub(super) use names::OwnerCache;
 pub(crate) use names::explain_missing;
 
 use super::grants::SharedContexts;
-use super::{Error, NAME_BYTES_MAX, Service, idempotency};
+use super::{Error, NAME_BYTES_MAX, Service, idempotency, quotas};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
@@ -180,7 +180,11 @@ pub(crate) async fn create(
     caller.require(Permission::ContextsStart)?;
     let settings = settings::resolve(service, settings.for_caller(caller)).await;
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
-    let answer = ask_to_create(service, caller.owner(), &name, settings.text, key).await;
+    let call = creation(service, caller.owner(), &name, settings.text, key);
+    let answer = match quotas::account(service, caller).await? {
+        Some(account) => service.gateway.call_charged(call, account).await,
+        None => service.gateway.call(call).await,
+    };
     if let Answer::CallInProgress { context: id } = &answer
         && let Ok(Some((context, _))) = find(service, &name).await
         && context.id == *id
@@ -196,14 +200,14 @@ pub(crate) async fn create(
     }
 }
 
-async fn ask_to_create(
+fn creation(
     service: &Service,
     user: &str,
     name: &str,
     settings: String,
     key: Option<RequestKey>,
-) -> Answer {
-    let call = NewCall {
+) -> NewCall {
+    NewCall {
         id: CallId::new(uuid::Uuid::now_v7().to_string()),
         user: user.to_owned(),
         route: String::from("POST /contexts"),
@@ -214,8 +218,7 @@ async fn ask_to_create(
             adhoc: false,
         },
         wait: service.settings.context_creation_timeout,
-    };
-    service.gateway.call(call).await
+    }
 }
 
 /// Stops a context and its jobs.

@@ -1,10 +1,11 @@
 //! Creates and deletes the records of data files.
 
-use crate::service::catalog::{FailedChange, change};
+use crate::service::catalog::{FailedChange, change, charged_change};
 use crate::service::{Error, Service};
 use crate::support::time::instant;
 use doyen_core::jobs::catalog::{ChangeError, Changed, Edit};
 use doyen_core::records::data::{DATA_FILES_MAX, DataIndex, DataRecord};
+use doyen_core::records::quota::Account;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 
@@ -21,9 +22,19 @@ pub(super) async fn check_room(service: &Service) -> Result<(), Error> {
 }
 
 /// Records a file whose object is stored, and whose name is its prefix. Returns its whole name.
-pub(super) async fn add(service: &Service, file: DataRecord) -> Result<String, Error> {
-    let changed = apply(service, Edit::add_data_file(file, instant)).await?;
-    Ok(changed.name.unwrap_or_default())
+pub(super) async fn add(
+    service: &Service,
+    file: DataRecord,
+    account: Option<Account>,
+) -> Result<String, Error> {
+    let object = file.object.clone();
+    let changed = apply(service, Edit::add_data_file(file, instant), account).await;
+    if matches!(changed, Err(Error::QuotaExceeded(_)))
+        && let Err(error) = service.binaries.delete(&object).await
+    {
+        tracing::warn!(%error, "the content of a refused data file stays until it is swept");
+    }
+    Ok(changed?.name.unwrap_or_default())
 }
 
 /// Deletes these files: first their records, then their objects.
@@ -33,7 +44,7 @@ pub(super) async fn remove(service: &Service, files: &[(Key, DataRecord)]) -> Re
             .iter()
             .map(|(key, file)| (key.clone(), file.object.clone()));
         let edit = Edit::delete_data_files(files.collect());
-        release(service, apply(service, edit).await?).await;
+        release(service, apply(service, edit, None).await?).await;
     }
     Ok(())
 }
@@ -59,8 +70,8 @@ async fn release(service: &Service, changed: Changed) {
     }
 }
 
-async fn apply(service: &Service, edit: Edit) -> Result<Changed, Error> {
-    change(service, edit, service.settings.gateway_hold)
+async fn apply(service: &Service, edit: Edit, account: Option<Account>) -> Result<Changed, Error> {
+    charged_change(service, edit, account, service.settings.gateway_hold)
         .await?
         .map_err(failure)
 }

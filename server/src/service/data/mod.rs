@@ -4,7 +4,7 @@
 mod changes;
 
 use super::grants::Kind;
-use super::{Error, Service, upload};
+use super::{Error, Service, quotas, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::records::record;
@@ -39,6 +39,7 @@ pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
     prefix: &str,
+    length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, E>>,
 ) -> Result<String, E> {
     caller
@@ -50,13 +51,19 @@ pub(crate) async fn upload<E: From<Error>>(
         Error::Invalid(format!("Failed to store data file '{shown}'. {why}"))
     })?;
     changes::check_room(service).await?;
-    let spooled = upload::spool(service, content, false).await?;
+    let account = quotas::account(service, caller).await?;
+    let expected = upload::Expected {
+        account: account.as_ref(),
+        length,
+        is_archive: false,
+    };
+    let spooled = upload::spool(service, content, expected).await?;
     let object = format!("{}-{DATA_OBJECT}{}", spooled.hash, uuid::Uuid::now_v7());
     let user = caller.owner().to_owned();
     let file = DataRecord::new(prefix.to_owned(), object, spooled.bytes, user);
     let until = Instant::now() + service.settings.gateway_hold;
-    upload::store(service, &file.object, spooled, until).await?;
-    Ok(changes::add(service, file).await?)
+    upload::store(service, &file.object, spooled, account.as_ref(), until).await?;
+    Ok(changes::add(service, file, account).await?)
 }
 
 /// Clients may use a name as that of a local file, so it must not read as a path.

@@ -10,8 +10,9 @@ use crate::engine::application::{PREFIX, Resource, Spec, check_name};
 use crate::service::binaries::Absent;
 use crate::service::contexts::names;
 use crate::service::contexts::settings::{self, Layer};
+use crate::service::upload::Expected;
 use crate::service::{
-    Error, Service, binaries, class_path, idempotency, payload, private_uploads, upload,
+    Error, Service, binaries, class_path, idempotency, payload, private_uploads, quotas, upload,
 };
 use crate::storage::records::record;
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use doyen_core::input::RequestKey;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
 use doyen_core::records::orphans::settings_object;
+use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::Query;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -95,6 +97,8 @@ impl Default for Source {
 pub(crate) struct Prepared {
     /// The owner of the job.
     pub(crate) user: String,
+    /// The quotas that it must fit.
+    pub(crate) account: Option<Account>,
     /// The user that Spark acts as, in a context of its own.
     pub(crate) proxy_user: Option<String>,
     pub(crate) main_class: String,
@@ -160,6 +164,7 @@ pub(crate) async fn prepare(
     idempotency::unless_known(service, key, data_files).await?;
     Ok(Prepared {
         user: caller.owner().to_owned(),
+        account: quotas::account(service, caller).await?,
         proxy_user,
         main_class,
         class_path: files.class_path,
@@ -191,6 +196,7 @@ pub(crate) async fn submit(
         config: application.config.clone(),
         memory: None,
         user: &application.user,
+        account: application.account.clone(),
         context_name,
         pin,
         adhoc,
@@ -208,14 +214,21 @@ pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
     caller: &Caller,
     name: &str,
+    length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, E>>,
 ) -> Result<String, E> {
     let allowed = caller.require(Permission::BinariesUpload);
     allowed.map_err(Error::from)?;
     service.check_ready()?;
     check_name(name).map_err(Error::Invalid)?;
-    let (hash, bytes) = store(service, content).await?;
-    private_uploads::record_owner(service, caller, &hash, bytes).await?;
+    let account = quotas::account(service, caller).await?;
+    let expected = Expected {
+        account: account.as_ref(),
+        length,
+        is_archive: false,
+    };
+    let (hash, bytes) = store(service, content, expected).await?;
+    private_uploads::record_owner(service, caller, &hash, bytes, account).await?;
     Ok(format!("{UPLOAD}{hash}/{name}"))
 }
 
@@ -365,8 +378,8 @@ impl<'a> Files<'a> {
                     Error::Invalid(format!("cannot read {}: {error}", path.display()))
                 };
                 let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-                let (hash, _) =
-                    store(self.service, ReaderStream::new(file).map_err(unreadable)).await?;
+                let content = ReaderStream::new(file).map_err(unreadable);
+                let (hash, _) = store(self.service, content, Expected::default()).await?;
                 (self.uploaded(name, hash)?, alias.clone())
             }
             Source::Named(text) => match text.split_once('#') {
@@ -469,10 +482,11 @@ impl<'a> Files<'a> {
 async fn store<E: From<Error>>(
     service: &Service,
     content: impl Stream<Item = Result<Bytes, E>>,
+    expected: Expected<'_>,
 ) -> Result<(String, u64), E> {
-    let spooled = upload::spool(service, content, false).await?;
+    let spooled = upload::spool(service, content, expected).await?;
     let (hash, bytes) = (spooled.hash.clone(), spooled.bytes);
     let until = Instant::now() + service.settings.gateway_hold;
-    upload::store(service, &hash, spooled, until).await?;
+    upload::store(service, &hash, spooled, expected.account, until).await?;
     Ok((hash, bytes))
 }

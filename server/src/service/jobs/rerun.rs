@@ -10,7 +10,9 @@ use crate::auth::caller::Caller;
 use crate::engine::application::{PREFIX, Spec};
 use crate::engine::spark::statement;
 use crate::service::contexts::{names, settings};
-use crate::service::{Error, Service, class_path, grants, idempotency, payload, private_uploads};
+use crate::service::{
+    Error, Service, class_path, grants, idempotency, payload, private_uploads, quotas,
+};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
 use doyen_core::input::{NewAdhoc, RequestKey};
@@ -86,6 +88,7 @@ pub(crate) async fn rerun(
         config: plan.config,
         memory: None,
         user: caller.owner(),
+        account: quotas::account(service, caller).await?,
         context_name: plan.place.name,
         pin: plan.place.pin,
         adhoc: plan.place.adhoc,

@@ -7,6 +7,7 @@ use crate::service::contexts::names::{self, Usage};
 use crate::service::contexts::settings::{self, Layer};
 use crate::service::{
     Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
+    quotas,
 };
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
@@ -14,6 +15,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::callback::CallbackRecord;
 use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal, Payload};
+use doyen_core::records::quota::Account;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -42,6 +44,7 @@ pub(in crate::service) struct Checked<'a> {
     pub(in crate::service) config: String,
     pub(in crate::service) memory: Option<OwnedSemaphorePermit>,
     pub(in crate::service) user: &'a str,
+    pub(in crate::service) account: Option<Account>,
     pub(in crate::service) context_name: String,
     pub(in crate::service) pin: Option<ContextId>,
     pub(in crate::service) adhoc: Option<NewAdhoc>,
@@ -110,6 +113,7 @@ pub(crate) async fn submit(
         config: job.config,
         memory: job.memory,
         user: caller.owner(),
+        account: quotas::account(service, caller).await?,
         context_name,
         pin,
         adhoc,
@@ -156,7 +160,10 @@ pub(in crate::service) async fn send(
         key: job.key,
         wait,
     };
-    let answer = service.gateway.submit_pinned(new, pin).await;
+    let answer = match job.account {
+        Some(account) => service.gateway.submit_charged(new, pin, account).await,
+        None => service.gateway.submit_pinned(new, pin).await,
+    };
     clean_up(service, &id, config, callback, &answer).await;
     let (job, context) = match &answer {
         Answer::JobAccepted(job) | Answer::JobDone(job) => (Some(&job.id), &job.context_name),

@@ -16,13 +16,13 @@ pub(crate) mod statements;
 pub(super) use reconciler::start;
 
 use super::catalog::transaction_id;
-use super::{Error, NAME_BYTES_MAX, Service};
+use super::turns::Turns;
+use super::{Error, NAME_BYTES_MAX, Service, quotas};
 use crate::auth::caller::Caller;
 use crate::config::features::livy::RETENTION;
 use crate::storage::records::record;
 use crate::support::lock::lock;
 use crate::support::retry::RetryPolicy;
-use crate::support::task_runner::run_task;
 use doyen_core::jobs::livy::{
     Action, NewObject, Operation, OperationError, Policy, Report, State, Writer,
 };
@@ -30,9 +30,8 @@ use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord};
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex, Once, Weak};
+use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
-use tokio::sync::OwnedMutexGuard;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Records that a server remembers, so that a poll is one read.
@@ -43,8 +42,7 @@ const PAGE_MAX: usize = 1_000;
 /// What a server keeps for Livy's API.
 pub(crate) struct Shared {
     known: Mutex<BTreeMap<ObjectId, ObjectRecord>>,
-    /// Writes of one record take turns, since all but one of them would be refused.
-    turns: Mutex<BTreeMap<Contended, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Turns<Contended>,
     reconciler: Once,
 }
 
@@ -58,7 +56,7 @@ impl Default for Shared {
     fn default() -> Self {
         Self {
             known: Mutex::default(),
-            turns: Mutex::default(),
+            turns: Turns::default(),
             reconciler: Once::new(),
         }
     }
@@ -75,18 +73,6 @@ impl Shared {
             known.pop_first();
         }
         known.insert(record.id, record.clone());
-    }
-
-    async fn turn(&self, record: Contended) -> OwnedMutexGuard<()> {
-        let queue = {
-            let mut turns = lock(&self.turns);
-            turns.retain(|_, queue| queue.strong_count() > 0);
-            let queue = turns.get(&record).and_then(Weak::upgrade);
-            let queue = queue.unwrap_or_default();
-            turns.insert(record, Arc::downgrade(&queue));
-            queue
-        };
-        queue.lock_owned().await
     }
 }
 
@@ -182,15 +168,17 @@ pub(crate) async fn create(
         return Err(Error::Invalid(text));
     }
     client.patiently(|| ready(service.check_ready())).await?;
-    let _turn = service.livy.turn(Contended::Counter(kind)).await;
+    let account = client.patiently(|| quotas::account(service, client.caller));
+    let account = account.await?;
+    let _turn = service.livy.turns.take(Contended::Counter(kind)).await;
     if client.time_left().is_zero() {
         // Its client is about to be told that the request has timed out.
         return Err(Error::unavailable(
             "the request took too long; nothing was started",
         ));
     }
-    let mut operation = Operation::create(writer(service)?, object, client.time_left());
-    let report = run_task(&mut operation, &**service, ready).await;
+    let operation = Operation::create(writer(service)?, object, client.time_left());
+    let (report, _) = quotas::run(service, operation, account).await?;
     let report = report.map_err(|error| match error {
         OperationError::NameTaken => Error::Invalid(format!(
             "Duplicate session name: {name}. A name is free ten minutes after the end of its {}, \
@@ -262,13 +250,16 @@ pub(crate) async fn operate(
     action: Action,
 ) -> Result<Result<Report, OperationError>, Error> {
     let (id, shared, is_listed) = (object.id, &service.livy, action == Action::Look);
-    let _turn = match action {
-        Action::Post(_) => Some(shared.turn(Contended::Object(id)).await),
-        _ => None,
+    let (account, _turn) = match action {
+        Action::Post(_) => (
+            quotas::account_of(service, client.caller, &object.owner).await?,
+            Some(shared.turns.take(Contended::Object(id)).await),
+        ),
+        _ => (None, None),
     };
     let known = shared.known(id).filter(|_| !is_listed).or(Some(object));
-    let mut operation = Operation::on(writer(service)?, id, known, action, client.time_left());
-    let report = run_task(&mut operation, service, ready).await;
+    let operation = Operation::on(writer(service)?, id, known, action, client.time_left());
+    let (report, _) = quotas::run(service, operation, account).await?;
     match &report {
         Ok(report) if !is_listed => shared.remember(&report.object),
         Err(OperationError::NotFound) => drop(lock(&shared.known).remove(&id)),

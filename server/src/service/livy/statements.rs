@@ -6,7 +6,7 @@ use crate::auth::Permission;
 use crate::engine::spark::statement::{self, Kind as Language, MAIN_CLASS};
 use crate::service::jobs::submit::{self, Checked, Taken};
 use crate::service::jobs::{self, JobResult};
-use crate::service::{Error, Service, payload, private_uploads};
+use crate::service::{Error, Service, payload, private_uploads, quotas};
 use crate::storage::records::error_of;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, StatementState};
@@ -190,6 +190,7 @@ pub(crate) async fn complete(
         config: checked_config(service, client, &session, action).await?,
         memory: None,
         user: &session.owner,
+        account: quotas::account_of(service, client.caller, &session.owner).await?,
         context_name: session.context_name.clone(),
         pin: Some(session.context.clone()),
         adhoc: None,

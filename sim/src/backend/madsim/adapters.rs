@@ -174,6 +174,10 @@ impl Decider for Port {
             Input::Command(command) => Some(command),
             _ => None,
         };
+        let command = command.map(|command| match command {
+            Command::Charged { command, .. } => &mut **command,
+            command => command,
+        });
         if let Some(
             Command::Call { request, .. }
             | Command::Submit { request, .. }

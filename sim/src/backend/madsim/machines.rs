@@ -225,8 +225,14 @@ impl Machines {
             Command::Pinned { context, command } => (Some(context), *command),
             command => (None, command),
         };
+        let (account, command) = match command {
+            Command::Charged { account, command } => (Some(*account), *command),
+            command => (None, command),
+        };
         let request = match &command {
-            Command::Pinned { .. } => unreachable!("a command has one pin"),
+            Command::Pinned { .. } | Command::Charged { .. } => {
+                unreachable!("a command has one pin and one account")
+            }
             Command::Leave => return handle.leave(),
             Command::Forget { request } => {
                 // The runtime notices that nobody waits any more.
@@ -244,10 +250,14 @@ impl Machines {
         let task = madsim::task::spawn(async move {
             let own = RequestId(handle.next_request());
             port.shared().requests.insert(own, request);
-            let answer = match command {
-                Command::Call { call, .. } => handle.call_pinned(*call, pin).await,
-                Command::Submit { job, .. } => handle.submit_pinned(*job, pin).await,
-                Command::KillJob { job, .. } => handle.kill(job).await,
+            let answer = match (command, account) {
+                (Command::Call { call, .. }, Some(to)) => handle.call_charged(*call, to).await,
+                (Command::Call { call, .. }, None) => handle.call_pinned(*call, pin).await,
+                (Command::Submit { job, .. }, Some(to)) => {
+                    handle.submit_charged(*job, pin, to).await
+                }
+                (Command::Submit { job, .. }, None) => handle.submit_pinned(*job, pin).await,
+                (Command::KillJob { job, .. }, _) => handle.kill(job).await,
                 _ => unreachable!("the others have no answer"),
             };
             // A handle says `NotReady` for a process that is gone; a real client sees a reset.

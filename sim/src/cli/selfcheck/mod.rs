@@ -47,8 +47,8 @@ pub(super) struct Options {
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
-    /// With --planted: CPU seconds to search for a bug in each of six suites, the default one and
-    /// five for rare situations.
+    /// With --planted: CPU seconds to search for a bug in each of seven suites, the default one and
+    /// six for rare situations.
     #[arg(
         long = "search-time",
         alias = "patience",

@@ -25,14 +25,15 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
-/// situations, gossip floods and the other downing strategies.
-const SUITES: [&str; 6] = [
+/// situations, gossip floods, the other downing strategies, and quotas.
+const SUITES: [&str; 7] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
     include_str!("../../../suites/seldom.toml"),
     include_str!("../../../suites/floods.toml"),
     include_str!("../../../suites/strategies.toml"),
+    include_str!("../../../suites/quotas.toml"),
 ];
 
 /// How a bug was found.

@@ -25,7 +25,7 @@ use known_jobs::KnownJobs;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The user of every request.
+/// The user of every idempotency key.
 const USER: &str = "anonymous";
 /// How long a context may take to start, and to stop (`server/src/api/http/settings.rs`).
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -157,7 +157,7 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
         let key = ask.key.as_ref().map(|key| key_of(key, path, content));
         let call = NewCall {
             id: CallId::new(id),
-            user: USER.to_owned(),
+            user: ask.user(),
             route: route.to_owned(),
             key,
             operation,
@@ -211,7 +211,7 @@ fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
                 class_path: Vec::new(),
                 config: Payload::Inline("{}".to_owned()),
                 sync: *sync,
-                user: USER.to_owned(),
+                user: ask.user(),
                 key: key.map(|key| key_of(key, "POST /jobs", &content)),
                 wait: SYNC_TIMEOUT,
             });
@@ -249,11 +249,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 ids: None,
             }),
             what if what.is_of_catalog() => {
-                self.request_change(node, what);
+                self.request_change(node, what, ask.user());
                 return None;
             }
             what if what.is_of_livy() => {
-                self.request_of_livy(node, what);
+                self.request_of_livy(node, what, ask.user());
                 return None;
             }
             _ => None,
@@ -276,7 +276,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let (Some(command), Ok(Some(binary))) = (&mut command, ask.binary()) {
             at = at.after(self.use_binary(node, &binary, command));
         }
-        let command = command.map(|one| one.pinned(self.pin(node, ask)));
+        let creates = !matches!(ask.what, Request::DeleteContext { .. });
+        let account = self.schedule.account(&ask.user()).filter(|_| creates);
+        let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask)));
         let event = match (command.map(Box::new), ask.callback()) {
             (Some(command), Ok(Some(errors))) => {
                 Event::Callback(life, Box::new(CallbackEvent::Submitted(command, errors)))

@@ -12,6 +12,7 @@ use doyen_core::jobs::livy::{
     Action, NewContext, NewObject, Notifications, Operation, OperationError, Policy, Reconciler,
     ReconcilerRequest, Report, Writer,
 };
+use doyen_core::jobs::quota::Charged;
 use doyen_core::records::context::NameRecord;
 use doyen_core::records::job::Payload;
 use doyen_core::records::layout::Layout;
@@ -49,7 +50,7 @@ pub(super) enum LivyTask {
     /// Whether it waits for notifications.
     Reconciler(Box<Reconciler>, bool),
     /// With the id of its request.
-    Operation(Box<Operation>, String, Request),
+    Operation(Box<Charged<Operation>>, String, Request),
 }
 
 fn planned(id: &str, lasts: At, fails: bool) -> PlannedJob {
@@ -116,7 +117,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Handles a request of Livy's API. A server that cannot take it refuses it unseen.
-    pub(in crate::env) fn request_of_livy(&mut self, node: NodeId, what: &Request) {
+    pub(in crate::env) fn request_of_livy(&mut self, node: NodeId, what: &Request, user: String) {
         let is_running = self.nodes[node].is_alive() && !self.nodes[node].is_paused();
         let view = is_running.then(|| X::published_view(self, node)).flatten();
         let Some(cluster) = view
@@ -128,13 +129,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let (layout, id) = (self.layout(cluster), self.new_id());
         let timeout = self.nodes[node].config.times().gateway_hold;
         let writer = self.livy_writer(node, layout.clone());
+        let mut account = self.schedule.account(&user);
         let (operation, object) = match self.new_livy_object(&layout, &id, what) {
-            Some(object) => (Operation::create(writer, object, timeout), None),
+            Some(mut object) => {
+                object.owner = user;
+                (Operation::create(writer, object, timeout), None)
+            }
             None => {
                 let Some((known, action)) = self.livy_action(&id, what) else {
                     return;
                 };
-                let object = known.id;
+                let (object, posts) = (known.id, matches!(action, Action::Post(_)));
+                account = self.schedule.account(&known.owner).filter(|_| posts);
                 // A server may or may not have read the object before.
                 let known = Some(known).filter(|_| self.nodes[node].random.client.below(2) == 0);
                 (
@@ -149,7 +155,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             object,
         };
         self.sink.task_seen(self.now, &seen);
-        let task = LivyTask::Operation(Box::new(operation), id, what.clone());
+        let operation = self.charged(self.nodes[node].life, operation, layout, account);
+        let task = LivyTask::Operation(operation, id, what.clone());
         let way = self.nodes[node].random.client.micros(80, 500);
         self.start_task(self.nodes[node].life, way, Running::Livy(task));
     }
@@ -223,6 +230,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             LivyTask::Operation(mut operation, id, what) => {
                 if let Progress::Done(outcome) = self.advance_task(life, &mut *operation, result) {
+                    let outcome = outcome.unwrap_or_else(|refusal| match refusal.is_in_doubt {
+                        true => Err(OperationError::Unknown),
+                        false => Err(OperationError::Full("a quota".to_owned())),
+                    });
                     return self.livy_answered(&id, what, &outcome);
                 }
                 LivyTask::Operation(operation, id, what)

@@ -18,9 +18,12 @@ use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::application::{ManagerResponse, Tag};
 use doyen_core::jobs::livy::Notifications;
+use doyen_core::jobs::quota::Charged;
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
 use doyen_core::records::context::IntentNumber;
+use doyen_core::records::layout::Layout;
+use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use livy::{Inbox, LivyTask};
 use std::collections::{BTreeMap, BTreeSet};
@@ -211,6 +214,23 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.call_store(life.node, call, Response::Delivered);
         Progress::Waits
+    }
+
+    /// A task whose commits must fit the quotas of an account.
+    fn charged<T: Task>(
+        &self,
+        life: Life,
+        task: T,
+        layout: Layout,
+        account: Option<Account>,
+    ) -> Box<Charged<T>> {
+        let generation = X::published_view(self, life.node).map(|view| view.generation);
+        Box::new(Charged::new(
+            task,
+            layout,
+            account,
+            generation.unwrap_or_default(),
+        ))
     }
 
     fn next_ticket(&mut self, life: Life) -> Ticket {

@@ -9,10 +9,12 @@ use crate::env::store::Call;
 use crate::schedule::model::Request;
 use crate::trace::seen::{NodeId, Sink, TaskSeen};
 use doyen_core::jobs::catalog::{Change, ChangeError, Changed, Edit};
+use doyen_core::jobs::quota::Charged;
 use doyen_core::jobs::retention::{
     ReportCleanup, StorageRequest, StorageResponse, Sweep, SweepPolicy,
 };
 use doyen_core::records::layout::Layout;
+use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::{Transaction, TransactionId};
 use std::time::Duration;
 
@@ -42,7 +44,7 @@ pub(super) enum StorageTask {
     NextShard(Layout, u8),
     Reports(ReportCleanup, Layout, u8),
     /// With the id of its request.
-    Change(Change, String),
+    Change(Box<Charged<Change>>, String),
     /// A commit whose outcome does not matter.
     Report,
 }
@@ -60,7 +62,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         &mut self,
         life: Life,
         layout: Layout,
-        edit: Edit,
+        (edit, account): (Edit, Option<Account>),
         id: String,
         what: &Request,
     ) {
@@ -74,7 +76,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             },
         );
         let timeout = self.nodes[node].config.times().gateway_hold;
-        let change = Change::new(layout, edit, TransactionId(id.clone()), timeout);
+        let change = Change::new(layout.clone(), edit, TransactionId(id.clone()), timeout);
+        let change = self.charged(life, change, layout, account);
         let takes = self.preparation_time(node);
         self.start_task(
             life,
@@ -123,7 +126,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 StorageTask::Reports(cleanup, layout, shard)
             }
             StorageTask::Change(mut change, id) => {
-                if let Progress::Done(outcome) = self.advance_task(life, &mut change, result) {
+                if let Progress::Done(outcome) = self.advance_task(life, &mut *change, result) {
+                    let outcome = outcome.unwrap_or_else(|refusal| match refusal.is_in_doubt {
+                        true => Err(ChangeError::Uncommitted("a quota is full".to_owned())),
+                        false => Err(ChangeError::Full),
+                    });
                     return self.change_ended(life, &id, &outcome);
                 }
                 StorageTask::Change(change, id)

@@ -214,6 +214,7 @@ fn object(answer: &Answer) -> Option<String> {
         | Answer::Call(_)
         | Answer::Unknown
         | Answer::TooMany { .. }
+        | Answer::QuotaExceeded(_)
         | Answer::NotReady { .. }
         | Answer::KeyMismatch
         | Answer::ContextNotFound

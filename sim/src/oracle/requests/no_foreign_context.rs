@@ -39,7 +39,7 @@ impl Oracle for NoForeignContext {
                 input: Input::Command(Command::Pinned { context, command }),
                 ..
             } => {
-                let id = match &**command {
+                let id = match command.unpinned() {
                     Command::Call { call, .. } => call.id.to_string(),
                     Command::Submit { job, .. } => job.id.to_string(),
                     _ => return Ok(()),

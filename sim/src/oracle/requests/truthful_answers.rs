@@ -117,7 +117,10 @@ impl Oracle for TruthfulAnswers {
 const fn refuses_call(answer: &Answer) -> bool {
     match answer {
         Answer::Call(outcome) => !outcome.keeps_key(),
-        Answer::KeyMismatch | Answer::TooMany { .. } | Answer::NotReady { .. } => true,
+        Answer::KeyMismatch
+        | Answer::QuotaExceeded(_)
+        | Answer::TooMany { .. }
+        | Answer::NotReady { .. } => true,
         _ => false,
     }
 }
@@ -152,6 +155,7 @@ impl TruthfulAnswers {
                 | Answer::JobNotFound
                 | Answer::KeyMismatch
                 | Answer::TooMany { .. }
+                | Answer::QuotaExceeded(_)
                 | Answer::NotReady { .. }
                 | Answer::CallInProgress { .. }
                 | Answer::Call(_)

@@ -4,6 +4,7 @@ use super::envelope::{self, Envelope};
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
 use super::strategies::Strategies;
 use crate::schedule::model::{At, FaultKind, Schedule};
+use crate::schedule::quotas::ScheduledQuota;
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
 use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
 use doyen_core::config::{Config, Limits, Times};
@@ -122,6 +123,8 @@ pub struct Facts {
     pub(crate) expired: BTreeSet<JobId>,
     /// The split-brain strategy of each server.
     pub(crate) strategies: Strategies,
+    /// The quotas of the schedule.
+    pub(crate) quotas: Vec<ScheduledQuota>,
     lives: Vec<Process>,
     by_incarnation: BTreeMap<Incarnation, usize>,
     /// The index of each node's latest incarnation.
@@ -145,6 +148,7 @@ impl Facts {
         let mut own_settings = schedule.servers.iter().flat_map(|one| one.settings.keys());
         Self {
             at: Time::ZERO,
+            quotas: schedule.quotas().unwrap_or_default(),
             phase: (Phase::WarmUp, Time::ZERO),
             times: config.times.clone(),
             limits: config.limits.clone(),

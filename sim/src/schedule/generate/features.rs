@@ -1,5 +1,5 @@
 //! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, and Livy's API. A suite's weight for one of them is the percentage of runs that have it.
+//! that pass, Livy's API, and quotas. A suite's weight for one is the percentage of runs that have it.
 
 use super::profile::Profile;
 use super::stream::Stream;
@@ -17,8 +17,9 @@ const STORAGE: &str = "binary-store";
 /// Of the runs with the binary store.
 const DAYS: &str = "days";
 const LIVY: &str = "livy";
+const QUOTAS: &str = "quotas";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 5] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY];
+pub(super) const FEATURES: [&str; 6] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -50,6 +51,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
     }
     if has(LIVY, 10) {
         super::livy::add(schedule, &mut Stream::of(seed, "batches and sessions"));
+    }
+    if has(QUOTAS, 0) {
+        super::quotas::add(schedule, &mut Stream::of(seed, "users"));
     }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);

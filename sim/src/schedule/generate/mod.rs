@@ -6,6 +6,7 @@ mod features;
 mod livy;
 mod options;
 pub mod profile;
+mod quotas;
 mod random_settings;
 mod strategies;
 mod stream;

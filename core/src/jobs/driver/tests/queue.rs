@@ -308,3 +308,24 @@ fn an_end_that_has_no_record_to_be_stored_in_frees_its_slot() {
     assert_eq!(world.started(), [job_id(1), job_id(2)]);
     assert!(world.warnings()[0].ends_with("was removed before its end was stored"));
 }
+
+#[test]
+fn q6_users_take_turns_and_each_users_jobs_keep_their_order() {
+    let mut world = world(10);
+    let submit = |world: &mut World, number, user: &str| {
+        let mut job = job(number);
+        job.user = user.to_owned();
+        world.submit(&job);
+    };
+    (1..=4).for_each(|number| submit(&mut world, number, "alice"));
+    (5..=6).for_each(|number| submit(&mut world, number, "bob"));
+    submit(&mut world, 7, "carol");
+    world.finish(1, "1");
+    world.finish(5, "5");
+    // New users wait behind those who waited before them, so nobody starves.
+    submit(&mut world, 8, "dave");
+    for number in [7, 2, 6, 8, 3] {
+        world.finish(number, "0");
+    }
+    assert_eq!(world.started(), [1, 5, 7, 2, 6, 8, 3, 4].map(job_id));
+}

@@ -37,6 +37,7 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::ShareBinary | Operation::UnshareBinary => Permission::BinariesUpload,
         Operation::ShareContext | Operation::UnshareContext => Permission::ContextsStart,
         Operation::ShareData | Operation::UnshareData => Permission::DataUpload,
+        Operation::ListQuotas => Permission::JobsRead,
         Operation::Events => Permission::EventsRead,
         Operation::Metrics | Operation::Metricz => Permission::MetricsRead,
         Operation::GetCluster => Permission::ClusterRead,

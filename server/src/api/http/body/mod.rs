@@ -46,6 +46,11 @@ pub(crate) struct Bounded {
     since: Instant,
 }
 
+/// The length of a body, if its request tells it.
+pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
 impl Bounded {
     /// A body that is stored as it comes.
     pub(crate) fn upload(app: &App, headers: &HeaderMap, body: Body) -> Result<Self, Failure> {
@@ -63,9 +68,7 @@ impl Bounded {
     /// Refuses a body that is compressed or announced as too long, before any of it is read.
     fn new(app: &App, headers: &HeaderMap, body: Body, limit: u64) -> Result<Self, Failure> {
         refuse_compressed(headers)?;
-        let announced = headers.get(CONTENT_LENGTH).and_then(|v| v.to_str().ok());
-        let announced = announced.and_then(|text| text.parse::<u64>().ok());
-        if announced.is_some_and(|length| length > limit) {
+        if announced(headers).is_some_and(|length| length > limit) {
             return Err(reply::too_large(limit, CONTENT_LENGTH_KEY).into());
         }
         Ok(Self {

@@ -4,11 +4,13 @@ use super::exposition::Exposition;
 use super::meters::{Meters, name_of};
 use crate::api::App;
 use crate::service::cluster::health;
+use crate::service::quotas::refusals;
 use crate::service::workload::{self, Workload};
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::identity::Role;
+use doyen_core::records::quota::Resource;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) async fn get(app: &App) -> Response {
@@ -19,6 +21,7 @@ pub(crate) async fn get(app: &App) -> Response {
     requests(&mut out, meters);
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
+    quotas(&mut out, app, workload.as_ref());
     callbacks(&mut out, app);
     spark_connect(&mut out, app);
     process(&mut out, meters);
@@ -116,6 +119,20 @@ fn contexts_and_jobs(out: &mut Exposition, workload: Option<&Workload>) {
     let help = "Age of the oldest queued job in the cluster; 0 if there is none.";
     out.gauge("doyen_queue_oldest_age_seconds", help)
         .value(workload.longest_wait.as_secs_f64());
+}
+
+fn quotas(out: &mut Exposition, app: &App, workload: Option<&Workload>) {
+    let help = "Requests that this server refused for a quota.";
+    out.counter("doyen_quota_refusals_total", help);
+    for resource in Resource::ALL {
+        let count = refusals(&app.service, resource);
+        out.sample(&[("resource", resource.name())], count);
+    }
+    let help = "Use divided by limit, of the fullest quota in the cluster. Absent without quotas.";
+    out.gauge("doyen_quota_highest_use_ratio", help);
+    for (resource, ratio) in workload.iter().flat_map(|all| &all.quota_ratios) {
+        out.sample(&[("resource", resource.name())], ratio);
+    }
 }
 
 fn callbacks(out: &mut Exposition, app: &App) {

@@ -194,8 +194,8 @@ impl NoLostRequest {
             return;
         }
         let (pin, command) = match command {
-            Command::Pinned { context, command } => (Some(context.clone()), &**command),
-            command => (None, command),
+            Command::Pinned { context, command } => (Some(context.clone()), command.unpinned()),
+            command => (None, command.unpinned()),
         };
         let (request, wait, what) = match command {
             Command::Call { request, call } => {
@@ -223,7 +223,7 @@ impl NoLostRequest {
                 self.held.remove(request);
                 return;
             }
-            Command::Leave | Command::Pinned { .. } => return,
+            Command::Leave | Command::Pinned { .. } | Command::Charged { .. } => return,
         };
         let then = match command {
             Command::Submit { job, .. } => job.adhoc.as_ref().map(|_| job.wait),

@@ -1,0 +1,45 @@
+//! The order in which waiting jobs get slots: the users take turns, and each user's oldest job is first
+//! (rule Q6).
+
+use crate::identity::JobId;
+use crate::records::job::JobRecord;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The users whose jobs have waited lately. The next one is first, and the one served last is last.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Turns(VecDeque<String>);
+
+impl Turns {
+    /// The jobs that get the free slots. `waiting` is in the order of their ids.
+    pub(super) fn choose<'a>(
+        &mut self,
+        waiting: impl Iterator<Item = &'a JobRecord>,
+        free: usize,
+    ) -> BTreeSet<JobId> {
+        let mut chosen = BTreeSet::new();
+        if free == 0 {
+            return chosen;
+        }
+        // A new user goes behind all who wait already, but before the one who has just had a turn.
+        let served_last = self.0.pop_back();
+        let mut queues: BTreeMap<&str, VecDeque<&JobId>> = BTreeMap::new();
+        for job in waiting {
+            let queue = queues.entry(&job.user).or_default();
+            let is_last = served_last.as_ref() == Some(&job.user);
+            if queue.is_empty() && !is_last && !self.0.contains(&job.user) {
+                self.0.push_back(job.user.clone());
+            }
+            queue.push_back(&job.id);
+        }
+        self.0.extend(served_last);
+        while chosen.len() < free
+            && let Some(user) = self.0.pop_front()
+        {
+            if let Some(job) = queues.get_mut(&*user).and_then(VecDeque::pop_front) {
+                chosen.insert(job.clone());
+                self.0.push_back(user);
+            }
+        }
+        chosen
+    }
+}

@@ -1,0 +1,275 @@
+//! Decides whether one transaction fits its user's quotas (Q1, Q2, Q5).
+//!
+//! | it reads | then |
+//! |---|---|
+//! | the quotas' records | admitted, if every bound has room |
+//! | the real records (`census`) | admitted, if every count has room |
+//! | the quotas' records again, and those of the transaction | refused, unless any has changed |
+
+use super::census::Census;
+use super::demand::Demand;
+use crate::planted::planted;
+use crate::records::cluster::Generation;
+use crate::records::layout::Layout;
+use crate::records::quota::{Account, Exceeded, Quota, QuotaRecord, Resource};
+use crate::store::encode;
+use crate::store::key::Key;
+use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId, Version};
+use std::collections::BTreeSet;
+
+/// Above so many, a role's record forgets the users who hold nothing. Their next request adds them.
+const USERS_KEPT: usize = 256;
+
+/// The admission of one transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Admission {
+    layout: Layout,
+    user: String,
+    generation: Generation,
+    operations: Vec<Operation>,
+    guards: Vec<Guard>,
+    stage: Stage,
+}
+
+/// One limit, and its record as it was read.
+#[derive(Clone, Debug)]
+struct Guard {
+    quota: Quota,
+    demand: Demand,
+    limit: u64,
+    key: Key,
+    version: Option<Version>,
+    record: QuotaRecord,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Bounds,
+    Counting(Census),
+    Confirming(Exceeded),
+}
+
+/// How an admission ends. The next read begins it again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Commit [`Admission::transaction`].
+    Admitted,
+    /// The store would refuse that transaction at this operation. So a retry finds what its
+    /// idempotency key has made, though that fills the quota.
+    Conflict(usize),
+    Exceeded(Exceeded),
+}
+
+impl Guard {
+    fn applies_to(&self, user: &str) -> bool {
+        let is_listed = || self.record.users.contains(user);
+        self.quota.members.contains(user) || self.quota.is_member.unwrap_or_else(is_listed)
+    }
+
+    /// Whether the bound covers all users who count, and has room.
+    fn has_room(&self, user: &str, generation: Generation) -> bool {
+        let record = &self.record;
+        self.version.is_some()
+            && record.generation >= generation
+            && record.members_digest == self.quota.members_digest
+            && record.users.contains(user)
+            && record.bound.saturating_add(self.demand.amount) <= self.limit
+    }
+
+    fn counted_users(&self, user: &str) -> BTreeSet<String> {
+        let known = self.quota.members.union(&self.record.users).cloned();
+        known.chain([user.to_owned()]).collect()
+    }
+
+    /// Replaces the bound by the count, with the demand.
+    fn recount(&mut self, user: &str, census: &Census) -> Result<(), Exceeded> {
+        let resource = self.demand.resource;
+        let users = self.counted_users(user);
+        let used = users.iter().map(|user| census.used(user, resource));
+        let used = used.fold(0, u64::saturating_add);
+        planted!(QuotaLeaks => let used = used.max(self.record.bound));
+        let is_held = census.holds(user, &self.demand);
+        let requested = if is_held { 0 } else { self.demand.amount };
+        let bound = used.saturating_add(requested);
+        if bound > self.limit && !is_held {
+            return Err(Exceeded {
+                subject: self.quota.subject.clone(),
+                resource,
+                limit: self.limit,
+                used,
+                requested,
+            });
+        }
+        let record = &mut self.record;
+        if record.users.len() > USERS_KEPT {
+            (record.users).retain(|user| census.used(user, resource) > 0);
+        }
+        // Also a configured member: another server's files may not name that one yet.
+        record.users.insert(user.to_owned());
+        (record.members_digest).clone_from(&self.quota.members_digest);
+        record.bound = bound;
+        Ok(())
+    }
+}
+
+impl Admission {
+    /// `None` if the transaction creates nothing that these quotas limit.
+    pub(crate) fn of(
+        layout: &Layout,
+        account: &Account,
+        generation: Generation,
+        transaction: &Transaction,
+    ) -> Option<Self> {
+        let demands = Demand::of(layout, &transaction.operations);
+        let mut admission = Self::new(layout, account, generation, &demands)?;
+        admission.operations.clone_from(&transaction.operations);
+        Some(admission)
+    }
+
+    pub(super) fn new(
+        layout: &Layout,
+        account: &Account,
+        generation: Generation,
+        demands: &[Demand],
+    ) -> Option<Self> {
+        let guard = |quota: &Quota, demand: &Demand| {
+            Some(Guard {
+                limit: *quota.limits.get(&demand.resource)?,
+                key: layout.quota(quota, demand.resource),
+                quota: quota.clone(),
+                demand: demand.clone(),
+                version: None,
+                record: QuotaRecord::default(),
+            })
+        };
+        let of_demand = |demand| (account.quotas.iter()).filter_map(move |one| guard(one, demand));
+        let guards: Vec<Guard> = demands.iter().flat_map(of_demand).collect();
+        (!guards.is_empty()).then(|| Self {
+            layout: layout.clone(),
+            user: account.user.clone(),
+            generation,
+            operations: Vec::new(),
+            guards,
+            stage: Stage::Bounds,
+        })
+    }
+
+    /// The records that it is going to write. Admissions that share one conflict.
+    pub(crate) fn contended(&self) -> impl Iterator<Item = &Key> {
+        let applying = (self.guards.iter()).filter(|guard| guard.applies_to(&self.user));
+        applying.map(|guard| &guard.key)
+    }
+
+    /// The transaction's own operations. Those of the quotas follow them.
+    pub(crate) fn operations(&self) -> &[Operation] {
+        &self.operations
+    }
+
+    /// The next read.
+    pub(crate) fn query(&self) -> Query {
+        let guards = self.guards.iter().map(|guard| guard.key.clone());
+        match &self.stage {
+            Stage::Bounds => Query::keys(guards),
+            Stage::Counting(census) => census.query().unwrap_or_default(),
+            Stage::Confirming(_) => {
+                let own = self.operations.iter().map(|one| one.key().clone());
+                Query::keys(guards.chain(own))
+            }
+        }
+    }
+
+    /// Takes the result of [`Self::query`]; `None` if it needs another read.
+    pub(crate) fn see(&mut self, found: &Snapshot) -> Option<Verdict> {
+        match std::mem::replace(&mut self.stage, Stage::Bounds) {
+            Stage::Bounds => self.see_bounds(found),
+            Stage::Counting(mut census) => {
+                census.see(found);
+                if census.query().is_some() {
+                    self.stage = Stage::Counting(census);
+                    return None;
+                }
+                self.see_count(&census)
+            }
+            Stage::Confirming(exceeded) => Some(self.confirm(found, exceeded)),
+        }
+    }
+
+    /// The admitted transaction, with the writes of its quotas.
+    pub(crate) fn transaction(&self, id: TransactionId) -> Transaction {
+        let mut transaction = Transaction::new(id);
+        transaction.operations.clone_from(&self.operations);
+        for guard in &self.guards {
+            let mut record = guard.record.clone();
+            // A user who has left a role no longer counts for it (Q4).
+            if !guard.applies_to(&self.user) && !record.users.remove(&self.user) {
+                continue;
+            }
+            let (key, record) = (guard.key.clone(), encode(&record));
+            transaction = match guard.version {
+                Some(version) => transaction.put(key, record, version),
+                None => transaction.create(key, record),
+            };
+            planted!(QuotaUnguarded => transaction = transaction.unguarded(&guard.key));
+        }
+        transaction
+    }
+
+    fn see_bounds(&mut self, found: &Snapshot) -> Option<Verdict> {
+        for guard in &mut self.guards {
+            let stored = found.records.get(&guard.key);
+            guard.version = stored.map(|stored| stored.version);
+            // A damaged record covers nobody, so the count repairs it.
+            let record = stored.and_then(|stored| stored.value.read().ok());
+            guard.record = record.unwrap_or_default();
+        }
+        let (user, generation) = (&self.user, self.generation);
+        let full = (self.guards.iter())
+            .filter(|guard| guard.applies_to(user) && !guard.has_room(user, generation));
+        let resources: BTreeSet<Resource> = full.clone().map(|one| one.demand.resource).collect();
+        if resources.is_empty() {
+            return self.see_count(&Census::new(&self.layout, resources, None));
+        }
+        let users = full.flat_map(|guard| guard.counted_users(user)).collect();
+        self.stage = Stage::Counting(Census::new(&self.layout, resources, Some(users)));
+        None
+    }
+
+    /// `census` has counted for the guards without room.
+    fn see_count(&mut self, census: &Census) -> Option<Verdict> {
+        let (user, generation) = (&self.user, self.generation);
+        for guard in self.guards.iter_mut().filter(|one| one.applies_to(user)) {
+            if guard.has_room(user, generation) {
+                guard.record.bound += guard.demand.amount;
+            } else if let Err(exceeded) = guard.recount(user, census) {
+                self.stage = Stage::Confirming(exceeded);
+                return None;
+            } else {
+                guard.record.generation = generation;
+            }
+        }
+        Some(Verdict::Admitted)
+    }
+
+    /// If nothing was admitted during the count, all that it has found existed together at its start.
+    fn confirm(&self, found: &Snapshot, exceeded: Exceeded) -> Verdict {
+        let version_of = |key: &Key| found.records.get(key).map(|stored| stored.version);
+        let fails = |operation: &Operation| match operation {
+            Operation::CheckAbsent { key } | Operation::Create { key, .. } => {
+                version_of(key).is_some()
+            }
+            Operation::Check { key, version } => version_of(key) != Some(*version),
+            Operation::Put { key, version, .. } | Operation::Delete { key, version } => {
+                version_of(key).is_none_or(|found| version.is_some_and(|wanted| wanted != found))
+            }
+        };
+        let conflict = self.operations.iter().position(fails);
+        planted!(QuotaRefusesRetry => let conflict = None);
+        let has_changed =
+            |guard: &Guard| guard.applies_to(&self.user) && version_of(&guard.key) != guard.version;
+        let is_overtaken = self.guards.iter().any(has_changed);
+        match conflict.or(is_overtaken.then_some(self.operations.len())) {
+            Some(operation) => Verdict::Conflict(operation),
+            None => Verdict::Exceeded(exceeded),
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Counts what users hold, from the real records, a bounded read at a time (Q3).
+//!
+//! The reads are no snapshot. A thing moves from Livy's object to a context operation to a context, or
+//! from Livy's object to a job, and is looked for in that order under one name. So it is never missed,
+//! and counts once. A damaged record names no owner, and counts for nobody.
+
+use super::demand::Demand;
+use crate::identity::{ContextId, JobId};
+use crate::planted::planted;
+use crate::records::call::{CallOperation, CallRecord, CallState};
+use crate::records::context::ContextRecord;
+use crate::records::data::DataRecord;
+use crate::records::job::{BinaryRecord, JobRecord};
+use crate::records::layout::Layout;
+use crate::records::livy::{Kind, ObjectId, Statements};
+use crate::records::quota::Resource;
+use crate::records::uploads::UploadsRecord;
+use crate::store::content::Content;
+use crate::store::key::Key;
+use crate::store::transaction::{Query, Snapshot};
+use crate::time::Stamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+const PAGE_RECORDS: usize = 500;
+/// The folders of jobs, or the statements, that one read asks for.
+const PARTS_PER_READ: usize = 32;
+
+/// The things counted so far, and the reads that are left.
+#[derive(Clone, Debug)]
+pub(super) struct Census {
+    layout: Layout,
+    resources: BTreeSet<Resource>,
+    /// `None` for all users.
+    users: Option<BTreeSet<String>>,
+    reads: VecDeque<(Source, Query)>,
+    /// By user and resource, the amount of each thing.
+    holdings: BTreeMap<(String, Resource), BTreeMap<String, u64>>,
+}
+
+/// The records that a read asks for.
+#[derive(Clone, Debug)]
+enum Source {
+    LivyObjects,
+    /// The waiting ones of this user.
+    Statements(String),
+    Calls,
+    Contexts,
+    Jobs,
+    Binaries,
+    DataFiles,
+    Uploads,
+}
+
+/// The part of a batch or session that is counted, and so all that a flight recording needs of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct LivyObject {
+    id: ObjectId,
+    owner: String,
+    context_name: String,
+    owns_context: bool,
+    driver: Option<Value>,
+    planned: Option<Planned>,
+    statements: Statements,
+    end: Option<Value>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Planned {
+    id: JobId,
+}
+
+fn pages(folders: impl IntoIterator<Item = Key>) -> Query {
+    (folders.into_iter()).fold(Query::default(), |all, one| {
+        all.with_page(one, PAGE_RECORDS)
+    })
+}
+
+impl Census {
+    pub(super) fn new(
+        layout: &Layout,
+        resources: BTreeSet<Resource>,
+        users: Option<BTreeSet<String>>,
+    ) -> Self {
+        let [contexts, jobs, bytes] = Resource::ALL.map(|one| resources.contains(&one));
+        let has_calls = contexts;
+        planted!(QuotaIgnoresRequested => let has_calls = false);
+        let livy = Kind::ALL.map(|kind| layout.livy_objects(kind));
+        let reads = [
+            (contexts || jobs, Source::LivyObjects, pages(livy)),
+            (has_calls, Source::Calls, pages([layout.calls()])),
+            (
+                contexts || jobs,
+                Source::Contexts,
+                pages([layout.contexts()]),
+            ),
+            (bytes, Source::Binaries, pages([layout.binaries()])),
+            (bytes, Source::DataFiles, pages([layout.data_files()])),
+            (bytes, Source::Uploads, pages([layout.uploads()])),
+        ];
+        let needed = reads.into_iter().filter(|(is_needed, ..)| *is_needed);
+        Self {
+            layout: layout.clone(),
+            resources,
+            users,
+            reads: needed.map(|(_, source, query)| (source, query)).collect(),
+            holdings: BTreeMap::new(),
+        }
+    }
+
+    /// The next read; `None` when all is counted.
+    pub(super) fn query(&self) -> Option<Query> {
+        self.reads.front().map(|(_, query)| query.clone())
+    }
+
+    /// Takes the result of [`Self::query`].
+    pub(super) fn see(&mut self, found: &Snapshot) {
+        let Some((source, query)) = self.reads.pop_front() else {
+            return;
+        };
+        if let Some(next) = query.next_pages(found) {
+            self.reads.push_front((source.clone(), next));
+        }
+        // A response may be shared with other reads.
+        let is_asked = |key: &Key| {
+            query.keys.contains(key) || query.pages.keys().any(|folder| key.is_in(folder))
+        };
+        let mut job_folders = Vec::new();
+        for (key, stored) in found.records.iter().filter(|(key, _)| is_asked(key)) {
+            self.count(&source, &stored.value, found.stamp);
+            if matches!(source, Source::Contexts) && self.resources.contains(&Resource::Jobs) {
+                job_folders.push(self.layout.jobs(&ContextId::new(key.name())));
+            }
+        }
+        for folders in job_folders.chunks(PARTS_PER_READ) {
+            let query = pages(folders.iter().cloned());
+            self.reads.push_back((Source::Jobs, query));
+        }
+    }
+
+    /// What one user holds.
+    pub(super) fn used(&self, user: &str, resource: Resource) -> u64 {
+        let things = self.holdings.get(&(user.to_owned(), resource));
+        let amounts = things.into_iter().flat_map(BTreeMap::values).copied();
+        amounts.fold(0, u64::saturating_add)
+    }
+
+    /// Whether this user holds the thing already. Content that has not arrived may be any of its size.
+    pub(super) fn holds(&self, user: &str, demand: &Demand) -> bool {
+        let things = self.holdings.get(&(user.to_owned(), demand.resource));
+        things.is_some_and(|things| match &demand.id {
+            Some(id) => things.contains_key(id),
+            None => things.values().any(|amount| *amount == demand.amount),
+        })
+    }
+
+    /// The users who hold anything.
+    pub(super) fn holders(&self) -> BTreeSet<&str> {
+        self.holdings.keys().map(|(user, _)| &**user).collect()
+    }
+
+    fn count(&mut self, source: &Source, value: &Content, now: Stamp) -> Option<()> {
+        match source {
+            Source::LivyObjects => self.count_livy(value.read().ok()?),
+            Source::Statements(user) => {
+                let job = value.read::<Planned>().ok()?;
+                self.add(user, Resource::Jobs, job.id.as_str(), 1);
+            }
+            Source::Calls => {
+                let call = value.read::<CallRecord>().ok()?;
+                if let CallOperation::CreateContext { name, .. } = &call.operation
+                    && call.progress == CallState::Open
+                {
+                    self.add(&call.user, Resource::Contexts, name, 1);
+                }
+            }
+            Source::Contexts => {
+                let context = value.read::<ContextRecord>().ok()?;
+                self.add(&context.user, Resource::Contexts, &context.name, 1);
+            }
+            Source::Jobs => {
+                let job = value.read::<JobRecord>().ok()?;
+                if !job.state.is_final() {
+                    self.add(&job.user, Resource::Jobs, job.id.as_str(), 1);
+                }
+            }
+            Source::Binaries => {
+                let binary = value.read::<BinaryRecord>().ok()?;
+                for (version, uploader) in binary.uploads() {
+                    if let Some(user) = uploader {
+                        self.add(&user, Resource::Bytes, &version.hash, version.bytes);
+                    }
+                }
+            }
+            Source::DataFiles => {
+                let file = value.read::<DataRecord>().ok()?;
+                self.add(&file.user, Resource::Bytes, &file.object, file.bytes);
+            }
+            Source::Uploads => {
+                let uploads = value.read::<UploadsRecord>().ok()?;
+                for file in uploads.current(now) {
+                    self.add(&uploads.user, Resource::Bytes, &file.hash, file.bytes);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// An object holds the places of what it has yet to write: that is never refused.
+    fn count_livy(&mut self, object: LivyObject) {
+        let owner = object.owner;
+        planted!(QuotaIgnoresLivy => return);
+        if object.end.is_some() {
+            return;
+        }
+        if object.owns_context && object.driver.is_none() {
+            self.add(&owner, Resource::Contexts, &object.context_name, 1);
+        }
+        if let Some(job) = object.planned.filter(|_| object.id.kind == Kind::Batch) {
+            self.add(&owner, Resource::Jobs, job.id.as_str(), 1);
+        }
+        if !self.is_counted(&owner, Resource::Jobs) {
+            return;
+        }
+        let statements = &object.statements;
+        let waiting: Vec<Key> = (statements.submitted..statements.next)
+            .filter(|number| !statements.cancelled.contains(number))
+            .map(|number| self.layout.livy_statement(object.id.number, number))
+            .collect();
+        for keys in waiting.chunks(PARTS_PER_READ) {
+            let query = Query::keys(keys.iter().cloned());
+            (self.reads).push_front((Source::Statements(owner.clone()), query));
+        }
+    }
+
+    fn is_counted(&self, user: &str, resource: Resource) -> bool {
+        self.resources.contains(&resource) && self.users.as_ref().is_none_or(|of| of.contains(user))
+    }
+
+    fn add(&mut self, user: &str, resource: Resource, id: &str, amount: u64) {
+        if self.is_counted(user, resource) {
+            let things = self.holdings.entry((user.to_owned(), resource));
+            things.or_default().insert(id.to_owned(), amount);
+        }
+    }
+}

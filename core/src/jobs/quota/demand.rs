@@ -1,0 +1,91 @@
+//! What a transaction adds to its user's use.
+
+use crate::records::call::{CallOperation, CallRecord};
+use crate::records::data::DataRecord;
+use crate::records::job::BinaryRecord;
+use crate::records::layout::Layout;
+use crate::records::livy::PlannedJob;
+use crate::records::quota::Resource;
+use crate::records::uploads::UploadsRecord;
+use crate::store::content::Content;
+use crate::store::key::Key;
+use crate::store::transaction::Operation;
+
+/// One new thing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Demand {
+    pub(super) resource: Resource,
+    /// As the census names it; `None` for an upload whose content has not arrived.
+    pub(super) id: Option<String>,
+    pub(super) amount: u64,
+}
+
+impl Demand {
+    fn new(resource: Resource, id: &str, amount: u64) -> Self {
+        let id = Some(id.to_owned());
+        Self {
+            resource,
+            id,
+            amount,
+        }
+    }
+
+    /// At most one of each resource.
+    pub(super) fn of(layout: &Layout, operations: &[Operation]) -> Vec<Self> {
+        let of = |operation: &Operation| match operation {
+            Operation::Create { key, value } => Self::of_new(layout, key, value),
+            Operation::Put { key, value, .. } => {
+                Self::of_upload(layout, key, value).map(|upload| vec![upload])
+            }
+            Operation::Check { .. } | Operation::CheckAbsent { .. } | Operation::Delete { .. } => {
+                None
+            }
+        };
+        operations.iter().find_map(of).unwrap_or_default()
+    }
+
+    fn of_new(layout: &Layout, key: &Key, value: &Content) -> Option<Vec<Self>> {
+        let job = |id: &str| Self::new(Resource::Jobs, id, 1);
+        Some(match kind(layout, key)? {
+            "call" => match value.read::<CallRecord>().ok()?.operation {
+                CallOperation::CreateContext { name, adhoc, .. } => {
+                    // No context is started for a job that would be refused then.
+                    let job = adhoc.then(|| job(key.name()));
+                    let context = Self::new(Resource::Contexts, &name, 1);
+                    [context].into_iter().chain(job).collect()
+                }
+                CallOperation::DeleteContext { .. } => return None,
+            },
+            "job" => vec![job(key.name())],
+            "livy-statement" => vec![job(value.read::<PlannedJob>().ok()?.id.as_str())],
+            _ => vec![Self::of_upload(layout, key, value)?],
+        })
+    }
+
+    fn of_upload(layout: &Layout, key: &Key, value: &Content) -> Option<Self> {
+        let (object, bytes) = match kind(layout, key)? {
+            "binary" => {
+                let binary = value.read::<BinaryRecord>().ok()?;
+                let newest = binary.versions.into_iter().next()?;
+                (newest.hash, newest.bytes)
+            }
+            "data" => {
+                let file = value.read::<DataRecord>().ok()?;
+                (file.object, file.bytes)
+            }
+            "uploads" => {
+                let uploads = value.read::<UploadsRecord>().ok()?;
+                let newest = uploads.files.into_iter().next()?;
+                (newest.hash, newest.bytes)
+            }
+            _ => return None,
+        };
+        Some(Self::new(Resource::Bytes, &object, bytes))
+    }
+}
+
+/// The first folder of a key below that of its cluster.
+fn kind<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
+    let path = key.as_str().strip_prefix(layout.root().as_str())?;
+    path.split('/').nth(1)
+}

@@ -1,0 +1,231 @@
+//! Quotas for requests that are tasks: their admission, an early check of an upload, and the use.
+
+use super::admission::{Admission, Verdict};
+use super::census::Census;
+use super::demand::Demand;
+use crate::jobs::task::{Reply, Step, Task, found};
+use crate::records::cluster::Generation;
+use crate::records::layout::Layout;
+use crate::records::quota::{Account, Exceeded, Quota, QuotaRecord, Resource};
+use crate::store::transaction::{CommitOutcome, Query, Snapshot, TransactionId};
+use crate::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+
+/// A task whose commits must fit the quotas of an account. The task takes a conflict about a quota for
+/// one of its own, and tries again until its own timeout.
+#[derive(Debug)]
+pub struct Charged<T> {
+    task: T,
+    layout: Layout,
+    account: Option<Account>,
+    generation: Generation,
+    admission: Option<(TransactionId, Admission)>,
+    is_in_doubt: bool,
+}
+
+/// Why a [`Charged`] task was ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// The quota.
+    pub exceeded: Exceeded,
+    /// An earlier commit had an unknown outcome, so the request may be carried out all the same.
+    pub is_in_doubt: bool,
+}
+
+impl<T: Task> Charged<T> {
+    /// Without an account, the task runs as it is. `generation` is the last roster that the server knows.
+    #[must_use]
+    pub const fn new(
+        task: T,
+        layout: Layout,
+        account: Option<Account>,
+        generation: Generation,
+    ) -> Self {
+        Self {
+            task,
+            layout,
+            account,
+            generation,
+            admission: None,
+            is_in_doubt: false,
+        }
+    }
+
+    /// The task itself.
+    pub const fn task(&self) -> &T {
+        &self.task
+    }
+
+    fn resume(
+        &mut self,
+        now: Time,
+        reply: Reply<T::Response>,
+    ) -> Step<T::Request, Result<T::Outcome, Refusal>> {
+        self.is_in_doubt |= matches!(reply, Reply::Committed(CommitOutcome::Unknown));
+        let transaction = match self.task.next(now, reply) {
+            Step::Commit(transaction) => transaction,
+            Step::Wait(wait) => return Step::Wait(wait),
+            Step::Read(query) => return Step::Read(query),
+            Step::Request(request) => return Step::Request(request),
+            Step::Done(outcome) => return Step::Done(Ok(outcome)),
+        };
+        let admit = |account| Admission::of(&self.layout, account, self.generation, &transaction);
+        let Some(admission) = self.account.as_ref().and_then(admit) else {
+            return Step::Commit(transaction);
+        };
+        let query = admission.query();
+        self.admission = Some((transaction.id, admission));
+        Step::Read(query)
+    }
+}
+
+impl<T: Task> Task for Charged<T> {
+    type Request = T::Request;
+    type Response = T::Response;
+    type Outcome = Result<T::Outcome, Refusal>;
+
+    fn next(&mut self, now: Time, reply: Reply<T::Response>) -> Step<T::Request, Self::Outcome> {
+        let ((id, mut admission), read) = match (self.admission.take(), reply) {
+            (Some(admission), Reply::Read(outcome)) => (admission, found(outcome)),
+            (_, reply) => return self.resume(now, reply),
+        };
+        let outcome = match read.map(|found| admission.see(&found)) {
+            Ok(None) => {
+                let query = admission.query();
+                self.admission = Some((id, admission));
+                return Step::Read(query);
+            }
+            Ok(Some(Verdict::Admitted)) => return Step::Commit(admission.transaction(id)),
+            Ok(Some(Verdict::Exceeded(exceeded))) => {
+                return Step::Done(Err(Refusal {
+                    exceeded,
+                    is_in_doubt: self.is_in_doubt,
+                }));
+            }
+            Ok(Some(Verdict::Conflict(operation))) => CommitOutcome::Refused { operation },
+            Err(reason) => CommitOutcome::NotSent { reason },
+        };
+        self.resume(now, Reply::Committed(outcome))
+    }
+}
+
+/// Finds the quota that an upload is certain to exceed, before it is stored. It writes nothing, and in
+/// doubt it finds none: the upload's commit decides.
+#[derive(Debug)]
+pub struct RoomCheck(Option<Admission>);
+
+impl RoomCheck {
+    /// `object` is the upload's name in the binary store, once its content has arrived.
+    #[must_use]
+    pub fn new(
+        layout: &Layout,
+        account: &Account,
+        generation: Generation,
+        object: Option<String>,
+        bytes: u64,
+    ) -> Self {
+        let demand = Demand {
+            resource: Resource::Bytes,
+            id: object,
+            amount: bytes,
+        };
+        Self(Admission::new(layout, account, generation, &[demand]))
+    }
+}
+
+impl Task for RoomCheck {
+    type Request = Infallible;
+    type Response = Infallible;
+    type Outcome = Option<Exceeded>;
+
+    fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Option<Exceeded>> {
+        let Some(admission) = &mut self.0 else {
+            return Step::Done(None);
+        };
+        let Reply::Read(outcome) = reply else {
+            return Step::Read(admission.query());
+        };
+        match found(outcome).map(|found| admission.see(&found)) {
+            Ok(None) => Step::Read(admission.query()),
+            Ok(Some(Verdict::Exceeded(exceeded))) => Step::Done(Some(exceeded)),
+            Ok(Some(Verdict::Admitted | Verdict::Conflict(_))) | Err(_) => Step::Done(None),
+        }
+    }
+}
+
+/// Counts the use of all users, and finds the members of these roles.
+#[derive(Debug)]
+pub struct UsageSurvey {
+    roles: Query,
+    usage: Usage,
+}
+
+/// The result of a [`UsageSurvey`].
+#[derive(Clone, Debug)]
+pub struct Usage {
+    layout: Layout,
+    census: Census,
+    roles: Snapshot,
+}
+
+impl UsageSurvey {
+    /// A survey for these quotas.
+    #[must_use]
+    pub fn new(layout: &Layout, roles: &[Quota]) -> Self {
+        let keys = |quota| Resource::ALL.map(|resource| layout.quota(quota, resource));
+        Self {
+            roles: Query::keys(roles.iter().flat_map(keys)),
+            usage: Usage {
+                layout: layout.clone(),
+                census: Census::new(layout, Resource::ALL.into(), None),
+                roles: Snapshot::default(),
+            },
+        }
+    }
+}
+
+impl Task for UsageSurvey {
+    type Request = Infallible;
+    type Response = Infallible;
+    /// The error is the store's.
+    type Outcome = Result<Usage, String>;
+
+    fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Self::Outcome> {
+        let usage = &mut self.usage;
+        if let Reply::Read(outcome) = reply {
+            match (found(outcome), usage.census.query()) {
+                (Ok(found), Some(_)) => usage.census.see(&found),
+                (Ok(found), None) => {
+                    usage.roles = found;
+                    return Step::Done(Ok(usage.clone()));
+                }
+                (Err(reason), _) => return Step::Done(Err(reason)),
+            }
+        }
+        Step::Read(usage.census.query().unwrap_or_else(|| self.roles.clone()))
+    }
+}
+
+impl Usage {
+    /// The users who hold anything.
+    #[must_use]
+    pub fn users(&self) -> BTreeSet<&str> {
+        self.census.holders()
+    }
+
+    /// The use of each resource by a quota's subject. `member` counts for it too.
+    #[must_use]
+    pub fn of(&self, quota: &Quota, member: Option<&str>) -> BTreeMap<Resource, u64> {
+        let used = |resource| {
+            let stored = self.roles.records.get(&self.layout.quota(quota, resource));
+            let record = stored.and_then(|stored| stored.value.read::<QuotaRecord>().ok());
+            let mut users = record.unwrap_or_default().users;
+            users.extend(quota.members.iter().cloned());
+            users.extend(member.map(str::to_owned));
+            let used = users.iter().map(|user| self.census.used(user, resource));
+            (resource, used.fold(0, u64::saturating_add))
+        };
+        Resource::ALL.into_iter().map(used).collect()
+    }
+}

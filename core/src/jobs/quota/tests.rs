@@ -1,0 +1,113 @@
+//! What the simulator's constant quotas and roles do not show.
+
+use super::*;
+use crate::identity::ClusterId;
+use crate::jobs::catalog::{Change, Edit};
+use crate::jobs::task::{Reply, Step, Task};
+use crate::records::cluster::Generation;
+use crate::records::data::DataRecord;
+use crate::records::layout::Layout;
+use crate::records::quota::{Account, Quota, Resource};
+use crate::store::model::StoreModel;
+use crate::store::transaction::{ReadOutcome, TransactionId};
+use crate::time::{Stamp, Time};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+#[derive(Default)]
+struct Site {
+    store: StoreModel,
+    generation: Generation,
+    now: Stamp,
+    reads: usize,
+}
+
+impl Site {
+    /// The use that a refusal names.
+    fn apply(&mut self, user: &str, quota: Option<Quota>, edit: Edit) -> Result<(), u64> {
+        let layout = Layout::new(&ClusterId::new("one"));
+        let account = quota.map(|quota| Account {
+            user: user.to_owned(),
+            quotas: vec![quota],
+        });
+        let change = Change::new(
+            layout.clone(),
+            edit,
+            TransactionId("t".into()),
+            Duration::ZERO,
+        );
+        let mut task = Charged::new(change, layout, account, self.generation);
+        let mut reply = Reply::Resumed;
+        self.reads = 0;
+        loop {
+            reply = match task.next(Time::ZERO, reply) {
+                Step::Read(query) => {
+                    self.reads += 1;
+                    Reply::Read(ReadOutcome::Snapshot(self.store.read(&query, self.now)))
+                }
+                Step::Commit(all) => Reply::Committed(self.store.commit(&all, self.now).0),
+                Step::Done(Ok(changed)) => return Ok(drop(changed.unwrap())),
+                Step::Done(Err(refusal)) => return Err(refusal.exceeded.used),
+                Step::Wait(_) => Reply::Resumed,
+            };
+        }
+    }
+
+    fn upload(&mut self, user: &str, quota: Option<Quota>, bytes: u64) -> Result<(), u64> {
+        self.now.0 += 1;
+        let file = DataRecord::new("f".into(), self.now.0.to_string(), bytes, user.into());
+        let edit = Edit::add_data_file(file, |at| format!("1970-01-01T00:00:00.{:03}Z", at.0));
+        self.apply(user, quota, edit)
+    }
+}
+
+fn own(bytes: u64) -> Option<Quota> {
+    Some(Quota::of_user("ann", [(Resource::Bytes, bytes)].into()))
+}
+
+fn role(configured: &[&str], is_member: Option<bool>) -> Option<Quota> {
+    let members: BTreeSet<String> = configured.iter().map(|user| (*user).into()).collect();
+    let limits = [(Resource::Bytes, 10)].into();
+    Some(Quota::of_role("etl", limits, members, is_member))
+}
+
+#[test]
+fn q2_what_a_server_without_the_quota_stored_counts_after_its_restart() {
+    let mut site = Site::default();
+    assert_eq!(site.upload("ann", None, 4), Ok(()));
+    assert!((site.store.records()).all(|(key, _)| !key.as_str().contains("quota")));
+    assert_eq!(site.upload("ann", own(10), 7), Err(4));
+    assert_eq!(site.upload("ann", own(10), 1), Ok(()));
+    assert_eq!(site.upload("ann", own(10), 1), Ok(()));
+    assert_eq!(site.reads, 2, "far from the limit, nothing is counted");
+    assert_eq!(site.upload("ann", None, 4), Ok(()));
+    site.generation = site.generation.next();
+    assert_eq!(site.upload("ann", own(10), 1), Err(10));
+    assert_eq!(site.upload("ann", own(3), 0), Err(10));
+}
+
+#[test]
+fn q4_a_user_counts_for_a_role_from_the_first_request_with_it_until_one_without() {
+    let mut site = Site::default();
+    let (member, other) = (|| role(&[], Some(true)), || role(&[], Some(false)));
+    assert_eq!(site.upload("ann", None, 5), Ok(()));
+    assert_eq!(site.upload("bob", member(), 1), Ok(()));
+    assert_eq!(site.upload("ann", member(), 4), Ok(()));
+    assert_eq!(site.upload("bob", member(), 1), Err(10));
+    assert_eq!(site.upload("ann", role(&[], None), 1), Err(10));
+    assert_eq!(site.upload("cy", role(&[], None), 20), Ok(()));
+    assert_eq!(site.upload("ann", other(), 20), Ok(()));
+    assert_eq!(site.upload("bob", member(), 1), Ok(()));
+    assert_eq!(site.upload("bob", role(&["cy"], Some(true)), 1), Err(22));
+}
+
+#[test]
+fn q3_an_applications_file_counts_once_and_for_a_day() {
+    let mut site = Site::default();
+    let file = |hash: &str| Edit::add_application_file("ann".into(), hash.into(), 6);
+    assert_eq!(site.apply("ann", own(10), file("a")), Ok(()));
+    assert_eq!(site.apply("ann", own(10), file("a")), Ok(()));
+    assert_eq!(site.apply("ann", own(10), file("b")), Err(6));
+    site.now = site.now.after(Duration::from_secs(24 * 3_600));
+    assert_eq!(site.apply("ann", own(10), file("b")), Ok(()));
+}

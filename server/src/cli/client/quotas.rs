@@ -1,0 +1,46 @@
+//! `doyen quotas`.
+
+use super::output;
+use crate::client::error::Error;
+use crate::client::http::Client;
+use crate::client::message::Request;
+use serde_json::Value;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  doyen quotas
+  doyen quotas --json | jq '.[] | select(.kind == \"role\")'
+
+Shows your quota and those of your roles; with the permission all-users,
+everybody's. A number without \"of\" has no limit.";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct QuotasArgs {}
+
+pub(super) async fn list(client: &Client, _: &QuotasArgs, json: bool) -> Result<(), Error> {
+    let response = client.call(&Request::get(&["quotas"])).await?;
+    let quotas: Vec<Value> = response.json()?;
+    if json {
+        return output::json(&response.body);
+    }
+    let count = |number: u64| number.to_string();
+    let size = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
+    let rows = quotas.iter().map(|quota| {
+        vec![
+            output::cell(&quota["kind"]),
+            output::cell(&quota["name"]),
+            share(&quota["contexts"], count),
+            share(&quota["jobs"], count),
+            share(&quota["bytes"], size),
+        ]
+    });
+    let headings = ["kind", "name", "contexts", "jobs", "stored"];
+    output::table(&headings, &[], rows.collect());
+    Ok(())
+}
+
+fn share(resource: &Value, show: fn(u64) -> String) -> String {
+    let amounts = ["used", "limit"].map(|field| resource[field].as_u64().map(show));
+    let amounts: Vec<String> = amounts.into_iter().flatten().collect();
+    amounts.join(" of ")
+}

@@ -1,0 +1,151 @@
+//! Quotas: which ones apply to a request, and the words of a refusal. Core decides
+//! ([`doyen_core::jobs::quota`]).
+
+pub(crate) mod usage;
+
+use super::turns::Turns;
+use super::{Error, Service};
+use crate::auth::ANONYMOUS;
+use crate::auth::caller::Caller;
+use crate::config::features::quotas::QuotaSettings;
+use crate::support::task_runner::run_task;
+use doyen_core::jobs::quota::{Charged, RoomCheck};
+use doyen_core::jobs::task::Task;
+use doyen_core::records::quota::{Account, Exceeded, Quota, Resource};
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// What a server keeps for quotas. The default has none.
+#[derive(Default)]
+pub(crate) struct Quotas {
+    settings: QuotaSettings,
+    /// By user.
+    turns: Turns<String>,
+    refusals: [AtomicU64; Resource::ALL.len()],
+}
+
+impl Quotas {
+    pub(crate) fn new(settings: QuotaSettings) -> Self {
+        Self {
+            settings,
+            ..Self::default()
+        }
+    }
+
+    /// The own quota of a user, who may be the caller under another spelling.
+    fn of_user(&self, caller: &Caller, user: &str) -> Quota {
+        let is_user = |name: &str| name == user || (caller.is(user) && caller.is(name));
+        let limits = (user != ANONYMOUS).then(|| self.settings.of_user(is_user));
+        Quota::of_user(user, limits.unwrap_or_default())
+    }
+}
+
+/// The quota of each role. `caller` is the user that they are for, if that has logged in.
+async fn of_roles(service: &Service, caller: Option<&Caller>) -> Result<Vec<Quota>, Error> {
+    let roles = &service.extras.quotas.settings.roles;
+    let Some(logins) = service.extras.logins.as_ref().filter(|_| !roles.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let names = logins.recent_names().await.map_err(|_| {
+        Error::unavailable("quotas cannot be checked: a file of logins cannot be read")
+    })?;
+    let quotas = roles.iter().map(|(role, limits)| {
+        let is_member = caller.map(|caller| caller.roles().any(|own| own == role));
+        Quota::of_role(role, limits.clone(), names.members_of(role), is_member)
+    });
+    Ok(quotas.collect())
+}
+
+/// What the caller's new contexts, jobs and uploads are charged to; `None` without a quota.
+pub(super) async fn account(service: &Service, caller: &Caller) -> Result<Option<Account>, Error> {
+    account_of(service, caller, caller.owner()).await
+}
+
+/// The same for what the caller creates in the name of its owner, such as a statement.
+pub(super) async fn account_of(
+    service: &Service,
+    caller: &Caller,
+    owner: &str,
+) -> Result<Option<Account>, Error> {
+    let all = &service.extras.quotas;
+    if !all.settings.is_on() || owner == ANONYMOUS {
+        return Ok(None);
+    }
+    let mut quotas = vec![all.of_user(caller, owner)];
+    quotas.extend(of_roles(service, caller.is(owner).then_some(caller)).await?);
+    quotas.retain(|quota| !quota.limits().is_empty());
+    let user = owner.to_owned();
+    Ok((!quotas.is_empty()).then_some(Account { user, quotas }))
+}
+
+/// Runs a task whose commits must fit the account's quotas. Returns the task too.
+pub(super) async fn run<T: Task<Request = Infallible, Response = Infallible>>(
+    service: &Service,
+    task: T,
+    account: Option<Account>,
+) -> Result<(T::Outcome, Charged<T>), Error> {
+    let _turn = match &account {
+        Some(account) => Some(service.extras.quotas.turns.take(account.user.clone()).await),
+        None => None,
+    };
+    let generation = service.gateway.view().generation;
+    let mut task = Charged::new(task, service.layout()?, account, generation);
+    match run_task(&mut task, service, ready).await {
+        Ok(outcome) => Ok((outcome, task)),
+        Err(refusal) if refusal.is_in_doubt => Err(Error::in_progress(format!(
+            "unknown: the store failed after the write, which may have been carried out; {}",
+            describe(&refusal.exceeded)
+        ))),
+        Err(refusal) => Err(refuse(service, &refusal.exceeded)),
+    }
+}
+
+/// Refuses an upload that cannot fit, before it is stored. `object` is its name in the binary store, once
+/// its content has arrived.
+pub(super) async fn check_room(
+    service: &Service,
+    account: Option<&Account>,
+    object: Option<&str>,
+    bytes: u64,
+) -> Result<(), Error> {
+    let Some(account) = account else {
+        return Ok(());
+    };
+    let (layout, generation) = (service.layout()?, service.gateway.view().generation);
+    let object = object.map(str::to_owned);
+    let mut check = RoomCheck::new(&layout, account, generation, object, bytes);
+    let exceeded = run_task(&mut check, service, ready).await;
+    exceeded.map_or(Ok(()), |exceeded| Err(refuse(service, &exceeded)))
+}
+
+/// Counts a refusal, and words it.
+pub(super) fn refuse(service: &Service, exceeded: &Exceeded) -> Error {
+    let refusals = &service.extras.quotas.refusals[exceeded.resource as usize];
+    refusals.fetch_add(1, Ordering::Relaxed);
+    Error::QuotaExceeded(describe(exceeded))
+}
+
+/// How many requests this server has refused.
+pub(crate) fn refusals(service: &Service, resource: Resource) -> u64 {
+    service.extras.quotas.refusals[resource as usize].load(Ordering::Relaxed)
+}
+
+fn describe(exceeded: &Exceeded) -> String {
+    let (subject, limit, used) = (&exceeded.subject, exceeded.limit, exceeded.used);
+    let (what, remedy) = match exceeded.resource {
+        Resource::Contexts => ("contexts", "delete one, or wait until one has ended".into()),
+        Resource::Jobs => (
+            "running and queued jobs",
+            "kill one, or wait until one has ended".into(),
+        ),
+        Resource::Bytes => (
+            "stored bytes",
+            format!(
+                "this upload needs {}, so delete binaries or data files",
+                exceeded.requested
+            ),
+        ),
+    };
+    format!("{subject} uses {used} of a quota of {limit} {what}: {remedy}")
+}

@@ -1,0 +1,56 @@
+//! Gives the requests of a run to users with small quotas, and lets them race for the last places.
+
+use super::stream::Stream;
+use crate::schedule::model::{Ask, At, Request, Schedule, Target};
+use crate::schedule::options::USER;
+use crate::schedule::quotas::{QUOTAS, ScheduledQuota};
+use doyen_core::records::quota::Resource;
+
+const USERS: [&str; 3] = ["ann", "bob", "cy"];
+
+pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+    let mut quota = |role: Option<&str>, users: &[&str]| ScheduledQuota {
+        role: role.map(str::to_owned),
+        users: users.iter().map(|user| (*user).to_owned()).collect(),
+        limits: Resource::ALL.map(|one| (one, stream.between(1, 3))).into(),
+    };
+    let quotas = [
+        quota(None, &USERS[..1]),
+        quota(None, &USERS[2..]),
+        quota(Some("etl"), &USERS[..2]),
+    ];
+    let quotas = toml::Value::try_from(quotas).ok();
+    (schedule.rest).extend(quotas.map(|quotas| (QUOTAS.to_owned(), quotas)));
+    let asks = schedule.workload.iter().enumerate();
+    let rivals: Vec<Ask> = asks
+        .filter_map(|(number, ask)| rival(schedule, ask, number, stream))
+        .collect();
+    schedule.workload.extend(rivals);
+    let seed = schedule.seed;
+    for ask in &mut schedule.workload {
+        // A key belongs to one user.
+        let user = match &ask.key {
+            Some(key) => Stream::of(seed, key).pick(&USERS),
+            None => stream.pick(&USERS),
+        };
+        if let Some(user) = user.filter(|_| ask.option_names().contains(&USER)) {
+            ask.rest.insert(USER.to_owned(), (*user).into());
+        }
+    }
+}
+
+/// A request like this one, at about the same time and at any server.
+fn rival(schedule: &Schedule, ask: &Ask, number: usize, stream: &mut Stream) -> Option<Ask> {
+    let mut what = ask.what.clone();
+    match &mut what {
+        Request::CreateContext { context: name } | Request::Submit { job: name, .. } => {
+            *name = format!("rival{number}");
+        }
+        Request::UploadData { .. } => {}
+        _ => return None,
+    }
+    let of = Target::Named(stream.pick(&schedule.servers)?.name.clone());
+    let at = At(ask.at.0 + stream.time(At(0), At::from_millis(3)).0);
+    let at = at.min(schedule.phases.heal);
+    stream.percent(60).then(|| Ask::new(at, of, what))
+}

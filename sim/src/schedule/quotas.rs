@@ -1,0 +1,68 @@
+//! The quotas of a schedule, which every server has. They are kept in [`Schedule::rest`].
+
+use super::model::Schedule;
+use doyen_core::records::quota::{Account, Limits, Quota, Resource, Subject};
+use serde::{Deserialize, Serialize};
+
+pub(crate) const QUOTAS: &str = "quotas";
+
+/// The quota of one user, or of the members of a role together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ScheduledQuota {
+    /// Without it, `users` has one user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) role: Option<String>,
+    /// Servers know the first member of a role from their configuration, and the others from requests.
+    pub(crate) users: Vec<String>,
+    pub(crate) limits: Limits,
+}
+
+impl ScheduledQuota {
+    pub(crate) fn subject(&self) -> Subject {
+        match &self.role {
+            Some(role) => Subject::Role(role.clone()),
+            None => Subject::User(self.users.concat()),
+        }
+    }
+
+    pub(crate) fn limit(&self, resource: Resource) -> Option<u64> {
+        self.limits.get(&resource).copied()
+    }
+}
+
+impl Schedule {
+    /// # Errors
+    /// What was expected of them.
+    pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, String> {
+        let Some(quotas) = self.rest.get(QUOTAS).cloned() else {
+            return Ok(Vec::new());
+        };
+        let quotas = quotas.try_into::<Vec<ScheduledQuota>>();
+        let quotas = quotas.map_err(|error| error.message().to_owned())?;
+        match (quotas.iter()).all(|quota| quota.role.is_some() || quota.users.len() == 1) {
+            true => Ok(quotas),
+            false => Err("a quota without `role` has one user".to_owned()),
+        }
+    }
+
+    /// What a server charges this user's requests to.
+    pub(crate) fn account(&self, user: &str) -> Option<Account> {
+        let of = |quota: ScheduledQuota| {
+            let is_member = quota.users.iter().any(|member| member == user);
+            let Some(role) = quota.role else {
+                return is_member.then(|| Quota::of_user(user, quota.limits));
+            };
+            let configured = quota.users.into_iter().take(1).collect();
+            Some(Quota::of_role(
+                &role,
+                quota.limits,
+                configured,
+                Some(is_member),
+            ))
+        };
+        let quotas: Vec<Quota> = self.quotas().ok()?.into_iter().filter_map(of).collect();
+        let user = user.to_owned();
+        (!quotas.is_empty()).then_some(Account { user, quotas })
+    }
+}
