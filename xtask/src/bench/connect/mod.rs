@@ -8,11 +8,11 @@ use clap::Args;
 use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::program::build_doyen;
-use doyen_tests::running::run as run_command;
 use doyen_tests::{Outcome, jvm, ports, trouble};
 use serde_json::{Map, json};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const CONTEXT: &str = "bench";
@@ -27,7 +27,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     common: BenchCommon,
     /// How often each port serves the large result; it serves the small one 20 times as often.
-    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
 }
 
@@ -48,8 +48,8 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         .await?;
     let direct = format!("sc://127.0.0.1:{port}");
     let (urls, rounds) = ([&gateway, &direct], options.rounds);
-    measure(&python, "warm up", 1, 100, urls)?;
-    measure(&python, "warm up", ROWS, 2, urls)?;
+    measure(&python, "warm up with one row", 1, 40, urls)?;
+    measure(&python, "warm up with ten million rows", ROWS, 1, urls)?;
 
     let machine = Machine::before();
     let small = measure(&python, "one row", 1, rounds * SMALL_PER_ROUND, urls)?;
@@ -99,12 +99,22 @@ fn measure<const N: usize>(
     command.args(["-c", include_str!("client.py")]);
     command.args([rows.to_string(), rounds.to_string()]);
     command.env("no_grpc_proxy", "127.0.0.1");
-    let all: Vec<Vec<f64>> = serde_json::from_str(&run_command(command.args(urls))?)?;
-    let medians = all.into_iter().filter_map(|of_url| {
-        let mut times = Times::default();
-        of_url.into_iter().for_each(|ms| times.add(ms));
-        times.percentile(50)
-    });
+    command.args(urls).stdin(Stdio::null());
+    let mut client = command.stdout(Stdio::piped()).spawn()?;
+    let mut all: [Times; N] = std::array::from_fn(|_| Times::default());
+    let output = client.stdout.take().map(BufReader::new);
+    for (done, line) in (1_u32..).zip(output.into_iter().flat_map(BufRead::lines)) {
+        let round: Vec<f64> = serde_json::from_str(&line?)?;
+        for (times, ms) in all.iter_mut().zip(round) {
+            times.add(ms);
+        }
+        step.progress(&format!("{done} of {rounds}"));
+    }
+    let status = client.wait()?;
+    if !status.success() {
+        return Err(trouble(format!("the client has failed: {status}")));
+    }
+    let medians = all.iter().filter_map(|times| times.percentile(50));
     let medians = medians.collect::<Vec<_>>().try_into();
     step.done("");
     medians.map_err(|_| trouble("the client has not measured every port"))
