@@ -10,8 +10,9 @@ import scala.collection.mutable
 import scala.util.Random
 import scala.util.control.NonFatal
 
+import com.fasterxml.jackson.databind.ObjectMapper
 import org.apache.commons.io.FileUtils
-import org.apache.spark.{SparkConf, SparkFiles}
+import org.apache.spark.SparkFiles
 import org.apache.spark.api.java.JavaSparkContext
 import org.apache.spark.sql.{Dataset, SparkSession}
 import org.apache.spark.sql.doyen.Internals
@@ -122,7 +123,8 @@ final class PythonEntry private[host] (shared: Shared) {
 
   def javaContext: JavaSparkContext = new JavaSparkContext(shared.context)
 
-  def conf: SparkConf = shared.context.getConf
+  /** Spark's settings as one JSON object. */
+  def settings: String = PythonEntry.Json.writeValueAsString(shared.context.getConf.getAll.toMap.asJava)
 
   def session: SparkSession = shared.session
 
@@ -184,6 +186,10 @@ final class PythonEntry private[host] (shared: Shared) {
       throw new IllegalArgumentException(
         s"named object $name is a ${value.getClass.getSimpleName}: Python can use data frames only")
     }
+}
+
+private object PythonEntry {
+  private val Json = new ObjectMapper
 }
 
 /** Either the data frame that has a name, or, if that is null, the duty to create it. */

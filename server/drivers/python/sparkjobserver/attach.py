@@ -2,34 +2,58 @@
 
 from __future__ import annotations
 
+import json
+import linecache
 import os
 import signal
+import socket
 import sys
-from typing import Any
+from contextlib import contextmanager, suppress
+from typing import Any, Iterator
 
+from py4j.java_gateway import JavaClass, JavaPackage
 from pyspark import SparkConf, SparkContext
 from pyspark.java_gateway import launch_gateway
 from pyspark.sql import SparkSession
 from pyspark.streaming import StreamingContext
+
+_CALLERS = ("__main__", "sparkjobserver.job", "pyspark.traceback_utils")
+# What PySpark's constructors look up by a short name. The JVM would try it with each import.
+_CLASSES = (
+    "org.apache.spark.api.python.PythonAccumulatorV2",
+    "org.apache.spark.api.python.PythonUtils",
+    "org.apache.spark.sql.SparkSession",
+    "org.apache.spark.sql.SparkSession$",
+)
+
+
+def prepare() -> None:
+    """Does once, in the fork server, what each process would do again."""
+    _disarm_stop()
+    # SparkContext's constructor reads the source of its stack, and resolves this name.
+    for module in (*_CALLERS, SparkContext.__module__, __name__):
+        linecache.getlines(sys.modules[module].__file__ or "")
+    with suppress(OSError):
+        socket.gethostbyname("localhost")
 
 
 class Attachment:
     """The context's session as this process sees it. ``entry`` is ``doyen.host.PythonEntry``."""
 
     def __init__(self, port: int, secret: str) -> None:
-        _disarm_stop()
         # PySpark reads them here. They were never in the environment that /proc shows.
         os.environ["PYSPARK_GATEWAY_PORT"] = str(port)
         os.environ["PYSPARK_GATEWAY_SECRET"] = secret
         self.gateway: Any = launch_gateway()
         self.entry: Any = self.gateway.entry_point
-        conf = SparkConf(loadDefaults=False, _jvm=self.gateway.jvm, _jconf=self.entry.conf())
-        self.context: Any = SparkContext(
-            gateway=self.gateway, jsc=self.entry.javaContext(), conf=conf
-        )
+        conf = _Settings(json.loads(self.entry.settings()))
+        with _known_names(self.gateway.jvm):
+            self.context: Any = SparkContext(
+                gateway=self.gateway, jsc=self.entry.javaContext(), conf=conf
+            )
+            self.session: Any = SparkSession(self.context, self.entry.session())
         # PySpark's handler would cancel the Spark jobs of the whole context.
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        self.session: Any = SparkSession(self.context, self.entry.session())
         self._track_broadcasts()
 
     def _track_broadcasts(self) -> None:
@@ -44,6 +68,49 @@ class Attachment:
             return made
 
         self.context.broadcast = broadcast
+
+
+class _Settings(SparkConf):  # type: ignore[misc]
+    """Spark's settings for ``SparkContext``'s constructor, which then takes the JVM's own.
+
+    It reads all settings, and a ``SparkConf`` takes four calls of the JVM for each.
+    """
+
+    def __init__(self, settings: dict[str, str]) -> None:
+        self._settings = settings
+        # With None the constructor would copy this to the JVM.
+        self._jconf = False
+
+    def contains(self, key: str) -> bool:
+        return key in self._settings
+
+    def get(self, key: str, defaultValue: str | None = None) -> str | None:  # noqa: N803
+        return self._settings.get(key, defaultValue)
+
+    def getAll(self) -> list[tuple[str, str]]:  # noqa: N802
+        return list(self._settings.items())
+
+    def set(self, key: str, value: object) -> _Settings:
+        self._settings[key] = str(value)
+        return self
+
+
+@contextmanager
+def _known_names(jvm: Any) -> Iterator[None]:
+    """Resolves some names without the JVM, until a job could import others under them."""
+    client = jvm._gateway_client
+    names = {name.rpartition(".")[2]: JavaClass(name, client) for name in _CLASSES}
+    scope, path = names, []
+    for part in ("org", "apache", "spark", "util"):
+        path.append(part)
+        scope[part] = JavaPackage(".".join(path), client, jvm._id)
+        scope = vars(scope[part])
+    vars(jvm).update(names)
+    try:
+        yield
+    finally:
+        for name in names:
+            del vars(jvm)[name]
 
 
 def _disarm_stop() -> None:

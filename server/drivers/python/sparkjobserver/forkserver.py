@@ -67,8 +67,9 @@ def _import_pyspark(home: str, version: str) -> None:
         archives = glob.glob(os.path.join(glob.escape(python), "lib", "*.zip"))
         # Python caches no bytecode in archives, so the folder is faster.
         sys.path[1:1] = [python, *archives]
-    for module in ("pyspark.sql", "pyspark.streaming", "sparkjobserver.attach"):
+    for module in ("pyspark.sql", "pyspark.streaming"):
         importlib.import_module(module)
+    importlib.import_module("sparkjobserver.attach").prepare()
     # The collector would touch every page, which each process would then have to copy.
     gc.freeze()
 

@@ -12,6 +12,10 @@ from typing import Mapping, NamedTuple, Sequence
 
 from sparkjobserver import wheels
 
+# Compiled here, in the fork server, and not by each job.
+_ENDING = re.compile(r"\.py$")
+_NO_WORD = re.compile(r"\W")
+
 
 class BadPackageError(Exception):
     """An entry of the class path cannot be used; the message names it."""
@@ -60,11 +64,14 @@ def wrong_platform(packages: Sequence[Package]) -> str | None:
 
 def own_archive(folder: str) -> str:
     """This package as one file, for the Python of tasks."""
+    path = os.path.join(folder, "sparkjobserver.zip")
+    if os.path.exists(path):
+        return path
     source = os.path.dirname(os.path.abspath(__file__))
     names = [name for name in sorted(os.listdir(source)) if name.endswith(".py")]
     files = {f"sparkjobserver/{name}": os.path.join(source, name) for name in names}
     files["sitecustomize.py"] = os.path.join(source, "worker_site.py")
-    return _write_once(os.path.join(folder, "sparkjobserver.zip"), files)
+    return _write_once(path, files)
 
 
 def _is_source(entry: Mapping[str, str]) -> bool:
@@ -73,8 +80,7 @@ def _is_source(entry: Mapping[str, str]) -> bool:
 
 
 def _module_of(name: str) -> str:
-    stem = re.sub(r"\.py$", "", name.rsplit("/", 1)[-1])
-    return re.sub(r"\W", "_", stem)
+    return _NO_WORD.sub("_", _ENDING.sub("", name.rsplit("/", 1)[-1]))
 
 
 def _unpack(entry: Mapping[str, str]) -> str:

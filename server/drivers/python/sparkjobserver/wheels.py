@@ -22,6 +22,7 @@ BYTES_MAX = 16 * 2**30
 FILES_MAX = 500_000
 
 _LIBRARY_DATA = re.compile(r"^[^/]+\.data/(purelib|platlib)/")
+_SITE = re.compile(r"/(site|dist)-packages/")
 _EXTENSION = re.compile(r"\.(cpython-[^./]+\.so|pypy[^./]+\.so|cp\d+-[^./]+\.pyd)$")
 # A job's process is attached to Spark through these.
 _IN_USE = {"py4j", "pyspark", "sparkjobserver"}
@@ -59,8 +60,9 @@ def activate_in_job(paths: Sequence[str]) -> None:
     provided = {name.split(".")[0] for folder in folders for name in os.listdir(folder)}
     # PySpark has imported some installed packages, such as NumPy, before the job came.
     hidden = {name for name in provided - _IN_USE if _is_installed(sys.modules.get(name))}
-    for name in [name for name in sys.modules if name.split(".")[0] in hidden]:
-        del sys.modules[name]
+    if hidden:
+        for name in [name for name in sys.modules if name.split(".")[0] in hidden]:
+            del sys.modules[name]
     _add_sites(paths)
     _tell_pyspark(provided)
 
@@ -90,7 +92,8 @@ def activate_in_worker() -> None:
 def _add_sites(paths: Sequence[str]) -> None:
     """Carries out their ``.pth`` files, and passes the paths on to child processes."""
     for path in filter(os.path.isdir, paths):
-        site.addsitedir(path)
+        if any(name.endswith(".pth") for name in os.listdir(path)):
+            site.addsitedir(path)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*paths, os.getenv("PYTHONPATH")]))
 
 
@@ -112,7 +115,7 @@ def _first_site(paths: Sequence[str]) -> int:
 
 
 def _is_installed(module: object) -> bool:
-    return bool(re.search(r"/(site|dist)-packages/", getattr(module, "__file__", None) or ""))
+    return bool(_SITE.search(getattr(module, "__file__", None) or ""))
 
 
 def _extract(path: str, folder: str) -> None:

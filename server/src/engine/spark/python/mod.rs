@@ -32,6 +32,7 @@ use tokio::time::{sleep, timeout};
 const SPARES: usize = 2;
 /// A job that is shorter than this does not compete with the process that replaces its own.
 const REFILL_AFTER: Duration = Duration::from_millis(50);
+const ANSWER_TAKES: Duration = Duration::from_millis(10);
 /// How long it may take until the end of a JVM is known, once a job has noticed it.
 const CAUSE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -92,6 +93,9 @@ impl PythonJobs {
             Ok(process) => process,
             Err(end) => return end,
         };
+        if held(&self.spares).is_empty() {
+            self.refill();
+        }
         let mut following = pin!(follow(JobChild { handle, control }, running));
         let end = tokio::select! {
             biased;
@@ -101,7 +105,7 @@ impl PythonJobs {
                 following.await
             }
         };
-        self.refill();
+        self.refill_after_answer();
         self.with_cause(end).await
     }
 
@@ -126,6 +130,18 @@ impl PythonJobs {
         while spares.len() < SPARES {
             spares.push_back(self.spawn());
         }
+    }
+
+    /// While a spare is ready for the next job, storing and answering this one's result comes first.
+    fn refill_after_answer(self: &Arc<Self>) {
+        if !held(&self.spares).iter().any(JoinHandle::is_finished) {
+            return self.refill();
+        }
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            sleep(ANSWER_TAKES).await;
+            this.refill();
+        });
     }
 
     /// In a task, so that a job that is killed meanwhile leaves nothing half-started.
