@@ -31,7 +31,7 @@ RUN python3 -m venv /opt/pyspark \
 ENV PATH=/opt/pyspark/bin:$PATH \
     LANG=C.UTF-8
 
-# The job API is compiled now, so that the first context of a new container need not.
+# The job API and the class data archive are made now, so that the first context of a new container need not.
 RUN --mount=from=build,source=/package,target=/package \
     groupadd --gid 10001 doyen \
  && useradd --uid 10001 --gid 10001 --home-dir /var/lib/doyen --shell /usr/sbin/nologin doyen \

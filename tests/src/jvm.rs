@@ -26,7 +26,7 @@ pub struct JobApi {
     class_path: String,
 }
 
-/// Where all servers of tests keep Doyen's JVM part, so that it is built once.
+/// Where all servers of tests keep Doyen's JVM part, so that it and its archive are built once.
 #[must_use]
 pub fn folder() -> PathBuf {
     target().join("jvm")
@@ -44,12 +44,36 @@ pub fn install_connect(doyen: &Path, python: &Path) -> Outcome<()> {
     run(command.arg("--spark-home").arg(spark::home(python)?)).map(drop)
 }
 
+/// Installs the JVM part and the class data archive for the PySpark of this Python, unless that is
+/// done. Returns the line about the archive.
+///
+/// # Errors
+/// That Python has no PySpark, or `doyen jvm install` fails.
+pub fn install(doyen: &Path, python: &Path) -> Outcome<String> {
+    let mut command = Command::new(doyen);
+    command.args(["jvm", "install", "--dir"]).arg(folder());
+    let printed = run(command
+        .env("PYSPARK_PYTHON", python)
+        .env_remove("SPARK_HOME"))?;
+    Ok(printed.lines().next_back().unwrap_or_default().to_owned())
+}
+
 impl JobApi {
-    /// Installs it for the PySpark of this Python, unless that is done.
+    /// Installs it for the PySpark of this Python, with the class data archive that the servers of
+    /// all tests then share.
+    ///
+    /// # Errors
+    /// That Python has no PySpark, or `doyen jvm` fails.
+    pub fn install(doyen: &Path, python: &Path) -> Outcome<Self> {
+        install(doyen, python)?;
+        Self::without_archive(doyen, python)
+    }
+
+    /// Installs it alone, unless that is done.
     ///
     /// # Errors
     /// That Python has no PySpark, or `doyen jvm classpath` fails.
-    pub fn install(doyen: &Path, python: &Path) -> Outcome<Self> {
+    pub fn without_archive(doyen: &Path, python: &Path) -> Outcome<Self> {
         let spark_home = spark::home(python)?;
         let mut command = Command::new(doyen);
         command.args(["jvm", "classpath", "--dir"]).arg(folder());

@@ -67,7 +67,7 @@ pub(crate) fn connect_4_python() -> Outcome<PathBuf> {
 /// Its libraries cannot be fetched, or something does not compile.
 pub(crate) fn scala_examples(doyen: &Path, python: &Path) -> Outcome<Vec<u8>> {
     let step = Step::begin("install the job API (`doyen jvm install`)");
-    let api = JobApi::install(doyen, python)?;
+    let api = JobApi::without_archive(doyen, python)?;
     step.done("");
     let step = Step::begin("compile the Scala examples");
     let jar = api.jar(SCALA_EXAMPLES)?;

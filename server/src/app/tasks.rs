@@ -6,6 +6,7 @@ use crate::auth::signature::Signer;
 use crate::config::features::callbacks::SECRET_FILE;
 use crate::engine::cluster::ClusterMode;
 use crate::engine::leftovers::keep_removing;
+use crate::engine::spark::class_archive::keep_archive;
 use crate::net::client::CA_FILE;
 use crate::net::tls::pem::authorities;
 use crate::service::Followers;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
-/// Starts the tasks that delete expired data and kill lost drivers.
+/// Starts the tasks that delete expired data, kill lost drivers and renew the class data archive.
 pub(super) fn clean_up(
     site: &Site<'_>,
     data_dir: &Path,
@@ -39,6 +40,7 @@ pub(super) fn clean_up(
         keep_cleaning(metadata(), binaries(), handle(), retention),
     );
     tasks.spawn("old folders", keep_removing(data_dir.to_owned(), retention));
+    tasks.spawn("class data archive", keep_archive(site.settings.clone()));
     let killer = Killer::new(data_dir, metadata(), launcher);
     tasks.spawn("lost drivers", keep_killing(killer, handle()));
     tasks.spawn(

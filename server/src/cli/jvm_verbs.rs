@@ -3,7 +3,8 @@
 use crate::config::ConfigArgs;
 use crate::config::Settings;
 use crate::config::features::connect;
-use crate::engine::spark::{Installation, JvmFolders, fetch_libraries};
+use crate::engine::spark::class_archive::{self, Urgency};
+use crate::engine::spark::{Installation, JvmFolders, default_python, fetch_libraries};
 use crate::engine::{environment, settings};
 use crate::support::exit;
 use crate::support::text;
@@ -24,7 +25,7 @@ and copy that folder to DATA-DIR/jvm.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum JvmVerb {
-    /// Prepare this host for Scala and Java jobs: fetch two libraries and compile the job API
+    /// Prepare this host: compile the API of Scala and Java jobs, and archive Spark's classes
     #[command(after_help = EXAMPLES)]
     Install {
         #[command(flatten)]
@@ -107,7 +108,7 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     }
     let context = settings::Settings::parse(&defaults.to_string())?;
     let environment = environment::allowed();
-    let spark = Installation::find(&context, &server.python, &environment).await;
+    let spark = Installation::find(&context, &default_python(server), &environment).await;
     let spark = spark.map_err(|error| error.to_string())?;
     let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
     if let JvmVerb::Install { connect, .. } = verb
@@ -119,12 +120,20 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     let part = folders.install(&progress).await;
     let part = part.map_err(|error| format!("cannot install the job API: {error}"))?;
     let JvmVerb::Classpath { without_spark, .. } = verb else {
-        return Ok(format!(
-            "The job API for Spark {} (Scala {}) is installed: {}",
-            spark.version,
-            spark.scala,
-            part.jar.display()
-        ));
+        let (version, scala, jar) = (&spark.version, &spark.scala, part.jar.display());
+        let installed =
+            format!("The job API for Spark {version} (Scala {scala}) is installed: {jar}");
+        if !class_archive::is_on(&context) {
+            return Ok(installed);
+        }
+        let urgency = Urgency::Foreground;
+        let archive = class_archive::ensure(&spark, &part, &environment, urgency, &progress);
+        return Ok(match archive.await {
+            Ok(file) => format!("{installed}\nThe class data archive is {}", file.display()),
+            Err(why) => format!(
+                "{installed}\nThere is no class data archive, so contexts start more slowly: {why}"
+            ),
+        });
     };
     let of_spark = if *without_spark {
         Vec::new()

@@ -13,9 +13,11 @@ pub(super) fn kerberos_option(environment: &BTreeMap<String, String>) -> Option<
 
 /// The option that sets a system property to a path, quoted for Spark's launcher.
 pub(super) fn java_property(name: &str, path: &Path) -> String {
-    let quoted = path
-        .to_string_lossy()
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"");
-    format!("\"-D{name}={quoted}\"")
+    quoted(&format!("-D{name}={}", path.display()))
+}
+
+/// An option as one word for Spark's launcher.
+pub(super) fn quoted(option: &str) -> String {
+    let escaped = option.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{escaped}\"")
 }

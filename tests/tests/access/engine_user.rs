@@ -226,7 +226,7 @@ fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
     let public = tempfile::tempdir().unwrap();
     fs::set_permissions(public.path(), Permissions::from_mode(0o755)).unwrap();
     let script = "import pyspark, shutil, sys; shutil.copytree(pyspark.__path__[0], sys.argv[1] + '/spark'); \
-                  shutil.copytree(sys.argv[2], sys.argv[1] + '/jvm', ignore=shutil.ignore_patterns('.*'))";
+                  shutil.copytree(sys.argv[2], sys.argv[1] + '/jvm', ignore=shutil.ignore_patterns('.*', 'archive-*'))";
     let mut copy = Command::new(python);
     assert!(
         copy.args(["-c", script])
@@ -239,7 +239,8 @@ fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
     let mut options = Options::new(find_doyen(), 1);
     let (spark, jvm) = (public.path().join("spark"), public.path().join("jvm"));
     options.extra = format!(
-        "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?} }}"
+        "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?}, \
+         doyen.class-data-sharing = off }}"
     );
     (options, public)
 }

@@ -1,5 +1,6 @@
 //! Scala and Java jobs on real Spark, and what they share with Python jobs.
 
+mod class_archive;
 mod class_paths;
 mod data_files;
 mod endings;

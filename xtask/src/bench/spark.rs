@@ -12,7 +12,7 @@ use doyen_tests::cluster::{Cluster, Options as Servers};
 use doyen_tests::fixtures::{self, prepare_process_context, prepare_spark_context};
 use doyen_tests::livy::Session;
 use doyen_tests::program::build_doyen;
-use doyen_tests::{Outcome, trouble};
+use doyen_tests::{Outcome, jvm, trouble};
 use serde_json::{Map, json};
 use std::path::Path;
 use std::process::Stdio;
@@ -216,9 +216,17 @@ pub(super) async fn start(
     if let Some(python) = python {
         servers.use_spark(python)?;
         jar = python::scala_examples(&program, python)?;
+        archive_classes(&program, python)?;
     }
     let cluster = say::step("start a server", Cluster::start(servers)).await?;
     Ok((cluster, jar))
+}
+
+/// Contexts then start as on a host that has served before.
+pub(super) fn archive_classes(program: &Path, python: &Path) -> Outcome<()> {
+    let step = Step::begin("archive Spark's classes (`doyen jvm install`)");
+    step.done(jvm::install(program, python)?);
+    Ok(())
 }
 
 pub(super) async fn end(

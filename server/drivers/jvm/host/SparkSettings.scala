@@ -17,6 +17,12 @@ private[doyen] object SparkSettings {
   def complete(start: Message, loader: MutableURLClassLoader, warn: String => Unit): SparkConf = {
     // Secrets stay off the command line, and spark-submit drops keys without `spark.`.
     val conf = new SparkConf().setAll(start.map("late_conf"))
+    // It has served for this JVM's class data archive. YARN would pass it on to other hosts.
+    val driverPath = "spark.driver.extraClassPath"
+    if (conf.get(driverPath, "").contains("/doyen-no-such-folder/..:")) {
+      conf.remove(driverPath)
+      sys.props -= driverPath
+    }
     // Without a master spark-submit takes local[*], which cannot be told from a choice.
     val siteHasMaster =
       Internals.siteDefaults.contains("spark.master") || sys.env.contains("MASTER")

@@ -2,9 +2,11 @@
 
 use super::finding::{Finding, Verdict};
 use crate::config::Settings;
-use crate::engine::spark::{Installation, JvmFolders, site_files};
+use crate::engine::spark::class_archive::{Sharing, Unusable};
+use crate::engine::spark::{Installation, JvmFolders, default_python, site_files};
 use crate::engine::{environment, settings};
 use crate::support::text::cut;
+use doyen_core::jobs::application::is_cluster_mode;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;
@@ -32,7 +34,7 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
         }
     };
     let environment = environment::allowed();
-    let spark = match Installation::find(&context, &interpreter(server), &environment).await {
+    let spark = match Installation::find(&context, &default_python(server), &environment).await {
         Ok(spark) => spark,
         Err(error) => {
             let default = "set SPARK_HOME to an installation of Spark 3.5 or later";
@@ -70,11 +72,15 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
             "run `doyen jvm install` with this --config",
         )
     });
+    if !is_cluster_mode(&server.context_defaults.to_string()) {
+        let found = Sharing::find(&context, &spark, folders.all(), &environment);
+        findings.push(class_archive(found));
+    }
     findings
 }
 
 pub(super) async fn python(server: &Settings) -> Vec<Finding> {
-    let python = interpreter(server);
+    let python = default_python(server);
     vec![
         match first_line(Path::new(&python), &["-c", PYTHON_VERSION]).await {
             Ok(version) => Finding::ok("python", version),
@@ -86,10 +92,35 @@ pub(super) async fn python(server: &Settings) -> Vec<Finding> {
     ]
 }
 
-fn interpreter(server: &Settings) -> String {
-    let of_environment = std::env::var("PYSPARK_PYTHON").ok();
-    let of_environment = of_environment.filter(|_| !server.is_set(PYTHON_KEY));
-    of_environment.unwrap_or_else(|| server.python.clone())
+/// Contexts work without an archive, so only one that is there and cannot be used is a warning.
+fn class_archive(found: Result<Sharing, Unusable>) -> Finding {
+    const CHECK: &str = "class-data";
+    let why = match found {
+        Ok(Sharing { file, .. }) => {
+            return Finding::ok(CHECK, format!("contexts start from {}", file.display()));
+        }
+        Err(why) => why,
+    };
+    let evidence = format!("not in use, so contexts start more slowly: {why}");
+    match why {
+        Unusable::Off | Unusable::Unsupported | Unusable::Conflict(_) => {
+            Finding::ok(CHECK, evidence)
+        }
+        Unusable::Missing => {
+            let makers = "a server makes one after its first context, or `doyen jvm install` now";
+            Finding::ok(CHECK, format!("{evidence}; {makers}"))
+        }
+        Unusable::Damaged(_) => Finding::warning(
+            CHECK,
+            evidence,
+            "run `doyen jvm install` with this --config",
+        ),
+        Unusable::Untrusted(_) => {
+            let remedy = "let only the server's user or root own and write it, then run \
+                          `doyen jvm install` with this --config";
+            Finding::warning(CHECK, evidence, remedy)
+        }
+    }
 }
 
 /// Runs a program in a driver's environment, and returns its name with the first line it prints.

@@ -23,7 +23,8 @@ pub(crate) const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 3] = [
+const FLAGS: [&str; 4] = [
+    "doyen.class-data-sharing",
     "doyen.validate",
     "stop-context-on-job-error",
     "spark.session.hive.enabled",

@@ -1,5 +1,6 @@
 //! The Spark and the Java that a context runs on.
 
+use crate::config::Settings as ServerSettings;
 use crate::engine::settings::Settings;
 use std::collections::BTreeMap;
 use std::fs;
@@ -162,6 +163,13 @@ impl Installation {
             _ => Ok(()),
         }
     }
+}
+
+/// The Python of a context with default settings, whose PySpark may be its Spark.
+pub(crate) fn default_python(server: &ServerSettings) -> String {
+    let is_named = server.is_set("spark.context-settings.python.executable");
+    let of_environment = std::env::var("PYSPARK_PYTHON").ok().filter(|_| !is_named);
+    of_environment.unwrap_or_else(|| server.python.clone())
 }
 
 async fn pyspark_home(

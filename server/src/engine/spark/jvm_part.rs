@@ -30,8 +30,11 @@ macro_rules! sources {
     };
 }
 
-/// Each file's path below `drivers/jvm`, and its text. Those in `host` need no library.
-const SOURCES: &[(&str, &str)] = sources![
+/// A file's path below `drivers/jvm`, and its text.
+type Source = (&'static str, &'static str);
+
+/// Those in `host` need no library.
+const SOURCES: &[Source] = sources![
     "api/Api.scala",
     "api/ContextFactory.scala",
     "api/Factories.scala",
@@ -92,6 +95,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "host/Statements.scala",
     "host/SubmitInternals.scala",
     "host/ThreadInternals.scala",
+    "host/Training.scala",
     "jobs/FactoryCheck.scala",
     "jobs/JobApplication.scala",
     "jobs/JobClasses.scala",
@@ -126,6 +130,8 @@ pub(crate) struct JvmPart {
     pub(crate) libraries: Vec<PathBuf>,
     /// Spark Connect's service, which Spark 3.5 lacks, if it is installed.
     pub(crate) connect_jar: Option<PathBuf>,
+    /// The folders that were searched, which also hold class data archives.
+    pub(crate) folders: Vec<PathBuf>,
 }
 
 /// Where built jars are looked for. New ones go into the first folder.
@@ -196,6 +202,35 @@ impl<'a> JvmFolders<'a> {
     /// # Errors
     /// The build fails.
     pub(crate) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+        let (name, sources, libraries) = self.plan();
+        if let Some(jar) = self.existing(&name) {
+            return Ok(self.part(jar, libraries));
+        }
+        let _lock = self.lock().await?;
+        let jar = self.first().join(name);
+        if !jar.is_file() {
+            let Installation { scala, version, .. } = self.spark;
+            progress(&format!(
+                "compiling for Spark {version} and Scala {scala}, which takes some 20 s"
+            ));
+            self.compile(&sources, &libraries, &jar).await?;
+        }
+        Ok(self.part(jar, libraries))
+    }
+
+    /// What [`Self::prepare`] would return, if it has nothing to build.
+    pub(super) fn built(&self) -> Option<JvmPart> {
+        let (name, _, libraries) = self.plan();
+        Some(self.part(self.existing(&name)?, libraries))
+    }
+
+    /// All folders, in the order in which they are searched.
+    pub(crate) fn all(&self) -> &[PathBuf] {
+        &self.folders
+    }
+
+    /// The jar's name, its sources, and the libraries that are here.
+    fn plan(&self) -> (String, Vec<&'static Source>, Vec<PathBuf>) {
         let found = self
             .libraries()
             .map(|library| self.existing(library.name()));
@@ -210,18 +245,7 @@ impl<'a> JvmFolders<'a> {
         let part = if libraries.is_empty() { "host" } else { "jvm" };
         let digest = hex(&hash.finalize()[..6]);
         let name = format!("doyen-{part}_{scala}-{version}-{digest}.jar");
-        if let Some(jar) = self.existing(&name) {
-            return Ok(self.part(jar, libraries));
-        }
-        let _lock = self.lock().await?;
-        let jar = self.first().join(name);
-        if !jar.is_file() {
-            progress(&format!(
-                "compiling for Spark {version} and Scala {scala}, which takes some 20 s"
-            ));
-            self.compile(&sources, &libraries, &jar).await?;
-        }
-        Ok(self.part(jar, libraries))
+        (name, sources, libraries)
     }
 
     /// Whether [`Self::install`] has fetched the libraries; a driver builds the rest itself.
@@ -250,6 +274,7 @@ impl<'a> JvmFolders<'a> {
             jar,
             libraries,
             connect_jar,
+            folders: self.folders.clone(),
         }
     }
 

@@ -8,6 +8,7 @@
 //! ```
 
 mod application;
+pub(crate) mod class_archive;
 mod conf;
 mod connect;
 mod context_config;
@@ -27,7 +28,7 @@ mod succession;
 
 pub(super) use application::Submitter;
 pub(super) use connect::ConnectService;
-pub(crate) use installation::Installation;
+pub(crate) use installation::{Installation, default_python};
 pub(crate) use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
 use super::application::{ENGINE, is_application};

@@ -74,6 +74,7 @@ impl Placed {
             jar: PathBuf::new(),
             libraries,
             connect_jar: connect.pop(),
+            folders: Vec::new(),
         };
         (spark, part)
     }

@@ -86,7 +86,8 @@ pub(crate) fn warnings(spark_home: &Path, environment: &Properties) -> Vec<Strin
     found
 }
 
-fn folder(spark_home: &Path, environment: &Properties) -> PathBuf {
+/// Spark's `conf` folder.
+pub(super) fn folder(spark_home: &Path, environment: &Properties) -> PathBuf {
     let named = environment.get("SPARK_CONF_DIR").map(PathBuf::from);
     named.unwrap_or_else(|| spark_home.join("conf"))
 }

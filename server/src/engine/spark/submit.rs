@@ -1,5 +1,6 @@
 //! How a context's JVM is started: the call of `spark-submit`, and the first message to the host.
 
+use super::class_archive::Sharing;
 use super::conf::SparkConf;
 use super::context_files::{self, StoredFile};
 use super::installation::Installation;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 /// The master of a context for which neither Doyen's nor Spark's files name one.
 pub(super) const DEFAULT_MASTER: &str = "local[4]";
+pub(super) const DRIVER_CLASS_PATH: &str = "spark.driver.extraClassPath";
 const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";
 /// The package of the factories whose contexts run Python jobs only.
 pub(super) const PYTHON_FACTORIES: &str = "spark.jobserver.python.";
@@ -32,6 +34,9 @@ pub(super) const PYTHON_FACTORIES: &str = "spark.jobserver.python.";
 /// own caches refer softly to the classes of a replaced jar, by default for a quarter of an hour.
 pub(super) const JAVA_OPTIONS: &str =
     "-XX:-UsePerfData -XX:+ExitOnOutOfMemoryError -XX:SoftRefLRUPolicyMSPerMB=20";
+
+/// For the JVM that only prints the command line of the real one.
+const LAUNCHER_OPTIONS: &str = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData";
 
 /// Everything that the start of one JVM depends on.
 pub(super) struct Submission<'a> {
@@ -76,19 +81,37 @@ impl Submission<'_> {
         if let Some(user) = conf.get("spark.proxy.user").filter(|user| !user.is_empty()) {
             arguments.extend(["--proxy-user".to_owned(), user.to_owned()]);
         }
+        let sharing = self.sharing();
+        if let Some(class_path) = sharing.as_ref().and_then(|it| it.class_path.as_ref()) {
+            // `doyen.host.SparkSettings` removes it again.
+            arguments.extend([
+                "--conf".to_owned(),
+                format!("{DRIVER_CLASS_PATH}={class_path}"),
+            ]);
+        }
         arguments.extend([text_of(&self.part.jar), text_of(address)]);
         let mut environment = self.python.environment_of_jvm(&base.environment);
         environment.insert("SPARK_HOME".into(), text_of(&self.spark.home));
         // The options of Spark's settings come later on the command line, so they win.
         let temporary = java_property("java.io.tmpdir", &base.folder.temporary());
         let kerberos = kerberos_option(&environment).unwrap_or_default();
-        let options = format!("{temporary} {JAVA_OPTIONS} {kerberos}");
+        let archive = sharing.map(|it| it.java_options()).unwrap_or_default();
+        let options = format!("{temporary} {JAVA_OPTIONS} {kerberos} {archive}");
         environment.insert("SPARK_SUBMIT_OPTS".into(), options);
+        environment.insert("SPARK_LAUNCHER_OPTS".into(), LAUNCHER_OPTIONS.into());
         let program = self.spark.home.join("bin/spark-submit");
         Ok(ChildSpec {
             environment,
             ..engine_child(base, program, arguments)
         })
+    }
+
+    /// The class data archive, if there is one that fits.
+    pub(super) fn sharing(&self) -> Option<Sharing> {
+        let Self { base, part, .. } = self;
+        Sharing::find(&base.settings, self.spark, &part.folders, &base.environment)
+            .inspect_err(|why| tracing::debug!("no class data sharing: {why}"))
+            .ok()
     }
 
     /// What `doyen.host.Main` makes the context from.

@@ -85,8 +85,10 @@ struct Job {
 pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let python = python::spark_python()?;
     let step = Step::begin("build doyen");
-    let mut servers = Servers::new(&build_doyen(options.common.profile.into())?, 3);
+    let program = build_doyen(options.common.profile.into())?;
     step.done("");
+    super::spark::archive_classes(&program, &python)?;
+    let mut servers = Servers::new(&program, 3);
     servers.use_spark(&python)?;
     let mut workers = None;
     if options.deploy_mode == DeployMode::Cluster {

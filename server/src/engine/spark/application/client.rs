@@ -8,7 +8,7 @@ use super::own::{Launch, OwnContext};
 use crate::auth::engine_user::{Access, share};
 use crate::engine::base::EngineBase;
 use crate::engine::environment::UI_ADDRESS;
-use crate::engine::java_options::{java_property, kerberos_option};
+use crate::engine::java_options::{java_property, kerberos_option, quoted};
 use crate::engine::job::{JobChild, JobControl, JobEnd, JobFiles};
 use crate::engine::keeper::protocol::ChildSpec;
 use crate::engine::managers::spark_submit::properties_text;
@@ -16,7 +16,9 @@ use crate::engine::spark::conf::SparkConf;
 use crate::engine::spark::python::Python;
 use crate::engine::spark::secrets::check_in_client_mode;
 use crate::engine::spark::site_files::SiteDefaults;
-use crate::engine::spark::submit::{DEFAULT_MASTER, JAVA_OPTIONS, Submission, engine_child};
+use crate::engine::spark::submit::{
+    DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
+};
 use crate::engine::spark::{failed, installed};
 use doyen_core::records::job::{JobError, JobRecord};
 use serde_json::json;
@@ -39,6 +41,8 @@ pub(in crate::engine) struct Submitter {
     /// Doyen's defaults, then `spark-defaults.conf`, then the context's settings.
     properties: Properties,
     environment: Properties,
+    /// The JVM's options for class data sharing.
+    archive_options: String,
 }
 
 impl Submitter {
@@ -69,10 +73,16 @@ impl Submitter {
             chosen.or_insert_with(|| interpreter.clone());
         }
         environment.insert("PYSPARK_PYTHON".into(), interpreter);
-        if properties
+        let is_on_yarn = properties
             .get("spark.master")
-            .is_some_and(|master| master == "yarn")
-        {
+            .is_some_and(|it| it == "yarn");
+        // YARN would pass the class path on to other hosts.
+        let sharing = submission.sharing();
+        let sharing = sharing.filter(|it| it.class_path.is_none() || !is_on_yarn);
+        if let Some(class_path) = sharing.as_ref().and_then(|it| it.class_path.clone()) {
+            properties.insert(DRIVER_CLASS_PATH.into(), class_path);
+        }
+        if is_on_yarn {
             // YARN's proxy must reach the UI.
             environment.remove(UI_ADDRESS);
         }
@@ -81,6 +91,7 @@ impl Submitter {
             host_jar: part.jar,
             properties,
             environment,
+            archive_options: sharing.map(|it| it.java_options()).unwrap_or_default(),
         })
     }
 
@@ -135,6 +146,7 @@ impl Submitter {
         let options = [
             java_property("java.io.tmpdir", &folder),
             JAVA_OPTIONS.to_owned(),
+            self.archive_options.clone(),
             kerberos_option(&environment).unwrap_or_default(),
             self.agent(&folder, launch.report)?,
         ];
@@ -160,9 +172,9 @@ impl Submitter {
         std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
         let text = json!({"report": report, "warnings": self.own.warnings}).to_string();
         write_for_engine(&task, text.as_bytes())?;
-        let quoted = text_of(&agent).replace('\\', "\\\\").replace('"', "\\\"");
+        let option = quoted(&format!("-javaagent:{}", agent.display()));
         let property = java_property("doyen.agent", &task);
-        Ok(format!("\"-javaagent:{quoted}\" {property}"))
+        Ok(format!("{option} {property}"))
     }
 }
 
