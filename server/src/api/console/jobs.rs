@@ -128,7 +128,7 @@ async fn list(
         .iter()
         .map(|job| row(job, progress.get(&job.id), caller));
     let columns = [
-        "Job", "Status", "Context", "Owner", "Started", "Duration", "",
+        "Job", "Status", "Context", "Owner", "Submitted", "Duration", "",
     ];
     Ok((table(columns, rows, "No jobs."), page.next))
 }

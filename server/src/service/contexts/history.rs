@@ -17,7 +17,7 @@ const CAUSE_CHARACTERS_MAX: usize = 200;
 /// The cause of a context's end as one line; `None` if it has not ended.
 pub(crate) fn describe_end(context: &ContextRecord) -> Option<String> {
     let user = stopped_by(context).map(|user| format!(" by {user}"));
-    let by = user.unwrap_or_default();
+    let by = user.unwrap_or_else(|| " on request".to_owned());
     let error = context.error.as_ref().map(|error| error.message.as_str());
     let error = error.unwrap_or("its driver ended without reporting a cause");
     let error = terminal::headline(error, CAUSE_CHARACTERS_MAX);
