@@ -57,7 +57,8 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
 
         let reply = bob.get(page).await.unwrap();
         assert_eq!(reply.status, for_bob, "{page}");
-        assert!(!reply.text().contains("alice"), "{page}");
+        let is_common = page == "/console/binaries";
+        assert_eq!(reply.text().contains("alice"), is_common, "{page}");
         assert!(
             for_bob == 404 || !reply.text().contains("private"),
             "{page}"
@@ -207,4 +208,86 @@ async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]
             .unwrap();
     }
     bob.delete_context("etl").await.unwrap();
+}
+
+#[tokio::test]
+async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() {
+    needs!(Browser);
+    let tokens = TokenFile::new();
+    let server = Server::start(&tokens.settings()).await;
+    let groups = ["contexts", "jobs", "binaries", "data"];
+    let token = tokens.add("alice", &groups);
+    let (alice, bob) = (
+        server.bearer(&token),
+        server.bearer(&tokens.add("bob", &groups)),
+    );
+    let job_page = format!("/console/jobs/{}", start_private_job(&alice).await);
+    let page = async |api: &Api, path: &str| api.get(path).await.unwrap().text();
+    assert!(!page(&alice, &job_page).await.contains(">replaced<"));
+    bob.upload_executable("long", "#!/bin/sh\n").await.unwrap();
+    assert!(page(&alice, &job_page).await.contains(">replaced<"));
+    let versions = page(&alice, "/console/binaries/long").await;
+    for uploader in ["alice", "bob"] {
+        assert!(
+            versions.contains(&format!(r#""Uploader">{uploader}<"#)),
+            "{versions}"
+        );
+    }
+    let file = alice
+        .call(Call::post("/data/prices", "x"))
+        .await
+        .unwrap()
+        .json();
+    let file = format!(
+        "/console/data/{}",
+        file["result"]["filename"].as_str().unwrap()
+    );
+    assert!(page(&alice, &file).await.contains(r#"id="share""#));
+    assert_eq!(bob.get(&file).await.unwrap().status, 404);
+
+    let (folder, context) = (tempfile::tempdir().unwrap(), "/console/contexts/private");
+    let browser = Browser::start(folder.path()).await.unwrap();
+    let url = alice
+        .client()
+        .url(context)
+        .replace("://", &format!("://any:{token}@"));
+    browser.open(&url).await.unwrap();
+    browser.fill("[name=grantee]", "bob").await.unwrap();
+    browser.click("#share button").await.unwrap();
+    browser.wait_for_text("#grants", "user bob").await.unwrap();
+    let shared = page(&bob, context).await;
+    assert!(
+        shared.contains("user bob") && shared.contains(&job_page),
+        "{shared}"
+    );
+    for control in [r#"id="share""#, ">Revoke<", ">Stop<"] {
+        assert!(!shared.contains(control), "{control}");
+    }
+    browser
+        .click_and_confirm("#grants [data-delete]")
+        .await
+        .unwrap();
+    browser.wait_for_text("#grants", "no grants").await.unwrap();
+    assert_eq!(bob.get(context).await.unwrap().status, 404);
+    browser.close().await.unwrap();
+    alice.delete_context("private").await.unwrap();
+}
+
+#[tokio::test]
+async fn the_overview_shows_the_callers_quota_and_no_other() {
+    let tokens = TokenFile::new();
+    let quotas = "doyen.quotas.default { contexts = 1, jobs = 4 }";
+    let server = Server::start(&format!("{}\n{quotas}\n", tokens.settings())).await;
+    let groups = ["contexts", "jobs"];
+    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
+    alice.create_process_context("etl").await.unwrap();
+    for (api, contexts, other) in [(&alice, ">1 of 1<", "bob"), (&bob, ">0 of 1<", "alice")] {
+        let page = api.get("/").await.unwrap().text();
+        assert!(
+            page.contains(contexts) && page.contains(">0 of 4<"),
+            "{page}"
+        );
+        assert!(!page.contains(&format!("user {other}")), "{page}");
+    }
+    alice.delete_context("etl").await.unwrap();
 }

@@ -1,12 +1,13 @@
-//! The binaries page, with forms to upload a binary and to submit a job.
+//! The list of binaries, with forms to upload one and to submit a job, and the page of one binary.
 
-use super::contexts;
-use super::widgets::{self, card, table, text, time, url};
+use super::widgets::{self, card, checksum, code, table, text, time, url};
+use super::{contexts, sharing};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::binaries::Binary;
 use crate::service::contexts::Listed;
+use crate::service::grants::Kind;
 use crate::service::selection::Search;
 use crate::service::{Error, binaries};
 use doyen_core::records::context::ContextState;
@@ -23,7 +24,11 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("Python file", "text/x-python", "py"),
 ];
 
-pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Result<Markup, Error> {
+pub(super) async fn list_page(
+    app: &App,
+    caller: &Caller,
+    name: Option<&str>,
+) -> Result<Markup, Error> {
     let list = || binaries::list(&app.service, caller);
     let binaries = app
         .service
@@ -32,16 +37,21 @@ pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Resu
     let contexts = contexts::live(app, caller).await?;
     let search = Search::new(name);
     let rows = binaries.iter().filter(|(name, _)| search.matches(name));
-    let rows = rows.map(|(name, Binary { newest, .. })| {
+    let rows = rows.map(|(name, Binary { owner, newest, .. })| {
         [
-            html! { strong { (name) } },
+            html! { a href=(url("/console/binaries/", name)) { (name) } },
             text(&format!("{:?}", newest.binary_type)),
+            checksum(&newest.sha256),
             text(&HumanBytes(newest.bytes).to_string()),
-            time(newest.uploaded),
+            text(owner.as_deref().unwrap_or_default()),
+            html! {
+                (time(newest.uploaded))
+                @if let Some(user) = &newest.uploader { div class="muted" { "by " (user) } }
+            },
             actions(name, caller),
         ]
     });
-    let columns = ["Name", "Type", "Size", "Uploaded", ""];
+    let columns = ["Name", "Type", "Version", "Size", "Owner", "Uploaded", ""];
     let none = match search.is_empty() {
         true => "No binary has been uploaded.",
         false => "No binary has such a name.",
@@ -54,6 +64,44 @@ pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Resu
             @if caller.has(Permission::BinariesUpload) { (card("Upload a binary", &upload_form())) }
             @if caller.has(Permission::JobsStart) { (card("Submit a job", &submit_form(&contexts))) }
         }
+    })
+}
+
+/// The versions and the grants of one binary.
+pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Markup, Error> {
+    let get = || binaries::get(&app.service, caller, name);
+    let binary = app
+        .service
+        .patiently(app.settings.short_timeout, get)
+        .await?;
+    let sharing =
+        sharing::card(app, caller, (Kind::Binary, name), &url("/binaries/", name)).await?;
+    let rows = binary.versions().map(|version| {
+        [
+            time(version.uploaded),
+            text(version.uploader.as_deref().unwrap_or_default()),
+            text(&format!("{:?}", version.binary_type)),
+            text(&HumanBytes(version.bytes).to_string()),
+            code(&version.sha256),
+        ]
+    });
+    let rows = table(
+        ["Uploaded", "Uploader", "Type", "Size", "SHA-256"],
+        rows,
+        "",
+    );
+    Ok(html! {
+        div id="binary" data-live {
+            div class="title" {
+                h1 { (name) }
+                @if let Some(owner) = &binary.owner { span class="muted" { "belongs to " (owner) } }
+                @if caller.has(Permission::JobsRead) {
+                    div class="actions" { a class="button" href=(url("/console/jobs?name=", name)) { "Jobs" } }
+                }
+            }
+            (card("Versions, newest first", &rows))
+        }
+        (sharing)
     })
 }
 

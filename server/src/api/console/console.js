@@ -298,6 +298,13 @@ onSubmit("upload-data", async (form) => {
   return `Uploaded ${result.filename}.`;
 });
 
+onSubmit("share", async (form) => {
+  const query = new URLSearchParams({ [form.kind.value]: form.grantee.value, right: form.right.value });
+  const { warnings = [] } = JSON.parse(await call("POST", `${form.dataset.path}?${query}`));
+  form.grantee.value = "";
+  return ["Shared.", ...warnings.map((warning) => `Warning: ${warning}`)];
+});
+
 // The key outlives a submission whose outcome is unknown, so a second click cannot run the job twice.
 let idempotencyKey = null;
 for (const id of ["submit", "query"]) byId(id)?.addEventListener("input", () => (idempotencyKey = null));

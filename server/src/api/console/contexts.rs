@@ -1,7 +1,7 @@
 //! The list of contexts, and the page of one context.
 
 use super::widgets::{self, badge, card, code, facts, table, text, time, url};
-use super::{context_history, jobs, sessions};
+use super::{context_history, jobs, sessions, sharing};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -9,6 +9,7 @@ use crate::service::Error;
 use crate::service::contexts::ended::{self, NAMES_MAX};
 use crate::service::contexts::history::describe_end;
 use crate::service::contexts::{self, Listed, objects};
+use crate::service::grants::Kind;
 use crate::service::jobs::list::{JobQuery, Load, loads};
 use crate::service::selection::Search;
 use doyen_core::records::context::ContextRecord;
@@ -104,6 +105,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let history = context_history::card(app, caller, record).await?;
     let objects = named_objects(app, caller, name).await?;
     let path = url("/contexts/", name);
+    let sharing = sharing::card(app, caller, (Kind::Context, name), &path).await?;
     Ok(html! {
         div id="context" data-live {
             div class="title" {
@@ -126,6 +128,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
             (objects)
             (history)
         }
+        (sharing)
         @if caller.has(Permission::ContextsLog) { (widgets::log(&path, record.id.as_str())) }
     })
 }
@@ -207,7 +210,8 @@ fn spark_ui(address: Option<&str>) -> Markup {
 }
 
 fn stop(name: &str, context: &ContextRecord, caller: &Caller) -> Markup {
-    if context.state.is_final() || !caller.has(Permission::ContextsDelete) {
+    let may_stop = caller.has(Permission::ContextsDelete) && caller.may_access(&context.user);
+    if context.state.is_final() || !may_stop {
         return html! {};
     }
     let question = format!("Stop the context {name} and kill its jobs?");

@@ -1,18 +1,25 @@
-//! The data files, with a form to upload one.
+//! The data files, with a form to upload one, and the page of one file.
 
-use super::widgets::{self, card, table, text, url};
+use super::sharing;
+use super::widgets::{self, card, checksum, code, facts, table, text, url};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::grants::Kind;
 use crate::service::selection::Search;
 use crate::service::{Error, data};
 use doyen_core::records::data::DataRecord;
+use doyen_core::records::grants::Right;
 use indicatif::HumanBytes;
 use maud::{Markup, html};
 
 const FILES_SHOWN: usize = 50;
 
-pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Result<Markup, Error> {
+pub(super) async fn list_page(
+    app: &App,
+    caller: &Caller,
+    name: Option<&str>,
+) -> Result<Markup, Error> {
     let (list, search) = (|| data::list(&app.service, caller), Search::new(name));
     let mut files = app
         .service
@@ -28,7 +35,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Resu
         true => "No data file has been uploaded.",
         false => "No data file has such a name.",
     };
-    let rows = table(["Name", "Size", "Owner", ""], rows, none);
+    let rows = table(["Name", "Checksum", "Size", "Owner", ""], rows, none);
     Ok(html! {
         (widgets::title_with_search("Data files", name))
         div id="data" data-live {
@@ -43,17 +50,31 @@ pub(super) async fn page(app: &App, caller: &Caller, name: Option<&str>) -> Resu
     })
 }
 
-fn row(file: &DataRecord, caller: &Caller) -> [Markup; 4] {
-    let path = url("/data/", &file.name);
+pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Markup, Error> {
+    let file = data::describe(&app.service, caller, name).await?;
+    let sharing = sharing::card(app, caller, (Kind::DataFile, name), &url("/data/", name)).await?;
+    let summary = facts(&[
+        ("Owner", text(&file.user)),
+        ("Size", text(&HumanBytes(file.bytes).to_string())),
+        ("SHA-256", code(data::sha256(&file))),
+    ]);
+    Ok(html! { h1 { (name) } (summary) (sharing) })
+}
+
+fn row(file: &DataRecord, caller: &Caller) -> [Markup; 5] {
+    let (path, right) = (url("/data/", &file.name), data::right_to(caller, file));
     let question = format!("Delete the data file {}?", file.name);
     [
-        html! { strong { (file.name) } },
+        html! { a href=(url("/console/data/", &file.name)) { (file.name) } },
+        checksum(data::sha256(file)),
         text(&HumanBytes(file.bytes).to_string()),
         text(&file.user),
         html! {
             div class="actions" {
-                a class="button" href=(path) download=(file.name) { "Download" }
-                @if caller.has(Permission::DataDelete) { (widgets::delete_button("Delete", &path, &question)) }
+                @if right >= Some(Right::Use) { a class="button" href=(path) download=(file.name) { "Download" } }
+                @if right == Some(Right::Own) && caller.has(Permission::DataDelete) {
+                    (widgets::delete_button("Delete", &path, &question))
+                }
             }
         },
     ]

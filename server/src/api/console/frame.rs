@@ -102,6 +102,8 @@ fn document(page: Page, request: &ApiRequest, content: &Markup) -> Markup {
     let current = match page {
         Page::Context => Page::Contexts,
         Page::Job => Page::Jobs,
+        Page::Binary => Page::Binaries,
+        Page::DataFile => Page::Data,
         other => other,
     };
     let caller = &request.caller;

@@ -1,16 +1,17 @@
 //! The page of one job: state, timeline, result, configuration and log.
 
-use super::jobs::{context_link, kill, title};
+use super::jobs::{context_link, kill};
 use super::timeline;
-use super::widgets::{self, badge, card, code, facts, text, url};
+use super::widgets::{self, badge, card, checksum, code, facts, table, text, time, url};
 use crate::api::App;
 use crate::api::rest::jobs::indented;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::binaries::{self, Version};
 use crate::service::jobs::{self, rerun};
 use crate::service::{Error, contexts};
 use crate::storage::records::error_of;
-use doyen_core::records::job::{JobRecord, Payload};
+use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
 use doyen_core::records::rows::QUERY_CLASS;
 use maud::{Markup, html};
 use serde_json::Value;
@@ -27,24 +28,26 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     let timeline = timeline::card(&job, progress.get(&job.id), callback.as_ref());
     let end = job.ended.or_else(|| is_live.then(widgets::now));
     let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));
-    let binaries: Vec<&str> = job
-        .class_path
-        .iter()
-        .map(|entry| entry.name.as_str())
-        .collect();
     let summary = facts(&[
         ("Context", context_link(&job.context_name, caller)),
         ("Owner", text(&job.user)),
         ("Duration", text(&duration.unwrap_or_default())),
-        ("Class path", text(&binaries.join(", "))),
+        (
+            "Binary",
+            job.class_path
+                .first()
+                .map(|entry| binary(entry, caller))
+                .unwrap_or_default(),
+        ),
         ("Id", code(id)),
     ]);
+    let class_path = class_path(app, caller, &job).await?;
     let run_again = run_again(app, caller, &job).await;
     let path = url("/jobs/", id);
     Ok(html! {
         div id="job" data-live {
             div class="title" {
-                h1 { (title(&job)) }
+                h1 { (jobs::title(&job)) }
                 (badge(job.status()))
                 div class="actions" { @if is_live { (kill(id, caller)) } (run_again) }
             }
@@ -62,9 +65,54 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
             }
         }
         @if caller.has(Permission::JobsLog) { (widgets::log(&path, id)) }
+        div id="class-path" data-live { (class_path) }
         // As in the API, the configuration of a synchronous job is not shown.
         @if !job.sync { (card("Configuration", &json(&job.config, &format!("{path}/config")))) }
     })
+}
+
+/// An entry's name and version.
+fn binary(entry: &ClassPathEntry, caller: &Caller) -> Markup {
+    html! {
+        @if entry.binary_type != BinaryType::Uri && caller.has(Permission::BinariesRead) {
+            a href=(url("/console/binaries/", &entry.name)) { (entry.name) }
+        } @else {
+            (entry.name)
+        }
+        @if let Some(sha256) = &entry.hash { " " (checksum(sha256)) }
+    }
+}
+
+/// The versions that the job was submitted with, and what has become of them.
+async fn class_path(app: &App, caller: &Caller, job: &JobRecord) -> Result<Markup, Error> {
+    if job.class_path.is_empty() {
+        return Ok(html! {});
+    }
+    let known = match caller.has(Permission::BinariesRead) {
+        true => binaries::list(&app.service, caller).await?,
+        false => Default::default(),
+    };
+    let rows = job.class_path.iter().map(|entry| {
+        let is_used = |version: &&Version| Some(&version.sha256) == entry.hash.as_ref();
+        let found = known.get(&entry.name);
+        let version = found.and_then(|found| found.versions().find(is_used));
+        let is_replaced = found.is_some_and(|found| !is_used(&&found.newest));
+        [
+            html! { (binary(entry, caller)) @if is_replaced { " " (badge("replaced")) } },
+            text(
+                version
+                    .and_then(|version| version.uploader.as_deref())
+                    .unwrap_or_default(),
+            ),
+            version
+                .map(|version| time(version.uploaded))
+                .unwrap_or_default(),
+        ]
+    });
+    Ok(card(
+        "Class path",
+        &table(["Binary", "Uploader", "Uploaded"], rows, ""),
+    ))
 }
 
 /// A button for a job that has ended and that the caller may run again. If the name of its context has

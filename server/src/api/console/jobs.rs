@@ -12,7 +12,7 @@ use crate::service::jobs::list::JobQuery;
 use crate::service::{Error, jobs};
 use crate::storage::logs::status::Progress;
 use crate::support::time::{duration, instant};
-use doyen_core::records::job::{BinaryType, JobRecord};
+use doyen_core::records::job::JobRecord;
 use maud::{Markup, html};
 
 const JOBS_PER_PAGE: usize = 25;
@@ -128,7 +128,13 @@ async fn list(
         .iter()
         .map(|job| row(job, progress.get(&job.id), caller));
     let columns = [
-        "Job", "Status", "Context", "Owner", "Submitted", "Duration", "",
+        "Job",
+        "Status",
+        "Context",
+        "Owner",
+        "Submitted",
+        "Duration",
+        "",
     ];
     Ok((table(columns, rows, "No jobs."), page.next))
 }
@@ -147,7 +153,7 @@ fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup
     };
     [
         html! {
-            a class="job" href=(url("/console/jobs/", id)) { span { (title(job)) } small { (id) } }
+            a class="job" href=(url("/console/jobs/", id)) { span { (jobs::title(job)) } small { (id) } }
         },
         badge(job.status()),
         context_link(&job.context_name, caller),
@@ -156,16 +162,6 @@ fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup
         duration,
         html! { @if is_live { div class="actions" { (kill(id, caller)) } } },
     ]
-}
-
-/// The main class. That of an executable is only its argument, so its binary comes first.
-pub(super) fn title(job: &JobRecord) -> String {
-    match job.class_path.first() {
-        Some(entry) if entry.binary_type == BinaryType::Executable => {
-            format!("{} {}", entry.name, job.main_class)
-        }
-        _ => job.main_class.clone(),
-    }
 }
 
 pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {

@@ -17,7 +17,9 @@ mod journal;
 mod notices;
 mod overview;
 mod query;
+mod quotas;
 mod sessions;
+mod sharing;
 mod timeline;
 mod widgets;
 
@@ -50,7 +52,9 @@ pub(super) enum Page {
     Jobs,
     Job,
     Binaries,
+    Binary,
     Data,
+    DataFile,
     Query,
 }
 
@@ -66,7 +70,9 @@ impl Page {
             ["console", "jobs"] => Self::Jobs,
             ["console", "jobs", _] => Self::Job,
             ["console", "binaries"] => Self::Binaries,
+            ["console", "binaries", _] => Self::Binary,
             ["console", "data"] => Self::Data,
+            ["console", "data", _] => Self::DataFile,
             ["console", "sql"] => Self::Query,
             _ => return None,
         };
@@ -81,7 +87,9 @@ impl Page {
             Self::Jobs => Operation::ListJobs,
             Self::Job => Operation::GetJob,
             Self::Binaries => Operation::ListBinaries,
+            Self::Binary => Operation::GetBinary,
             Self::Data => Operation::ListData,
+            Self::DataFile => Operation::ListDataGrants,
             Self::Query => Operation::SubmitQuery,
         }
     }
@@ -125,8 +133,10 @@ async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, 
         Page::Context => contexts::page(app, caller, name).await?,
         Page::Jobs => jobs::page(app, request).await?,
         Page::Job => job::page(app, caller, name).await?,
-        Page::Binaries => binaries::page(app, caller, search).await?,
-        Page::Data => data::page(app, caller, search).await?,
+        Page::Binaries => binaries::list_page(app, caller, search).await?,
+        Page::Binary => binaries::page(app, caller, name).await?,
+        Page::Data => data::list_page(app, caller, search).await?,
+        Page::DataFile => data::page(app, caller, name).await?,
         Page::Query => query::page(app, request).await?,
     })
 }

@@ -2,7 +2,7 @@
 
 use super::notices::{self, Notice, Rank};
 use super::widgets;
-use super::{charts, cluster, contexts, jobs};
+use super::{charts, cluster, contexts, jobs, quotas};
 use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -23,6 +23,7 @@ struct Work {
     ended: Vec<Listed>,
     load: Load,
     charts: Markup,
+    quotas: Markup,
     recent: Markup,
 }
 
@@ -63,7 +64,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Markup {
                     }
                 }
             }
-            @if let Ok(work) = &work { (work.charts) (work.recent) }
+            @if let Ok(work) = &work { (work.charts) (work.quotas) (work.recent) }
         }
     }
 }
@@ -79,6 +80,7 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
         ended: Vec::new(),
         load: Load::default(),
         charts: Markup::default(),
+        quotas: Markup::default(),
         recent: jobs::recent(app, caller, JobQuery::default()).await?,
     };
     if caller.has(Permission::ContextsRead) {
@@ -88,6 +90,7 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
     }
     if caller.has(Permission::JobsRead) {
         work.load = own_load(&app.service, caller).await?;
+        work.quotas = quotas::card(app, caller).await?;
         work.charts = charts::last_hour(activity::get(&app.service, caller).await?.as_ref());
     }
     Ok(work)

@@ -43,7 +43,7 @@ pub(super) fn badge(state: &str) -> Markup {
         "RUNNING" | "singleton" | "busy" | "running" => "busy",
         "ERROR" | "Down" | "unreachable" | "absent" | "dead" | "error" => "bad",
         "KILLED" | "RESTARTING" | "STOPPING" | "Leaving" | "Exiting" => "warn",
-        "restarted" | "cancelling" | "cancelled" | "shutting_down" => "warn",
+        "replaced" | "restarted" | "cancelling" | "cancelled" | "shutting_down" => "warn",
         _ => "",
     };
     html! { span class={ "badge " (tone) } { (state) } }
@@ -81,6 +81,11 @@ pub(super) fn text(value: &str) -> Markup {
 
 pub(super) fn code(value: &str) -> Markup {
     html! { @if !value.is_empty() { code { (value) } } }
+}
+
+/// The first digits of a SHA-256, which name a version.
+pub(super) fn checksum(sha256: &str) -> Markup {
+    html! { code class="checksum" title=(sha256) { (sha256.get(..12).unwrap_or(sha256)) } }
 }
 
 pub(super) fn card(title: &str, content: &Markup) -> Markup {

@@ -34,6 +34,16 @@ pub(crate) fn sha256(file: &DataRecord) -> &str {
     file.object.split('-').next().unwrap_or_default()
 }
 
+/// The record of a file that the caller may see.
+pub(crate) async fn describe(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<DataRecord, Error> {
+    caller.require(Permission::DataRead)?;
+    Ok(find(service, caller, name, Right::See).await?.1)
+}
+
 /// Stores a file, and returns its name. `E` is the door's error, for content that does not arrive.
 pub(crate) async fn upload<E: From<Error>>(
     service: &Service,
@@ -151,7 +161,7 @@ pub(super) async fn find(
     Ok((key, file))
 }
 
-fn right_to(caller: &Caller, file: &DataRecord) -> Option<Right> {
+pub(crate) fn right_to(caller: &Caller, file: &DataRecord) -> Option<Right> {
     match caller.may_access(&file.user) {
         true => Some(Right::Own),
         false => file.grants().right_of(&file.user, caller),

@@ -42,7 +42,7 @@ impl Kind {
     }
 
     /// Whoever may create such an object may share it.
-    const fn permission_to_share(self) -> Permission {
+    pub(crate) const fn permission_to_share(self) -> Permission {
         match self {
             Self::Context => Permission::ContextsStart,
             Self::Binary => Permission::BinariesUpload,

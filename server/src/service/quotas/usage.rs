@@ -15,6 +15,11 @@ pub(crate) struct Entry {
     pub(crate) used: BTreeMap<Resource, u64>,
 }
 
+/// Whether any limit is configured.
+pub(crate) fn has_quotas(service: &Service) -> bool {
+    service.extras.quotas.settings.is_on()
+}
+
 /// The caller and the caller's roles that have a quota. With `all-users`, all such roles, and every user who
 /// holds something or is named in the settings.
 pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<Entry>, Error> {
