@@ -43,6 +43,7 @@ fn a_misspelt_misplaced_or_mistyped_key_is_refused_with_its_line() {
         ("Doyen.engineUser = u", "doyen.engine-user?"),
         ("doyen.token.file = /t", "doyen.token-file?"),
         ("doyen.tokens = /t", "doyen.token-file?"),
+        ("doyen.uploads = private", "doyen.access.uploads?"),
         ("doyen.authentication = on", "doyen.token-file?"),
         ("export doyen.token-file = /t", "doyen.token-file?"),
         ("doyen.https.cert = /c", "doyen.tls.certificate-file?"),
