@@ -124,6 +124,7 @@ impl Response {
         let remedy = match (code, status) {
             ("token-expired", _) => "; get a new one",
             (_, 401) => "; log in with --token-file, or --user and --password-file",
+            (_, 405) => "; the server is probably older than this command",
             ("unknown-binary", _) => "; `doyen binaries` lists the uploaded binaries",
             ("unknown-context", _) => "; `doyen contexts` lists the running contexts",
             _ => "",

@@ -3,7 +3,7 @@
 import unittest
 from pathlib import Path
 
-from doyen_client import Client, JobFailedError
+from doyen_client import Client, JobFailedError, RequestError
 
 
 class Application(unittest.TestCase):
@@ -22,6 +22,11 @@ class Application(unittest.TestCase):
         self.assertRaisesRegex(JobFailedError, "exit code 5", client.wait, first)
         self.assertEqual(client.job(first).exit_code, 5)
         self.assertIn("content ['-x']", "".join(client.job_log(first)))
+        Path("a").write_text("changed")
+        again = client.rerun(first)
+        self.assertRaisesRegex(JobFailedError, "exit code 5", client.wait, again)
+        self.assertIn("content ['-x']", "".join(client.job_log(again)))
+        self.assertRaisesRegex(RequestError, "of its own", client.rerun, first, context="other")
         self.assertRaises(FileNotFoundError, client.submit_application, "missing.py")
         self.assertRaises(TypeError, client.submit_application, "main.py", "10")
 

@@ -30,6 +30,7 @@ assert rows.columns()[5] == ("exact", "decimal(29,9)"), rows.columns()
 assert next(iter(rows))[5] == "12345678901234567890.123456789"
 assert "pyarrow" not in sys.modules
 assert rows.to_arrow().to_pylist() == [values], rows.to_arrow().to_pylist()
+assert client.rows(client.rerun(rows.job_id)).to_arrow().to_pylist() == [values]
 
 rows = client.sql(
     "select id, if(id = 0, null, 9223372036854775807 - id) as big, map(id, array(id)) as nested"

@@ -93,6 +93,8 @@ class Response:
                 message += f": it lacks the permission {self.headers['Doyen-Required-Permission']}"
             elif code == "token-expired":
                 message += ": the token has expired"
+        if self.status == 405:
+            message += "; the server is probably older than this call"
         if self.status == 404 or code == "not-found":
             return NotFoundError(message, self.status, body, code)
         if self.status in (401, 403) and code != "in-use":

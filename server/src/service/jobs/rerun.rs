@@ -299,3 +299,25 @@ async fn check_entry(
 fn gone(job: &JobRecord, reason: &str) -> Error {
     Error::NotFound(format!("job {} cannot be run again: {reason}", job.id))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::identity::JobId;
+    use doyen_core::records::imported::Completeness;
+    use doyen_core::time::Stamp;
+
+    #[test]
+    fn a_job_whose_record_is_not_its_whole_submission_is_refused() {
+        let job = |class: &str| {
+            JobRecord::new(JobId::new("j"), ContextId::new("c"), "etl", class, Stamp(1))
+        };
+        let refusal = |job: &JobRecord| check(&Caller::default(), job).unwrap_err().to_string();
+        assert!(refusal(&job(statement::MAIN_CLASS)).contains("Livy session"));
+        assert!(refusal(&job("WithoutClassPath")).contains("too large"));
+        let mut query = job(QUERY_CLASS);
+        check(&Caller::default(), &query).unwrap();
+        query.set_imported(Completeness::Whole);
+        assert!(refusal(&query).contains("imported"));
+    }
+}
