@@ -1,6 +1,7 @@
 //! Addresses and incarnations of processes, and the ids of clusters, contexts, calls and jobs.
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
@@ -278,6 +279,20 @@ pub fn hour_of(id: &str) -> Option<u64> {
     let mut digits = head.map(|byte| char::from(byte).to_digit(16));
     let millis = digits.try_fold(0, |all, digit| Some(all << 4 | u64::from(digit?)))?;
     version_seven.then_some(millis / 3_600_000)
+}
+
+/// A UUID of version 7 for this time, whose other bits follow from a unique text.
+pub(crate) fn derived_id(millis: u64, unique: &str) -> String {
+    let digest = Sha256::digest(unique);
+    let bits = (digest.iter().take(16)).fold(0, |all, byte| all << 8 | u128::from(*byte));
+    format!(
+        "{:08x}-{:04x}-7{:03x}-{:04x}-{:012x}",
+        (millis >> 16) & 0xffff_ffff,
+        millis & 0xffff,
+        (bits >> 64) & 0xfff,
+        0x8000 | (bits >> 48) & 0x3fff,
+        bits & 0xffff_ffff_ffff
+    )
 }
 
 #[cfg(test)]

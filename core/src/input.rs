@@ -5,6 +5,7 @@ use crate::records::call::{CallOperation, DeletionMode};
 use crate::records::context::IntentNumber;
 use crate::records::job::{ClassPathEntry, JobError, JobRefusal, Payload};
 use crate::records::quota::Account;
+use crate::records::spare::Pool;
 use crate::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use crate::wire::{Beat, Message};
 use serde::{Deserialize, Serialize};
@@ -134,6 +135,11 @@ pub enum Command {
         /// A [`Self::Submit`] or a [`Self::Call`].
         command: Box<Self>,
     },
+    /// Keep these pools of warm spares, and no others, while this server holds the singleton (P1).
+    KeepPools {
+        /// All pools of its configuration.
+        pools: Vec<Pool>,
+    },
 }
 
 impl Command {
@@ -179,7 +185,7 @@ impl Command {
             | Self::KillJob { request, .. }
             | Self::Forget { request } => Some(*request),
             Self::Pinned { command, .. } | Self::Charged { command, .. } => command.request(),
-            Self::Leave => None,
+            Self::Leave | Self::KeepPools { .. } => None,
         }
     }
 }

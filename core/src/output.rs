@@ -137,6 +137,12 @@ pub enum Effect {
         /// By the driver's clock.
         until: Time,
     },
+    /// Driver: the spare has an owner; its jobs get this name and these settings. Nothing is
+    /// reported (P3).
+    Adopt {
+        /// The context, whole.
+        context: Box<ContextRecord>,
+    },
 }
 
 /// The answer to a request of the host.
@@ -276,6 +282,20 @@ pub enum ClusterEvent {
         /// Why, for users.
         why: String,
     },
+    /// A creation got a warm spare (P2).
+    SpareTaken {
+        /// The spare, and now the creation's context.
+        context: ContextId,
+        /// The name of its pool.
+        pool: String,
+    },
+    /// A creation got no warm spare, on a site that has pools.
+    SpareMissed {
+        /// The context that is started for it.
+        context: ContextId,
+        /// The pool that had none ready; `None` if its settings fit no pool.
+        pool: Option<String>,
+    },
 }
 
 impl ClusterEvent {
@@ -298,6 +318,8 @@ impl ClusterEvent {
             Self::Warning { .. } => "warning",
             Self::StoreReachable { .. } => "store-reachable",
             Self::AttemptEnded { .. } => "attempt-ended",
+            Self::SpareTaken { .. } => "spare-taken",
+            Self::SpareMissed { .. } => "spare-missed",
         }
     }
 }

@@ -462,6 +462,18 @@ mod catalogue {
         ExpiresBusySession "expires-busy-session" ["clean_livy_ends"],
         /// A server that starts does not list the batches and sessions that exist (L8).
         ListsNoObjects "lists-no-objects" ["ordered_livy_runs", "clean_livy_ends"],
+
+        // Warm spares
+        /// A spare can be handed out again until its driver has confirmed the first hand-out (P2).
+        SpareGivenTwice "spare-given-twice" ["single_use_spares"],
+        /// A creation gets a spare that was started with other settings (P2).
+        SpareOfOtherFit "spare-of-other-fit" ["single_use_spares"],
+        /// A spare takes jobs before its driver has confirmed the hand-out (P3).
+        SpareRunsUnconfirmed "spare-runs-unconfirmed" ["single_use_spares"],
+        /// Spares whose slot is in no pool any more are never stopped (P4).
+        SparesOutliveTheirPool "spares-outlive-their-pool" ["kept_pools"],
+        /// A spare that has failed is replaced at once, however often (P1).
+        SparesWithoutBackOff "spares-without-back-off" ["kept_pools"],
     }
 
     thread_local! {

@@ -103,6 +103,9 @@ impl JobService {
     }
 
     fn command(&mut self, node: &mut NodeHandle<'_>, command: Command) {
+        if let Command::KeepPools { pools } = command {
+            return self.supervisor.set_pools(pools);
+        }
         let is_new = !matches!(command, Command::Forget { .. });
         match command.request() {
             Some(request) if is_new && !node.is_member() => {

@@ -98,6 +98,8 @@ fn of_event(event: &ClusterEvent) -> Value {
             orderly,
             ..
         } => json!([context, driver, orderly]),
+        ClusterEvent::SpareTaken { context, pool } => json!([context, pool]),
+        ClusterEvent::SpareMissed { context, pool } => json!([context, pool]),
     }
 }
 
@@ -118,7 +120,8 @@ fn of_effect(effect: &Effect) -> Value {
         | Effect::StopEngine
         | Effect::StartJob { .. }
         | Effect::KillJob { .. }
-        | Effect::Lease { .. } => Value::Null,
+        | Effect::Lease { .. }
+        | Effect::Adopt { .. } => Value::Null,
     }
 }
 

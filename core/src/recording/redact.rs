@@ -12,12 +12,13 @@
 
 use crate::records::cluster::Secret;
 use crate::records::restart::RestartPolicy;
+use crate::records::spare::FIT_SETTING;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use std::iter::repeat_n;
 
-/// The settings of a context that a server decides from, besides the restart policy.
+/// The settings of a context that a server decides from, besides the restart policy and the fit.
 const DECISIVE_SETTINGS: [&str; 5] = [
     "doyen.engine",
     "doyen.placement",
@@ -136,6 +137,9 @@ impl Redaction<'_> {
         if let Some(policy) = all.get(RestartPolicy::SETTING) {
             let policy = Self::Erase.value(RESTART_POLICY, policy);
             kept.insert(RestartPolicy::SETTING.to_owned(), policy);
+        }
+        if let Some(fit) = all.get(FIT_SETTING) {
+            kept.insert(FIT_SETTING.to_owned(), self.value(Shape::Digest, fit));
         }
         let mut kept = Value::from(kept).to_string();
         let newlines = escapes(text).0.saturating_sub(escapes(&kept).0);

@@ -78,6 +78,8 @@ pub(super) const CONTEXT: Shape = Object(
             "past_attempts",
             Object(&["attempt", "ended"], &[("cause", Text)]),
         ),
+        ("spare", Object(&["pool"], &[("fit", Digest)])),
+        ("hand_out", Object(&["pool", "call"], &[])),
     ],
 );
 const OWNERSHIP: Shape = Object(&["intent"], &[("owner", OWNER), ("given_up", GIVEN_UP)]);
@@ -87,7 +89,7 @@ const PHASE: Shape = Object(
 );
 const LEASE: Shape = Object(&["driver", "duration_ms", "declines_restart"], &[]);
 const LIFE: Shape = Object(
-    &["driver", "count", "room"],
+    &["driver", "count", "room", "unclaimed"],
     &[("phase", PHASE), ("lease", LEASE)],
 );
 
@@ -180,6 +182,14 @@ const CHARGED_COMMAND: (&str, Shape) = (
     Object(&[], &[("account", ACCOUNT), ("command", REQUEST)]),
 );
 const PINNED_COMMAND: Shape = Object(&[], &[CALL_COMMAND, SUBMIT_COMMAND, CHARGED_COMMAND]);
+const POOL: Shape = Object(
+    &["name", "size"],
+    &[
+        ("max_age", DURATION),
+        ("fit", Digest),
+        ("settings", Settings),
+    ],
+);
 pub(super) const COMMAND: Shape = Object(
     &["Leave"],
     &[
@@ -192,6 +202,7 @@ pub(super) const COMMAND: Shape = Object(
         ),
         ("KillJob", Object(&["request", "job"], &[])),
         ("Forget", Object(&["request"], &[])),
+        ("KeepPools", Object(&[], &[("pools", POOL)])),
     ],
 );
 

@@ -93,7 +93,7 @@ pub struct Intent {
 /// A context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContextRecord {
-    /// Its id: that of the call that created it.
+    /// Its id: that of the call that created it, unless it began as a spare.
     pub id: ContextId,
     /// Its name.
     pub name: String,

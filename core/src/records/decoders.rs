@@ -1,7 +1,7 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
 use super::{
-    Rest, call, callback, expired, grants, history, imported, ownership, placement, restart,
+    Rest, call, callback, expired, grants, history, imported, ownership, placement, restart, spare,
 };
 use serde::{Deserialize, Deserializer};
 
@@ -28,11 +28,14 @@ pub(super) fn context<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::E
     history::STOP.check::<D::Error>(&rest)?;
     history::PAST_ATTEMPTS.check::<D::Error>(&rest)?;
     history::PREVIOUS.check::<D::Error>(&rest)?;
+    spare::SPARE.check::<D::Error>(&rest)?;
+    spare::HAND_OUT.check::<D::Error>(&rest)?;
     placement::SERVER.check(&rest).map(|()| rest)
 }
 
 pub(super) fn life<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
+    spare::UNCLAIMED.check::<D::Error>(&rest)?;
     restart::LEASE.check(&rest).map(|()| rest)
 }
 

@@ -31,6 +31,10 @@ impl<T: Serialize + DeserializeOwned> Extension<T> {
         self.decode(rest).ok().flatten()
     }
 
+    pub(super) fn is_in(&self, rest: &Rest) -> bool {
+        rest.contains_key(self.0)
+    }
+
     /// The text of a field, without a copy.
     pub(super) fn text<'a>(&self, rest: &'a Rest) -> Option<&'a str> {
         rest.get(self.0)?.as_str()

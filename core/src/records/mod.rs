@@ -36,6 +36,7 @@ pub mod restore;
 pub mod rows;
 pub mod singleton;
 #[doc(hidden)]
+pub mod spare;
 pub mod uploads;
 
 #[doc(hidden)]

@@ -59,6 +59,12 @@ pub(super) fn log(event: &ClusterEvent, own: &Identity) {
         ClusterEvent::StoreReachable { reachable: false } => {
             warn!(event = name, "the store is unavailable");
         }
+        ClusterEvent::SpareTaken { context, pool } => {
+            info!(event = name, %context, pool, "a new context took a warm spare");
+        }
+        ClusterEvent::SpareMissed { context, pool } => {
+            info!(event = name, %context, pool, "a new context starts without a warm spare");
+        }
         ClusterEvent::AttemptEnded {
             context,
             driver,

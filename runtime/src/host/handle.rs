@@ -5,6 +5,7 @@ use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{Command, NewCall, NewJob, RequestId};
 use doyen_core::output::{Answer, ClusterEvent};
 use doyen_core::records::quota::Account;
+use doyen_core::records::spare::Pool;
 use doyen_core::view::ClusterView;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -115,6 +116,14 @@ impl HostHandle {
     /// Kills a job.
     pub async fn kill(&self, job: JobId) -> Answer {
         self.ask(|request| Command::KillJob { request, job }).await
+    }
+
+    /// Gives the process its pools of warm spares. A new incarnation needs them again.
+    #[doc(hidden)]
+    pub async fn keep_pools(&self, pools: Vec<Pool>) {
+        let command = Box::new(Command::KeepPools { pools });
+        // A process that has stopped needs none.
+        let _ = self.requests.send(Request::Tell(command)).await;
     }
 
     /// Tells the process to leave the cluster gracefully and stop (S3). Returns at once.

@@ -43,6 +43,8 @@ pub(super) enum Request {
         command: Box<Command>,
         answer: oneshot::Sender<Answer>,
     },
+    /// A command that has no answer.
+    Tell(Box<Command>),
     /// Look, with everything handled that came before.
     View {
         answer: oneshot::Sender<Arc<ClusterView>>,
@@ -245,6 +247,7 @@ impl<D: Decider> Task<D> {
                 self.waiting.insert(id, answer);
                 self.tell(Input::Command(*command))
             }
+            Request::Tell(command) => self.tell(Input::Command(*command)),
             Request::View { answer } => {
                 self.make_view();
                 let _ = answer.send(self.view.borrow().clone());

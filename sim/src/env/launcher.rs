@@ -70,6 +70,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Effect::DeleteObjects { names } => self.delete_objects(id, &names),
             Effect::StartEngine { context } => self.start_engine(id, &context),
             Effect::Lease { until } => self.renew_lease(id, until),
+            Effect::Adopt { .. } => {}
             Effect::StopEngine => self.stop_engine(id),
             Effect::StartJob { job } => self.start_job(id, &job),
             Effect::KillJob { job } => self.kill_job(id, job),

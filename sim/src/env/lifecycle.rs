@@ -11,6 +11,7 @@ use crate::trace::seen::{Ended, NodeId, Phase, Seen, Sink};
 use doyen_core::cluster::Founding;
 use doyen_core::config::ValidConfig;
 use doyen_core::identity::{ClusterId, Identity, Incarnation};
+use doyen_core::input::Command;
 use doyen_core::jobs::driver::{DriverLaunch, DriverProcess};
 use doyen_core::jobs::server::ServerProcess;
 use doyen_core::output::{Answer, StopReason};
@@ -123,6 +124,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(now.after(delay), Event::Watch(node.life));
         if node.attempt.is_none() {
             self.plan_tasks(self.nodes[id].life);
+            self.plan_pools(id);
+        }
+    }
+
+    /// A server gives core its pools once it has resolved their templates.
+    fn plan_pools(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id];
+        let mut servers = self.schedule.servers.iter();
+        let server = servers.find(|server| server.name == node.name);
+        if let Some(pool) = server.and_then(|server| server.pool().ok()?) {
+            let at = self.now.after(node.random.host.micros(10_000, 1_000_000));
+            let command = Box::new(Command::KeepPools { pools: vec![pool] });
+            self.queue.push(at, Event::Request(node.life, command));
         }
     }
 

@@ -16,6 +16,7 @@ mod membership;
 pub(crate) mod process;
 mod requests;
 mod singleton;
+mod spares;
 mod storage;
 mod store;
 pub mod support;
@@ -154,6 +155,7 @@ oracles! {
     process::runtime_contract::RuntimeContract = "host",
     store::guarded_writes::GuardedWrites = "sane_records",
     store::guarded_decisions::GuardedDecisions = "sane_records",
+    spares::single_use_spares::SingleUseSpares,
     store::valid_records::ValidRecords = "sane_records",
     singleton::single_effective_singleton::SingleEffectiveSingleton,
     membership::one_cluster::OneCluster,
@@ -206,6 +208,7 @@ oracles! {
     requests::callback_delivery::CallbackDelivery,
     drivers::abandoned_applications::AbandonedApplications,
     storage::eventual_deletion::EventualDeletion,
+    spares::kept_pools::KeptPools,
     livy::unique_livy_ids::UniqueLivyIds,
     livy::ordered_livy_runs::OrderedLivyRuns,
     livy::clean_livy_ends::CleanLivyEnds,

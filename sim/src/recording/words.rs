@@ -65,7 +65,7 @@ pub(crate) fn request(command: &Command) -> Option<String> {
         Command::Pinned { command, .. } | Command::Charged { command, .. } => {
             return request(command);
         }
-        Command::Forget { .. } | Command::Leave => return None,
+        Command::Forget { .. } | Command::Leave | Command::KeepPools { .. } => return None,
     })
 }
 

@@ -4,6 +4,7 @@ use super::coverage_point::CoveragePoint;
 use super::model::{Act, Ask, At, FORMAT, Fault, FaultKind, Request, Schedule, Target, Topology};
 pub use super::path::{Path, Step};
 use super::settings;
+use doyen_core::records::spare::is_slot_name;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -120,7 +121,7 @@ fn servers(schedule: &Schedule) -> Checked {
             return wrong(at("name"), format!("`{}` appears twice", server.name));
         }
         time(at("start"), server.start)?;
-        if let Err((option, expected)) = server.container() {
+        if let Err((option, expected)) = server.container().and(server.pool()) {
             return wrong(at(option), expected);
         }
     }
@@ -225,7 +226,9 @@ impl<'a> Names<'a> {
                     format!("`{name}` is not a server of this schedule; its servers are `{known}`");
                 wrong(path, what)
             }
-            Target::DriverOf(context) if !self.contexts.contains(context.as_str()) => {
+            Target::DriverOf(context)
+                if !self.contexts.contains(context.as_str()) && !is_slot_name(context) =>
+            {
                 let what = format!("`{target}`: nothing in the workload creates `{context}`");
                 wrong(path, what)
             }

@@ -4,8 +4,11 @@
 use super::model::{Ask, At, Request, Rest, Schedule, Server};
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
+use doyen_core::records::spare::{FIT_SETTING, Pool};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use std::time::Duration;
 
 pub(crate) const SETTINGS: &str = "settings";
 pub(crate) const RESTART: &str = "restart";
@@ -19,7 +22,11 @@ pub(crate) const USER: &str = "user";
 pub(crate) const MACHINE: &str = "machine";
 pub(crate) const SHARES_DATA: &str = "shares-data";
 pub(crate) const MAIN_PROCESS: &str = "main-process";
-pub(crate) const SERVER_OPTIONS: [&str; 3] = [MACHINE, SHARES_DATA, MAIN_PROCESS];
+pub(crate) const SPARES: &str = "spares";
+pub(crate) const FIT: &str = "fit";
+pub(crate) const SERVER_OPTIONS: [&str; 4] = [MACHINE, SHARES_DATA, MAIN_PROCESS, SPARES];
+/// The name of a server's one pool of spares.
+pub(crate) const POOL_NAME: &str = "p";
 
 /// Simulated servers give a callback up after this many attempts.
 pub(crate) const CALLBACK_ATTEMPTS: u32 = 3;
@@ -38,7 +45,35 @@ pub(crate) struct Container {
     pub(crate) ends_with_server: bool,
 }
 
+/// The option `spares` of a server.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct PoolOption {
+    size: u32,
+    fit: String,
+    max_age: Option<At>,
+    #[serde(default)]
+    settings: Map<String, Value>,
+}
+
+/// A fit has the length of a digest, so that recordings keep its size.
+fn fit_digest(word: &str) -> String {
+    format!("{word:-<32}")
+}
+
 impl Server {
+    /// Its pool of warm spares.
+    pub(crate) fn pool(&self) -> Result<Option<Pool>, InvalidOption> {
+        let pool: Option<PoolOption> = option(&self.rest, SPARES)?;
+        Ok(pool.map(|pool| Pool {
+            name: POOL_NAME.to_owned(),
+            size: pool.size,
+            max_age: (pool.max_age).map_or(Duration::from_secs(3_600), |age| age.duration()),
+            fit: fit_digest(&pool.fit),
+            settings: Value::Object(pool.settings).to_string(),
+        }))
+    }
+
     /// `None` if it has a machine of its own.
     pub(crate) fn container(&self) -> Result<Option<Container>, InvalidOption> {
         let shares_data: Option<bool> = option(&self.rest, SHARES_DATA)?;
@@ -99,7 +134,7 @@ impl Ask {
     pub(crate) const fn option_names(&self) -> &'static [&'static str] {
         match self.what {
             Request::CreateContext { .. } => {
-                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY, USER]
+                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY, USER, FIT]
             }
             Request::Submit { adhoc: true, .. } => &[
                 SETTINGS,
@@ -109,12 +144,12 @@ impl Ask {
                 CALLBACK,
                 BINARY,
                 USER,
+                FIT,
             ],
             Request::DeleteContext { .. } => &[FORCE, PINNED],
             Request::Submit { .. } => &[PINNED, CALLBACK, BINARY, USER],
-            Request::UploadData { .. }
-            | Request::CreateBatch { .. }
-            | Request::CreateSession { .. } => &[USER],
+            Request::UploadData { .. } | Request::CreateBatch { .. } => &[USER],
+            Request::CreateSession { .. } => &[USER, FIT],
             _ => &[],
         }
     }
@@ -145,6 +180,9 @@ impl Ask {
         let mut settings: Map<String, Value> = self.option(SETTINGS)?.unwrap_or_default();
         if let Some(policy) = self.restart_policy()? {
             settings.insert(RestartPolicy::SETTING.to_owned(), serde_json::json!(policy));
+        }
+        if let Some(fit) = self.option::<String>(FIT)? {
+            settings.insert(FIT_SETTING.to_owned(), fit_digest(&fit).into());
         }
         Ok(Value::Object(settings).to_string())
     }

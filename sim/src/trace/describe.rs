@@ -194,6 +194,8 @@ pub(crate) fn event(event: &ClusterEvent) -> String {
         ClusterEvent::Warning { text } => shorten(format!("warns: {text}"), 140),
         ClusterEvent::StoreReachable { reachable: true } => "reaches the store again".to_owned(),
         ClusterEvent::StoreReachable { reachable: false } => "loses the store".to_owned(),
+        ClusterEvent::SpareTaken { context, .. } => format!("hands out the spare {context}"),
+        ClusterEvent::SpareMissed { context, .. } => format!("has no spare for context {context}"),
         ClusterEvent::AttemptEnded { why, .. } => {
             shorten(format!("learns that a driver's attempt ended: {why}"), 140)
         }
@@ -232,6 +234,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
         Effect::DeleteObjects { names } => format!("delete {} stored objects", names.len()),
         Effect::StartEngine { context } => format!("start the engine of context {}", context.id),
         Effect::Lease { until } => format!("let its engine run until {until}"),
+        Effect::Adopt { context } => format!("serve as context {}", context.name),
         Effect::StopEngine => "stop its engine".to_owned(),
         Effect::StartJob { job } => format!("start job {}", job.id),
         Effect::KillJob { job } => format!("kill job {job}"),

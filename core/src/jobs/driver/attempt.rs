@@ -90,19 +90,11 @@ impl Attempt {
     /// Starts the engine of a context that was just taken, unless the context is already stopping.
     pub(super) fn begin(fence: Version, life: DriverStatus, env: &mut Env) -> Self {
         let context = env.context().cloned();
-        let settings = context.as_ref().map_or("{}", |one| one.settings.as_str());
-        let stop_on_error = stops_on_job_error(settings).unwrap_or_else(|error| {
-            let id = env.launch.context.clone();
-            env.warn(format!(
-                "settings of context {id} are not a JSON object: {error}"
-            ));
-            false
-        });
         let mut attempt = Self {
             jobs: Jobs::default(),
             engine: Engine::Starting,
             reason: None,
-            stop_on_error,
+            stop_on_error: read_stop_on_error(env),
             life,
             began: env.now,
             lease_told: None,
@@ -260,6 +252,7 @@ impl Attempt {
                 "neither the store nor a server has confirmed this driver for {last} s"
             )));
         }
+        self.adopt(env);
         if let Some(why) = self.keep_lease(env) {
             return Some(AttemptEnd::Lost(why));
         }
@@ -285,6 +278,23 @@ impl Attempt {
             self.jobs.write(self.fence, env);
         }
         None
+    }
+
+    /// P3: a spare that was handed out takes its owner's settings, and its time limits begin.
+    fn adopt(&mut self, env: &mut Env) {
+        if !self.life.is_unclaimed() || !self.engine.is_ready() {
+            return;
+        }
+        let Some(context) = env.context().filter(|context| !context.is_spare()) else {
+            return;
+        };
+        let context = Box::new(context.clone());
+        env.policy = context.restart_policy();
+        self.engine = Engine::Ready { at: env.now };
+        self.stop_on_error = read_stop_on_error(env);
+        self.expiry = Expiry::new(env);
+        self.life.confirm_hand_out(env);
+        env.outbox.push(Output::Effect(Effect::Adopt { context }));
     }
 
     fn check_stop_reasons(&mut self, env: &mut Env) {
@@ -426,6 +436,17 @@ impl Attempt {
             stop,
         ]
     }
+}
+
+fn read_stop_on_error(env: &mut Env) -> bool {
+    let settings = env.context().map_or("{}", |one| one.settings.as_str());
+    stops_on_job_error(settings).unwrap_or_else(|error| {
+        let id = env.launch.context.clone();
+        env.warn(format!(
+            "settings of context {id} are not a JSON object: {error}"
+        ));
+        false
+    })
 }
 
 fn end_of(written: WriteResult) -> Option<AttemptEnd> {

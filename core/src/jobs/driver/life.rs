@@ -46,6 +46,9 @@ pub(super) struct DriverStatus {
     written_at: Time,
     heartbeat_at: Time,
     lease: Option<Lease>,
+    /// When a spare got its lease: no write with that lease was sent before.
+    leased_at: Time,
+    is_unclaimed: bool,
 }
 
 impl DriverStatus {
@@ -54,6 +57,8 @@ impl DriverStatus {
         Self {
             wanted: record.phase.clone(),
             lease: record.lease(),
+            leased_at: Time::ZERO,
+            is_unclaimed: record.is_unclaimed(),
             record,
             version,
             write: None,
@@ -88,8 +93,20 @@ impl DriverStatus {
 
     /// When the lease expires, counted from the sending of the last committed write (E7).
     pub(super) fn expiry(&self) -> Option<Time> {
-        self.lease
-            .map(|lease| self.written_at.after(lease.duration()))
+        let since = self.written_at.max(self.leased_at);
+        self.lease.map(|lease| since.after(lease.duration()))
+    }
+
+    /// Whether later writes say that the context is a spare.
+    pub(super) const fn is_unclaimed(&self) -> bool {
+        self.is_unclaimed
+    }
+
+    /// Makes later writes confirm the hand-out, with the lease of the owner's restart policy (P3).
+    pub(super) fn confirm_hand_out(&mut self, env: &Env) {
+        let driver = env.launch.identity.incarnation;
+        self.lease = env.policy.map(|policy| Lease::new(driver, &policy));
+        (self.is_unclaimed, self.leased_at) = (false, env.now);
     }
 
     /// Makes later writes decline a restart.
@@ -116,6 +133,7 @@ impl DriverStatus {
     ) {
         let places = queue.map_or(0, |queue| QueueCredits::places(queue, env));
         let news = self.record.phase != self.wanted
+            || self.record.is_unclaimed() != self.is_unclaimed
             || env.now >= self.heartbeat_at
             || (queue.is_none() && self.record.room > 0)
             || room.is_past(places, env);
@@ -127,6 +145,7 @@ impl DriverStatus {
         record.phase = self.wanted.clone();
         record.count = record.count.saturating_add(1);
         record.room = places;
+        record.set_unclaimed(self.is_unclaimed);
         if let Some(lease) = &self.lease {
             record.set_lease(lease);
         }

@@ -202,7 +202,7 @@ impl DriverProcess {
 
     fn command(&mut self, command: &Command) {
         let request = match (command.unpinned(), command.request()) {
-            (Command::Forget { .. }, _) => return,
+            (Command::Forget { .. } | Command::KeepPools { .. }, _) => return,
             (_, None) => return self.leave(),
             (_, Some(request)) => request,
         };

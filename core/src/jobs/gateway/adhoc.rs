@@ -22,6 +22,8 @@ pub(super) struct Creation {
     /// The job's key; while it is taken, no context is made.
     job_key: Option<RequestKey>,
     call: Box<CallRequest>,
+    /// The context that our own call got. A spare has an id of its own (P2).
+    own: Option<ContextId>,
 }
 
 /// What a creation wants next.
@@ -50,6 +52,7 @@ impl Creation {
             call: Box::new(CallRequest::unless(new.clone(), deadline, job.key.clone())),
             new,
             job_key: job.key.clone(),
+            own: None,
         }
     }
 
@@ -59,7 +62,7 @@ impl Creation {
 
     /// Whether another request made this context.
     pub(super) fn is_anothers(&self, context: &ContextId) -> bool {
-        self.new.id.as_str() != context.as_str()
+        self.new.id.as_str() != context.as_str() && self.own.as_ref() != Some(context)
     }
 
     /// The context that was found is no more: begins again with our call, unless that made it. Returns
@@ -73,11 +76,13 @@ impl Creation {
     }
 
     pub(super) fn go_on(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
-        CreationStep::of(self.call.go_on(node))
+        let next = self.call.go_on(node);
+        self.step(next)
     }
 
     pub(super) fn looked(&mut self, node: &mut NodeHandle<'_>, found: &Snapshot) -> CreationStep {
-        CreationStep::of(self.call.looked(node, found))
+        let next = self.call.looked(node, found);
+        self.step(next)
     }
 
     pub(super) fn committed(
@@ -86,21 +91,24 @@ impl Creation {
         withdrawn: bool,
         outcome: &CommitOutcome,
     ) -> CreationStep {
-        CreationStep::of(self.call.committed(node, withdrawn, outcome))
+        let next = self.call.committed(node, withdrawn, outcome);
+        self.step(next)
     }
 
     pub(super) fn expired(&mut self, node: &mut NodeHandle<'_>) -> CreationStep {
-        CreationStep::of(self.call.expired(node))
+        let next = self.call.expired(node);
+        self.step(next)
     }
-}
 
-impl CreationStep {
-    fn of(next: Next) -> Self {
+    fn step(&mut self, next: Next) -> CreationStep {
         match next {
             Next::Answer(Answer::Call(CallOutcome::ContextCreated { context })) => {
-                Self::Context(context)
+                if self.call.is_used() {
+                    self.own = Some(context.clone());
+                }
+                CreationStep::Context(context)
             }
-            other => Self::Next(other),
+            other => CreationStep::Next(other),
         }
     }
 }

@@ -142,7 +142,7 @@ impl Gateway {
                 self.abandon(request);
                 return;
             }
-            Command::Leave => return,
+            Command::Leave | Command::KeepPools { .. } => return,
             Command::Pinned { context, command } => {
                 return self.take(node, *command, Some(context));
             }
@@ -493,6 +493,9 @@ fn settings_bytes(command: &Command) -> usize {
         Command::Pinned { command, .. } | Command::Charged { command, .. } => {
             settings_bytes(command)
         }
-        Command::KillJob { .. } | Command::Forget { .. } | Command::Leave => 0,
+        Command::KillJob { .. }
+        | Command::Forget { .. }
+        | Command::Leave
+        | Command::KeepPools { .. } => 0,
     }
 }

@@ -1,7 +1,7 @@
 //! The next step of an object. Pure: every server comes to the same one.
 
 use super::Policy;
-use super::scene::{ContextStatus, JobStatus, Scene};
+use super::scene::{ContextStatus, JobStatus, Scene, spare_of};
 use super::writer::Writer;
 use crate::identity::{CallId, ContextId, JobId};
 use crate::planted::planted;
@@ -40,6 +40,10 @@ pub(super) fn next(
     let mut record = scene.object.value.clone();
     if record.released.is_some() {
         return retire(scene, writer, record);
+    }
+    if let Some(spare) = scene.creation.as_ref().and_then(spare_of) {
+        record.context = spare.clone();
+        return Ok(Next::Commit(writer.replace(scene, &record)));
     }
     if record.end.is_some() {
         return stop(scene, writer, record);

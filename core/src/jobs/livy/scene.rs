@@ -3,7 +3,7 @@
 //! A read of several records is no snapshot. So a record counts only if the object was known to name
 //! it before the read began, and one that is in neither of its places is looked for once more.
 
-use crate::identity::{CallId, Incarnation, JobId};
+use crate::identity::{CallId, ContextId, Incarnation, JobId};
 use crate::records::call::{CallOutcome, CallRecord, CallState};
 use crate::records::context::{ContextRecord, ContextState, OwnerRecord};
 use crate::records::job::JobRecord;
@@ -50,7 +50,7 @@ pub(super) struct Scene {
 }
 
 pub(super) enum ContextStatus {
-    /// Its creation is not decided yet.
+    /// Its creation is not decided yet, or took a spare that the object does not name yet.
     Requested,
     /// Its creation was refused or has expired.
     Refused,
@@ -206,7 +206,11 @@ impl Scene {
                 ContextStatus::Live(live, owner.map(Box::new))
             }
             _ if creation.as_ref().is_some_and(made_no_context) => ContextStatus::Refused,
-            _ if scene.has(&layout.call(&call)) => ContextStatus::Requested,
+            _ if scene.has(&layout.call(&call))
+                || creation.as_ref().and_then(spare_of).is_some() =>
+            {
+                ContextStatus::Requested
+            }
             _ => ContextStatus::Gone,
         };
         let job = match &record.job {
@@ -278,6 +282,18 @@ impl Scene {
     pub(super) fn is_busy(&self) -> bool {
         matches!(self.job, JobStatus::Live(_)) || self.object.value.statements.upcoming().is_some()
     }
+}
+
+/// The spare that a settled creation got instead of a context with its own id (P2).
+pub(super) fn spare_of(call: &CallRecord) -> Option<&ContextId> {
+    let CallState::Settled {
+        outcome:
+            CallOutcome::ContextCreated { context } | CallOutcome::ContextFailed { context, .. },
+    } = &call.progress
+    else {
+        return None;
+    };
+    (context.as_str() != call.id.as_str()).then_some(context)
 }
 
 fn made_no_context(call: &CallRecord) -> bool {

@@ -2,7 +2,7 @@
 
 use super::Policy;
 use super::scene::{Attempt, Scene};
-use crate::identity::{CallId, JobId};
+use crate::identity::{CallId, JobId, derived_id};
 use crate::records::Rest;
 use crate::records::call::{CallOperation, CallRecord, CallState};
 use crate::records::history::Stop;
@@ -12,7 +12,6 @@ use crate::records::livy::{CounterRecord, Kind, ObjectRecord, PlannedJob};
 use crate::store::transaction::{Transaction, TransactionId, Version};
 use crate::store::{RecordError, Versioned, encode};
 use crate::time::Stamp;
-use sha2::{Digest, Sha256};
 use std::mem::take;
 use std::ops::Range;
 
@@ -46,16 +45,7 @@ impl Writer {
     /// A UUID of version 7.
     pub(super) fn fresh_id(&mut self, now: Stamp) -> String {
         self.count += 1;
-        let digest = Sha256::digest(format!("{}/{}", self.id.0, self.count));
-        let bits = (digest.iter().take(16)).fold(0, |all, byte| all << 8 | u128::from(*byte));
-        format!(
-            "{:08x}-{:04x}-7{:03x}-{:04x}-{:012x}",
-            (now.0 >> 16) & 0xffff_ffff,
-            now.0 & 0xffff,
-            (bits >> 64) & 0xfff,
-            0x8000 | (bits >> 48) & 0x3fff,
-            bits & 0xffff_ffff_ffff
-        )
+        derived_id(now.0, &format!("{}/{}", self.id.0, self.count))
     }
 
     /// A transaction that replaces the object's record, under the version that was read (L2).

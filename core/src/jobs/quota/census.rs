@@ -177,7 +177,9 @@ impl Census {
             }
             Source::Contexts => {
                 let context = value.read::<ContextRecord>().ok()?;
-                self.add(&context.user, Resource::Contexts, &context.name, 1);
+                if !context.is_spare() {
+                    self.add(&context.user, Resource::Contexts, &context.name, 1);
+                }
             }
             Source::Jobs => {
                 let job = value.read::<JobRecord>().ok()?;

@@ -113,12 +113,7 @@ impl Supervisor {
                 self.settles(transaction, &layout, call, CallOutcome::ContextExists)
             }
             (CallOperation::CreateContext { .. }, None) => {
-                if let Some(limit) = self.limit_against(node, &call.value.operation) {
-                    let outcome = CallOutcome::TooMany { limit };
-                    return self.settles(transaction, &layout, call, outcome);
-                }
-                let transaction = create(self, node, transaction, &layout, call);
-                Some(Decision::Changes(transaction))
+                self.decide_creation(node, transaction, &layout, call)
             }
             (CallOperation::DeleteContext { name }, None) => {
                 let name = layout.context_name(name);
@@ -139,15 +134,51 @@ impl Supervisor {
         }
     }
 
+    /// Decides a creation whose name is free: it gets a spare or a new context, unless a limit refuses it.
+    fn decide_creation(
+        &mut self,
+        node: &NodeHandle<'_>,
+        transaction: Transaction,
+        layout: &Layout,
+        call: &Versioned<CallRecord>,
+    ) -> Option<Decision> {
+        let creation = &call.value.operation;
+        let spare = self.spare_for(creation);
+        // A spare is a live context already.
+        let limit = match spare {
+            Some(_) => self.settings_limit_against(creation),
+            None => self.limit_against(node, creation),
+        };
+        if let Some(limit) = limit {
+            return self.settles(transaction, layout, call, CallOutcome::TooMany { limit });
+        }
+        Some(Decision::Changes(match spare {
+            Some(spare) => self.hand_out(node, transaction, layout, call, spare)?,
+            None => {
+                self.note_cold_start(&call.value);
+                create(self, node, transaction, layout, call)
+            }
+        }))
+    }
+
     /// The limit of the cluster that one more context would pass, in words.
-    fn limit_against(&self, node: &NodeHandle<'_>, creation: &CallOperation) -> Option<String> {
-        let (contexts, calls) = (&self.view.contexts, &self.view.calls);
+    pub(super) fn limit_against(
+        &self,
+        node: &NodeHandle<'_>,
+        creation: &CallOperation,
+    ) -> Option<String> {
         let max = node.limits().contexts_max;
-        let count = contexts.len().saturating_add(self.being_made().count());
+        let coming = self.being_made().count() + usize::from(self.spares.is_creating());
+        let count = self.view.contexts.len().saturating_add(coming);
         planted!(ContextTooMany if count == max => let count = 0);
         if count >= max {
             return Some(format!("{max} live contexts"));
         }
+        self.settings_limit_against(creation)
+    }
+
+    fn settings_limit_against(&self, creation: &CallOperation) -> Option<String> {
+        let (contexts, calls) = (&self.view.contexts, &self.view.calls);
         let live = contexts.values().map(|one| one.value.settings.len());
         let coming = self.being_made().filter_map(|id| calls.get(id));
         let coming = coming.map(|call| &call.value.operation).chain([creation]);
@@ -216,14 +247,8 @@ impl Supervisor {
             return self.settles(transaction, layout, call, outcome);
         }
         let owner = self.view.owners.get(&context)?;
-        let mut record = known.value.clone();
-        record.state = ContextState::Stopping;
+        let mut record = stopping(node, &known.value, &owner.value);
         record.set_stop(&Stop::requested_by(&call.value));
-        record.intent = Some(Intent {
-            number: next_intent(&known.value, &owner.value),
-            since: node.store_time(),
-            kind: IntentKind::Stop,
-        });
         let wait = node
             .times()
             .context_stop
@@ -282,6 +307,24 @@ pub(super) fn ended_with(
     }
 }
 
+/// The context with the intent to stop it.
+pub(super) fn stopping(
+    node: &NodeHandle<'_>,
+    context: &ContextRecord,
+    owner: &OwnerRecord,
+) -> ContextRecord {
+    let intent = Intent {
+        number: next_intent(context, owner),
+        since: node.store_time(),
+        kind: IntentKind::Stop,
+    };
+    ContextRecord {
+        state: ContextState::Stopping,
+        intent: Some(intent),
+        ..context.clone()
+    }
+}
+
 /// The intent number after every one that this context has used.
 pub(super) fn next_intent(context: &ContextRecord, owner: &OwnerRecord) -> IntentNumber {
     let last = context
@@ -297,8 +340,7 @@ fn accepted(call: &CallRecord, context: ContextId, until: crate::time::Stamp) ->
     record
 }
 
-/// Accepts a creation: the context with its launch intent, its name, and empty records for owner
-/// and life, all in the transaction that accepts the call (C2).
+/// Accepts a creation, in the transaction that writes its context (C2).
 fn create(
     supervisor: &mut Supervisor,
     node: &NodeHandle<'_>,
@@ -315,9 +357,7 @@ fn create(
         return transaction;
     };
     let id = context_of(&call.value.id);
-    let now = node.store_time();
-    let number = IntentNumber(1);
-    let mut record = ContextRecord {
+    let record = ContextRecord {
         id: id.clone(),
         name: name.clone(),
         settings: settings.clone(),
@@ -326,7 +366,7 @@ fn create(
         state: ContextState::Started,
         intent: None,
         ending: None,
-        started: now,
+        started: node.store_time(),
         ended: None,
         given_up: None,
         error: None,
@@ -335,6 +375,19 @@ fn create(
         key: call.value.key.clone().filter(|_| *adhoc),
         rest: Default::default(),
     };
+    let transaction = new_context(supervisor, node, transaction, layout, record);
+    accept_creation(node, transaction, layout, call, id)
+}
+
+/// Adds a context with its launch intent, its name, and empty records for owner and life.
+pub(super) fn new_context(
+    supervisor: &mut Supervisor,
+    node: &NodeHandle<'_>,
+    transaction: Transaction,
+    layout: &Layout,
+    mut record: ContextRecord,
+) -> Transaction {
+    let number = IntentNumber(1);
     supervisor.place(node, &mut record, number);
     let owner = OwnerRecord {
         intent: number,
@@ -349,24 +402,28 @@ fn create(
         room: 0,
         rest: Default::default(),
     };
-    let until = now.after(
-        node.times()
-            .driver_take
-            .saturating_add(node.times().context_init),
-    );
-    take_name(transaction, layout.context_name(name), &id)
-        .create(layout.context(&id), encode(&record))
-        .create(layout.owner(&id), encode(&owner))
-        .create(layout.life(&id), encode(&life))
-        .put(
-            layout.call(&call.value.id),
-            encode(&accepted(&call.value, id, until)),
-            call.version,
-        )
+    let id = &record.id;
+    take_name(transaction, layout.context_name(&record.name), id)
+        .create(layout.context(id), encode(&record))
+        .create(layout.owner(id), encode(&owner))
+        .create(layout.life(id), encode(&life))
+}
+
+/// Adds the acceptance of a creation that gets this context.
+pub(super) fn accept_creation(
+    node: &NodeHandle<'_>,
+    transaction: Transaction,
+    layout: &Layout,
+    call: &Versioned<CallRecord>,
+    context: ContextId,
+) -> Transaction {
+    let wait = (node.times().driver_take).saturating_add(node.times().context_init);
+    let record = accepted(&call.value, context, node.store_time().after(wait));
+    transaction.put(layout.call(&call.value.id), encode(&record), call.version)
 }
 
 /// C3: by creating its record, so that of two that are decided at once one is refused (W3).
-fn take_name(transaction: Transaction, name: Key, context: &ContextId) -> Transaction {
+pub(super) fn take_name(transaction: Transaction, name: Key, context: &ContextId) -> Transaction {
     let record = encode(&NameRecord {
         context: context.clone(),
         rest: Default::default(),

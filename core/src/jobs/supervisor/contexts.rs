@@ -5,6 +5,7 @@
 //! | not taken | – | launches, or supersedes a launch whose server is gone; gives up in time |
 //! | taken | starting | waits, at most `context-init-timeout` |
 //! | taken | ready | STARTED → RUNNING, settles the creation |
+//! | taken | ready and unclaimed | nothing: see `spares` |
 //! | taken | ended | ends the attempt |
 //! | taken | nothing, and nobody hears it | verifies; ends the attempt by proof or by time |
 //! | taken | no renewal of its lease | ends the attempt after the lease and its margin |
@@ -54,6 +55,12 @@ impl ContextRecords {
     fn status(&self) -> Option<&LifeRecord> {
         let owner = self.owner.value.owner.as_ref()?;
         Some(&self.life.value).filter(|life| life.driver == Some(owner.driver))
+    }
+
+    /// Whether it is a spare, or its driver has not confirmed the hand-out yet (P3).
+    fn is_unclaimed(&self) -> bool {
+        planted!(SpareRunsUnconfirmed => return self.context.value.is_spare());
+        self.context.value.is_spare() || self.life.value.is_unclaimed()
     }
 
     /// The owner's lease, if it holds one (E7).
@@ -150,6 +157,11 @@ impl Supervisor {
         let local = self.local(id);
         if local.life.is_none_or(|(seen, _)| seen != life) {
             local.life = Some((life, now));
+        }
+        // The start that a client waits for begins with the hand-out.
+        let is_spare = records.context.value.is_spare();
+        if std::mem::replace(&mut local.is_spare, is_spare) && !is_spare {
+            local.since = now;
         }
         if local.since_of != Some((number, driver)) {
             local.since_of = Some((number, driver));
@@ -259,7 +271,7 @@ impl Supervisor {
             DriverPhase::Ready {
                 application_id,
                 url,
-            } if is_starting => {
+            } if is_starting && !records.is_unclaimed() => {
                 self.ready(node, id, records, application_id.clone(), url.clone());
                 return;
             }
@@ -292,7 +304,8 @@ impl Supervisor {
         if !linked {
             self.verify(node, id, Some(owner.clone()), local.verify_at);
         }
-        if self.time_out(node, id, records, &local) {
+        let waits_for_owner = records.context.value.is_ready_spare(&records.life.value);
+        if !waits_for_owner && self.time_out(node, id, records, &local) {
             return;
         }
         if stopping {

@@ -5,7 +5,7 @@ use super::calls::ended_with;
 use super::contexts::ContextRecords;
 use super::restart::conclude_attempt;
 use super::{Supervisor, SupervisorOp};
-use crate::identity::{CallId, ContextId};
+use crate::identity::ContextId;
 use crate::jobs::purpose::{NodeHandle, Purpose};
 use crate::output::ClusterEvent;
 use crate::planted::planted;
@@ -270,7 +270,7 @@ fn free_key(
     let Some(key) = key_of(layout, records) else {
         return transaction;
     };
-    let creation = KeyObject::Call(CallId::new(records.context.value.id.as_str()));
+    let creation = KeyObject::Call(records.context.value.creation());
     match node.decode::<KeyRecord>(found, &key, "a key") {
         Some(record) if record.value.object == creation => transaction.delete(key, record.version),
         Some(_) | None => transaction,

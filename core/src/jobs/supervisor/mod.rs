@@ -13,6 +13,7 @@ mod ending;
 mod placement;
 mod progress;
 mod restart;
+mod spares;
 mod view;
 
 use crate::cluster::Pending;
@@ -27,6 +28,7 @@ use crate::records::context::IntentNumber;
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
 use crate::records::singleton::Epoch;
+use crate::records::spare::Pool;
 use crate::store::key::Key;
 use crate::store::transaction::{
     Change, CommitOutcome, Operation, Query, ReadOutcome, Snapshot, Stored, Transaction, written,
@@ -34,6 +36,7 @@ use crate::store::transaction::{
 use crate::time::Time;
 use progress::Progress;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use view::View;
 
@@ -74,6 +77,9 @@ pub(crate) struct Supervisor {
     due: Option<Time>,
     cleanup: cleanup::Cleanup,
     placer: placement::Placer,
+    /// Of this server's configuration, and so kept from one tenure to the next.
+    pools: Arc<[Pool]>,
+    spares: spares::Spares,
     /// What cannot be read.
     warned: Once<String, 1_000>,
 }
@@ -82,11 +88,9 @@ impl Supervisor {
     /// S9: the singleton is ours under this epoch.
     pub(crate) fn take_over(&mut self, node: &mut NodeHandle<'_>) {
         assert_eq!(node.holder(), Some(node.me()), "only the holder supervises");
-        *self = Self {
-            phase: Phase::TakingOver,
-            epoch: node.epoch(),
-            ..Self::default()
-        };
+        self.step_down();
+        (self.phase, self.epoch) = (Phase::TakingOver, node.epoch());
+        self.spares.since = node.now();
         self.relist_at = node.now().after(node.times().pulse);
         self.read_all = true;
         self.refresh(node);
@@ -94,7 +98,10 @@ impl Supervisor {
 
     /// The singleton is another's, or we stop.
     pub(crate) fn step_down(&mut self) {
-        *self = Self::default();
+        *self = Self {
+            pools: Arc::clone(&self.pools),
+            ..Self::default()
+        };
     }
 
     /// We have slept: drivers may have slept with us, and get as long again as they had from the beginning.
@@ -213,10 +220,12 @@ impl Supervisor {
         }
         self.has_changes = false;
         self.due = None;
+        self.find_ready_spares(node, drivers);
         self.decide_calls(node);
         for context in self.view.contexts.keys().cloned().collect::<Vec<_>>() {
             self.evaluate(node, &context, drivers);
         }
+        self.keep_pools(node);
         let (live, busy, now) = (&self.view.contexts, &self.busy_calls, node.now());
         self.locals.retain(|context, local| {
             let awaited = busy.contains_key(&CallId::new(context.as_str()));
@@ -303,10 +312,13 @@ impl Supervisor {
             return;
         }
         let retry = node.now().after(RETRY);
-        if let SupervisorOp::Call(_, id) = op
-            && !done
-        {
-            self.call_retries.insert(id.clone(), retry);
+        if let SupervisorOp::Call(_, id) = op {
+            let news = self.spares.answered(id);
+            if done {
+                news.into_iter().for_each(|event| node.event(event));
+            } else {
+                self.call_retries.insert(id.clone(), retry);
+            }
         }
         if let Some(id) = busy {
             let news = self.local(&id).answered(outcome, retry);

@@ -19,6 +19,8 @@ pub(super) struct Progress {
     pub(super) since_of: Option<(IntentNumber, Option<Incarnation>)>,
     /// The version of `life` that was seen last, and since when (E8).
     pub(super) life: Option<(Version, Time)>,
+    /// Whether it was a spare when it was last evaluated.
+    pub(super) is_spare: bool,
     pub(super) launched: Option<IntentNumber>,
     /// The launch that this holder recorded itself.
     pub(super) placed: Option<IntentNumber>,

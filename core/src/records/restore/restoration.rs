@@ -250,7 +250,8 @@ impl Restoration {
             StartContexts::Supervised => context.restart_policy().is_some(),
             StartContexts::All => true,
         };
-        let is_single_use = context.adhoc || self.survey.livy.is_of_session(&context.id);
+        let is_single_use =
+            context.adhoc || context.is_spare() || self.survey.livy.is_of_session(&context.id);
         is_wanted && runs && context.ending.is_none() && !is_single_use
     }
 
@@ -272,6 +273,7 @@ impl Restoration {
             ..old.clone()
         };
         context.clear_past_attempts();
+        crate::records::spare::HAND_OUT.clear(&mut context.rest);
         context.set_restarts(&Restarts {
             cause: "the site was restored from a backup".to_owned(),
             ..Restarts::default()

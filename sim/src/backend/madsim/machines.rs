@@ -234,6 +234,11 @@ impl Machines {
                 unreachable!("a command has one pin and one account")
             }
             Command::Leave => return handle.leave(),
+            Command::KeepPools { pools } => {
+                let (handle, pools) = (handle.clone(), pools.clone());
+                madsim::task::spawn(async move { handle.keep_pools(pools).await });
+                return;
+            }
             Command::Forget { request } => {
                 // The runtime notices that nobody waits any more.
                 return self

@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
-/// situations, gossip floods, the other downing strategies, and quotas.
-const SUITES: [&str; 7] = [
+/// situations, gossip floods, the other downing strategies, quotas and warm spares.
+const SUITES: [&str; 8] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
@@ -34,6 +34,7 @@ const SUITES: [&str; 7] = [
     include_str!("../../../suites/floods.toml"),
     include_str!("../../../suites/strategies.toml"),
     include_str!("../../../suites/quotas.toml"),
+    include_str!("../../../suites/spares.toml"),
 ];
 
 /// How a bug was found.

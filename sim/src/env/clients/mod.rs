@@ -253,7 +253,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 return None;
             }
             what if what.is_of_livy() => {
-                self.request_of_livy(node, what, ask.user());
+                self.request_of_livy(node, what, ask.user(), settings_of(ask));
                 return None;
             }
             _ => None,

@@ -117,7 +117,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Handles a request of Livy's API. A server that cannot take it refuses it unseen.
-    pub(in crate::env) fn request_of_livy(&mut self, node: NodeId, what: &Request, user: String) {
+    pub(in crate::env) fn request_of_livy(
+        &mut self,
+        node: NodeId,
+        what: &Request,
+        user: String,
+        settings: String,
+    ) {
         let is_running = self.nodes[node].is_alive() && !self.nodes[node].is_paused();
         let view = is_running.then(|| X::published_view(self, node)).flatten();
         let Some(cluster) = view
@@ -132,6 +138,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let mut account = self.schedule.account(&user);
         let (operation, object) = match self.new_livy_object(&layout, &id, what) {
             Some(mut object) => {
+                if let NewContext::Own { settings: own, .. } = &mut object.context {
+                    *own = settings;
+                }
                 object.owner = user;
                 (Operation::create(writer, object, timeout), None)
             }

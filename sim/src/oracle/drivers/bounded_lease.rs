@@ -2,6 +2,8 @@
 //! last committed write of `life`. The holder cannot have seen that write any earlier, so the lease
 //! ends before the holder's count does, however late the response comes.
 //!
+//! A spare's first lease counts from when it learns of its owner, before any write with a lease (P3).
+//!
 //! Times are by the driver's clock. Assumes nothing. Rule E7.
 
 use crate::oracle::support::facts::Facts;
@@ -52,6 +54,11 @@ impl Oracle for BoundedLease {
         match output {
             Output::Commit { transaction, .. } if facts.kinds.contains(&Kind::Life) => {
                 self.sent.insert(transaction.id.clone(), driver.clock);
+            }
+            Output::Effect(Effect::Adopt { context }) => {
+                let expiry =
+                    (context.restart_policy()).map(|policy| driver.clock.after(policy.lease()));
+                (self.expiries).extend(expiry.map(|expiry| (driver.identity.incarnation, expiry)));
             }
             Output::Effect(Effect::Lease { until }) => {
                 let expiry = self.expiries.get(&driver.identity.incarnation);

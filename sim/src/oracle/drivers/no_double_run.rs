@@ -127,7 +127,9 @@ impl Oracle for NoDoubleRun {
 impl NoDoubleRun {
     fn ordered(&mut self, node: NodeId, effect: &Effect, facts: &Facts) {
         match (effect, facts.last_at_node(node)) {
-            (Effect::StartEngine { context }, _) if context.restart_policy().is_some() => {
+            (Effect::StartEngine { context } | Effect::Adopt { context }, _)
+                if context.restart_policy().is_some() =>
+            {
                 self.restartable.insert(context.id.clone());
             }
             (Effect::StartJob { job }, Some(life))

@@ -155,7 +155,8 @@ impl NoStaleEffect {
             Effect::Verify { .. }
             | Effect::DeleteObjects { .. }
             | Effect::StopEngine
-            | Effect::Lease { .. } => {}
+            | Effect::Lease { .. }
+            | Effect::Adopt { .. } => {}
         }
         Ok(())
     }

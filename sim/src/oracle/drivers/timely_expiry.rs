@@ -51,6 +51,8 @@ struct Attempt {
     worked: Option<Time>,
     /// When that happened or a job's record last changed, in simulated time.
     active: Time,
+    /// When it learned of its owner, if it began as a spare.
+    adopted: Time,
     /// For how long the engine had been idle when it was stopped or died.
     stopped_after: Option<Duration>,
 }
@@ -69,7 +71,7 @@ impl Oracle for TimelyExpiry {
             Seen::Output {
                 node,
                 output: Output::Effect(effect),
-            } => self.ordered(*node, effect, facts),
+            } => self.ordered(at, *node, effect, facts),
             Seen::Input {
                 node,
                 clock,
@@ -94,10 +96,16 @@ impl Oracle for TimelyExpiry {
 }
 
 impl TimelyExpiry {
-    fn ordered(&mut self, node: NodeId, effect: &Effect, facts: &Facts) {
+    fn ordered(&mut self, at: Time, node: NodeId, effect: &Effect, facts: &Facts) {
         match (effect, self.attempts.get_mut(&node)) {
             (Effect::StartEngine { context }, _) if !context.adhoc => {
                 self.attempts.insert(node, Attempt::new(context));
+            }
+            (Effect::Adopt { context }, _) if context.adhoc => _ = self.attempts.remove(&node),
+            (Effect::Adopt { context }, Some(attempt)) => {
+                *attempt = Attempt::new(context);
+                attempt.worked = facts.last_at_node(node).map(|driver| driver.clock);
+                (attempt.active, attempt.adopted) = (at, at);
             }
             (Effect::StartJob { job }, Some(attempt)) => {
                 attempt.jobs.insert(job.id.clone());
@@ -153,6 +161,7 @@ impl Attempt {
             jobs: BTreeSet::new(),
             worked: None,
             active: Time::ZERO,
+            adopted: Time::ZERO,
             stopped_after: None,
         }
     }
@@ -215,7 +224,13 @@ impl Attempt {
         };
         let by_idling = self.idle_timeout.map(|timeout| self.active.after(timeout));
         let by_age = self.max_age.filter(|_| are_ages_true(at, facts));
-        let by_age = by_age.map(|max| context.since.after(max).max(self.active.after(GRACE)));
+        let by_age = by_age.map(|max| {
+            context
+                .since
+                .max(self.adopted)
+                .after(max)
+                .max(self.active.after(GRACE))
+        });
         let due = by_idling.into_iter().chain(by_age).min();
         let overdue = at.since(due.unwrap_or(at));
         let span = at.since(self.active).saturating_add(RECOVERY);

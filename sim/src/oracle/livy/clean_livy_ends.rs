@@ -140,7 +140,11 @@ impl CleanLivyEnds {
             let (records, context) = (&facts.records, &after.context);
             let call = records.calls.get(&CallId::new(context.as_str()));
             let is_requested = call.is_some() && !records.ended.contains_key(context);
-            let has_context = records.contexts.contains_key(context) || is_requested;
+            let mut live = records.contexts.values().map(|live| &live.value);
+            let has_context = is_requested
+                || live.any(|live| {
+                    live.id == *context || live.creation().as_str() == context.as_str()
+                });
             ensure!(
                 NAME,
                 at,

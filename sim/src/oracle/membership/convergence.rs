@@ -241,7 +241,10 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
             .and_then(|one| facts.life(one.driver))
             .filter(|life| life.lives());
         let idle = context.intent.is_none() && context.ending.is_none();
-        let Some(life) = life.filter(|_| idle && context.state == ContextState::Running) else {
+        let status = records.lives.get(id);
+        let is_steady = (idle && context.state == ContextState::Running)
+            || status.is_some_and(|status| context.is_ready_spare(&status.value));
+        let Some(life) = life.filter(|_| is_steady) else {
             return Some(format!(
                 "context {id} is {} and {} (owner: {})",
                 context.state.name(),

@@ -116,7 +116,9 @@ const fn moves(event: &ClusterEvent) -> bool {
         | ClusterEvent::OfficeReady { .. }
         | ClusterEvent::Warning { .. }
         | ClusterEvent::StoreReachable { reachable: true }
-        | ClusterEvent::AttemptEnded { .. } => false,
+        | ClusterEvent::AttemptEnded { .. }
+        | ClusterEvent::SpareTaken { .. }
+        | ClusterEvent::SpareMissed { .. } => false,
     }
 }
 

@@ -16,7 +16,6 @@ use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
 use crate::trace::describe;
 use crate::trace::seen::Seen;
-use doyen_core::identity::CallId;
 use doyen_core::input::RequestId;
 use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, CallState, KeyObject};
@@ -169,11 +168,13 @@ fn stored(at: Time, change: &Change, facts: &Facts) -> Result<(), Violation> {
         }
         Change::Ended(id, step) => {
             let digest = step.now().and_then(|context| context.key.as_ref());
-            let creation = KeyObject::Call(CallId::new(id.as_str()));
+            let creation = step
+                .now()
+                .map(|context| KeyObject::Call(context.creation()));
             ensure!(
                 NAME,
                 at,
-                !digest.is_some_and(|digest| belongs(digest, &creation, facts)),
+                !(digest.zip(creation)).is_some_and(|(digest, call)| belongs(digest, &call, facts)),
                 "outlives",
                 "context {id} has ended, but the idempotency key that created it remains, so a \
                  repeated job gets no new context (rule C5)"
@@ -229,7 +230,7 @@ mod tests {
     use super::*;
     use crate::oracle::support::history::{History, call_record, context_record, layout, server};
     use crate::trace::seen::NodeId;
-    use doyen_core::identity::ContextId;
+    use doyen_core::identity::{CallId, ContextId};
     use doyen_core::records::context::ContextState;
     use doyen_core::store::encode;
 

@@ -14,6 +14,7 @@ use crate::trace::describe;
 use crate::trace::seen::Seen;
 use doyen_core::identity::{ContextId, Role};
 use doyen_core::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::JobRecord;
 use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
@@ -220,8 +221,10 @@ fn companions(shape: &Shape<'_>) -> Broken {
     if shape.creates(Kind::Context) {
         let whole = [Kind::Name, Kind::Owner, Kind::Life];
         let whole = whole.iter().all(|kind| shape.creates(*kind));
+        // The holder creates a spare without an operation (P1).
+        let context = shape.content::<ContextRecord>(Kind::Context);
         return need(
-            whole && shape.guards(Kind::Call),
+            whole && (shape.guards(Kind::Call) || context.is_some_and(|new| new.is_spare())),
             "creation",
             "created a context without all its records or a guard on its operation (rules C2, C3)",
         );

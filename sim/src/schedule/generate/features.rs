@@ -1,5 +1,6 @@
 //! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, Livy's API, and quotas. A suite's weight for one is the percentage of runs that have it.
+//! that pass, Livy's API, quotas and warm spares. A suite's weight for one is
+//! the percentage of runs that have it.
 
 use super::profile::Profile;
 use super::stream::Stream;
@@ -9,7 +10,7 @@ use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
     Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
 };
-use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, SETTINGS, SHARES_DATA};
+use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, SETTINGS, SHARES_DATA, SPARES};
 
 const MANAGER: &str = "manager";
 const CONTAINERS: &str = "containers";
@@ -19,7 +20,7 @@ const DAYS: &str = "days";
 const LIVY: &str = "livy";
 const QUOTAS: &str = "quotas";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 6] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS];
+pub(super) const FEATURES: [&str; 7] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -54,6 +55,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
     }
     if has(QUOTAS, 0) {
         super::quotas::add(schedule, &mut Stream::of(seed, "users"));
+    }
+    if has(SPARES, 0) {
+        super::spares::add(schedule, &mut Stream::of(seed, "pools"));
     }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);

@@ -8,6 +8,7 @@ mod options;
 pub mod profile;
 mod quotas;
 mod random_settings;
+mod spares;
 mod strategies;
 mod stream;
 pub mod swarm;

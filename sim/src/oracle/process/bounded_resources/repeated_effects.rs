@@ -93,7 +93,10 @@ impl RecentEffects {
             Effect::StopEngine => (EffectKey::StopEngine, OTHERS),
             Effect::StartJob { job } => (EffectKey::StartJob(job.id.clone()), OTHERS),
             Effect::KillJob { job } => (EffectKey::KillJob(job.clone()), OTHERS),
-            Effect::Verify { .. } | Effect::DeleteObjects { .. } | Effect::Lease { .. } => {
+            Effect::Verify { .. }
+            | Effect::DeleteObjects { .. }
+            | Effect::Lease { .. }
+            | Effect::Adopt { .. } => {
                 return Ok(());
             }
         };

@@ -223,7 +223,10 @@ impl NoLostRequest {
                 self.held.remove(request);
                 return;
             }
-            Command::Leave | Command::Pinned { .. } | Command::Charged { .. } => return,
+            Command::Leave
+            | Command::Pinned { .. }
+            | Command::Charged { .. }
+            | Command::KeepPools { .. } => return,
         };
         let then = match command {
             Command::Submit { job, .. } => job.adhoc.as_ref().map(|_| job.wait),

@@ -338,7 +338,8 @@ fn context(
             )?;
             let same = (&old.name, &old.user, &old.settings, old.started)
                 == (&new.name, &new.user, &new.settings, new.started);
-            need(same, "context", || {
+            // `single_use_spares` checks a hand-out.
+            need(same || old.is_spare() && !new.is_spare(), "context", || {
                 format!("the name, user, settings or start time of context {id} changed")
             })?;
             let numbers = [old, new].map(|one| one.intent.as_ref().map(|one| one.number));

@@ -1,0 +1,345 @@
+//! Keeps the pools of warm spares full, and hands spares out (rules P).
+//!
+//! | the slot's context | the holder |
+//! |---|---|
+//! | none | creates a spare, once the slot's back-off is over |
+//! | a spare whose driver is ready | leaves it `STARTED`; gives it to a creation of the same fit |
+//! | a spare that no pool of this server wants, or an old one | stops it |
+//!
+//! A spare is launched, watched and ended like any other context.
+
+use super::calls::{accept_creation, new_context, stopping, take_name};
+use super::{Contacts, Supervisor};
+use crate::identity::{CallId, ContextId, derived_id};
+use crate::jobs::purpose::NodeHandle;
+use crate::output::ClusterEvent;
+use crate::planted::planted;
+use crate::records::call::{CallOperation, CallRecord};
+use crate::records::context::{ContextRecord, ContextState};
+use crate::records::layout::Layout;
+use crate::records::spare::{HandOut, NOBODY, Pool, Spare, fit_of, slot_names};
+use crate::store::transaction::{Transaction, Version};
+use crate::store::{Versioned, encode};
+use crate::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The back-off after a slot's first launch. It doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// A start takes processors from the first jobs of the spare that it replaces, so it waits for this long.
+const REFILL_DELAY: Duration = Duration::from_secs(2);
+/// A new holder stops no spare for this long: a server that has just started may not have its pools yet.
+const GRACE: Duration = Duration::from_secs(5);
+/// A spare whose driver has missed this many heartbeats is not handed out.
+const HEARTBEATS_MISSED_MAX: u32 = 3;
+
+type Context = Arc<Versioned<ContextRecord>>;
+
+/// What the holder remembers of spares. A new holder starts without it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spares {
+    /// When this server got the singleton.
+    pub(super) since: Time,
+    slots: BTreeMap<String, Slot>,
+    /// The spares that could be handed out when this step began, oldest first.
+    ready: Vec<(Spare, Context)>,
+    /// What is reported once the decision of a creation is committed.
+    news: BTreeMap<CallId, ClusterEvent>,
+    /// The last spare that was created, until it is read back or this time has passed.
+    unread: Option<(ContextId, Time)>,
+}
+
+/// The back-off of one name of a pool.
+#[derive(Clone, Debug, Default)]
+struct Slot {
+    fit: String,
+    /// Launches since a spare was handed out, or lived for long.
+    launches: u32,
+    not_before: Time,
+}
+
+impl Slot {
+    fn launched(&mut self, now: Time) {
+        if now >= self.not_before.after(BACKOFF_MAX) {
+            self.launches = 0;
+        }
+        let backoff = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(self.launches));
+        self.not_before = now.after(backoff.min(BACKOFF_MAX));
+        self.launches = self.launches.saturating_add(1);
+    }
+}
+
+impl Spares {
+    /// The decision of this call has its outcome. Returns what to report if it was committed.
+    pub(super) fn answered(&mut self, call: &CallId) -> Option<ClusterEvent> {
+        self.news.remove(call)
+    }
+
+    /// Whether a spare is being created, and so missing from the holder's view.
+    pub(super) const fn is_creating(&self) -> bool {
+        self.unread.is_some()
+    }
+
+    fn is_promised(&self, id: &ContextId) -> bool {
+        let mut news = self.news.values();
+        news.any(|event| matches!(event, ClusterEvent::SpareTaken { context, .. } if context == id))
+    }
+
+    /// The spare of this name is replaced after a delay, and has not failed.
+    fn vacate(&mut self, name: &str, not_before: Time) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            (slot.launches, slot.not_before) = (0, not_before);
+        }
+    }
+}
+
+impl Supervisor {
+    /// The pools of this server's configuration. They count while it holds the singleton (P1).
+    pub(crate) fn set_pools(&mut self, pools: Vec<Pool>) {
+        self.pools = pools.into();
+        self.has_changes = true;
+    }
+
+    pub(super) fn find_ready_spares(&mut self, node: &NodeHandle<'_>, drivers: &Contacts) {
+        let silence = (node.times().driver_beat).saturating_mul(HEARTBEATS_MISSED_MAX);
+        let ready = self.view.contexts.iter().filter_map(|(id, context)| {
+            let spare = context.value.spare();
+            planted!(SpareGivenTwice => let spare = spare.or_else(|| {
+                let (pool, fit) = (context.value.hand_out()?.pool, fit_of(&context.value.settings)?);
+                Some(Spare { pool, fit })
+            }));
+            let spare = spare?;
+            let status = &self.view.lives.get(id)?.value;
+            let driver = self.view.owners.get(id)?.value.owner.as_ref()?.driver;
+            let contact = drivers.get(driver)?;
+            let local = self.locals.get(id)?;
+            let is_alive = contact.linked && node.now() < contact.heard.after(silence);
+            let is_ending = local.busy || local.over.is_some();
+            let is_ready = context.value.is_ready_spare(status);
+            planted!(SpareGivenTwice if !context.value.is_spare() => let is_ready = status.is_unclaimed());
+            (is_ready && is_alive && !is_ending).then(|| (spare, Arc::clone(context)))
+        });
+        self.spares.ready = ready.collect();
+    }
+
+    /// The spare that this creation gets (P2).
+    pub(super) fn spare_for(&self, creation: &CallOperation) -> Option<(Spare, Context)> {
+        let fit = fit_of_creation(creation)?;
+        let mut ready = self.spares.ready.iter();
+        let found = ready.find(|(spare, context)| {
+            planted!(SpareOfOtherFit => return !self.spares.is_promised(&context.value.id));
+            spare.fit == fit && !self.spares.is_promised(&context.value.id)
+        });
+        found.cloned()
+    }
+
+    /// Notes that a creation starts a context of its own, on a site with pools.
+    pub(super) fn note_cold_start(&mut self, call: &CallRecord) {
+        if let Some(fit) = fit_of_creation(&call.operation) {
+            let pool = self.pools.iter().find(|pool| pool.fit == fit);
+            let event = ClusterEvent::SpareMissed {
+                context: ContextId::new(call.id.as_str()),
+                pool: pool.map(|pool| pool.name.clone()),
+            };
+            self.spares.news.insert(call.id.clone(), event);
+        }
+    }
+
+    /// P2: one transaction accepts the creation and gives the spare its name, owner and settings.
+    /// The creation is settled when the driver has confirmed them (P3).
+    pub(super) fn hand_out(
+        &mut self,
+        node: &NodeHandle<'_>,
+        transaction: Transaction,
+        layout: &Layout,
+        call: &Versioned<CallRecord>,
+        (Spare { pool, .. }, spare): (Spare, Context),
+    ) -> Option<Transaction> {
+        let CallOperation::CreateContext {
+            name,
+            settings,
+            adhoc,
+        } = &call.value.operation
+        else {
+            return None;
+        };
+        let id = &spare.value.id;
+        let mut record = ContextRecord {
+            name: name.clone(),
+            settings: settings.clone(),
+            adhoc: *adhoc,
+            user: call.value.user.clone(),
+            started: node.store_time(),
+            key: call.value.key.clone().filter(|_| *adhoc),
+            ..spare.value.clone()
+        };
+        record.set_hand_out(&HandOut {
+            pool: pool.clone(),
+            call: call.value.id.clone(),
+        });
+        let slot = layout.context_name(&spare.value.name);
+        let transaction = take_name(transaction, layout.context_name(name), id)
+            .put(layout.context(id), encode(&record), spare.version)
+            .delete(slot, Version(0));
+        let event = ClusterEvent::SpareTaken {
+            context: id.clone(),
+            pool,
+        };
+        self.spares.news.insert(call.value.id.clone(), event);
+        (self.spares).vacate(&spare.value.name, node.now().after(REFILL_DELAY));
+        Some(accept_creation(node, transaction, layout, call, id.clone()))
+    }
+
+    /// Creates the spares that are missing, and stops those that are not wanted (P1, P4).
+    pub(super) fn keep_pools(&mut self, node: &mut NodeHandle<'_>) {
+        let spares = self.view.contexts.values();
+        let spares = spares.filter(|context| context.value.is_spare());
+        let mut spares: BTreeMap<String, Context> = spares
+            .map(|context| (context.value.name.clone(), Arc::clone(context)))
+            .collect();
+        let (now, contexts) = (node.now(), &self.view.contexts);
+        (self.spares.unread).take_if(|(id, until)| contexts.contains_key(id) || now >= *until);
+        let (mut names, mut unwanted) = (BTreeSet::new(), Vec::new());
+        for pool in Arc::clone(&self.pools).iter() {
+            let mut kept = Vec::new();
+            for name in slot_names(&pool.name, pool.size) {
+                match spares.remove(&name) {
+                    None => self.fill(node, pool, &name),
+                    Some(spare) if is_of(pool, &spare.value) => kept.push(spare),
+                    Some(spare) => unwanted.push(spare),
+                }
+                names.insert(name);
+            }
+            unwanted.extend(self.too_old(node, pool, kept));
+        }
+        self.spares.slots.retain(|name, _| names.contains(name));
+        planted!(SparesOutliveTheirPool => spares.clear());
+        for spare in unwanted.into_iter().chain(spares.into_values()) {
+            self.stop_spare(node, &spare);
+        }
+    }
+
+    /// The oldest spare, if it is past its age. All others are ready then, so the pool keeps serving.
+    fn too_old(&self, node: &NodeHandle<'_>, pool: &Pool, kept: Vec<Context>) -> Option<Context> {
+        let is_ready = |spare: &&Context| {
+            (self.spares.ready.iter()).any(|(_, ready)| ready.value.id == spare.value.id)
+        };
+        let is_full = u32::try_from(kept.iter().filter(is_ready).count()) == Ok(pool.size);
+        let oldest = kept.into_iter().min_by_key(|spare| spare.value.started)?;
+        (is_full && node.store_time() >= oldest.value.started.after(pool.max_age)).then_some(oldest)
+    }
+
+    /// Creates a spare. One is created at a time, so that limits and placement see the one before.
+    fn fill(&mut self, node: &mut NodeHandle<'_>, pool: &Pool, name: &str) {
+        let slot = self.spares.slots.entry(name.to_owned()).or_default();
+        if slot.fit != pool.fit {
+            *slot = Slot::default();
+            slot.fit.clone_from(&pool.fit);
+        }
+        let due = slot.not_before;
+        planted!(SparesWithoutBackOff => let due = Time::ZERO);
+        if node.now() < due {
+            return self.wake(due);
+        }
+        let creation = CallOperation::CreateContext {
+            name: name.to_owned(),
+            settings: pool.settings.clone(),
+            adhoc: false,
+        };
+        if self.spares.is_creating() || self.limit_against(node, &creation).is_some() {
+            return;
+        }
+        let (Some(layout), Some(transaction)) = (node.layout(), node.fenced()) else {
+            return;
+        };
+        let id = ContextId::new(derived_id(node.store_time().0, &transaction.id.0));
+        let mut record = ContextRecord {
+            id: id.clone(),
+            name: name.to_owned(),
+            settings: pool.settings.clone(),
+            adhoc: false,
+            user: NOBODY.to_owned(),
+            state: ContextState::Started,
+            intent: None,
+            ending: None,
+            started: node.store_time(),
+            ended: None,
+            given_up: None,
+            error: None,
+            application_id: None,
+            url: None,
+            key: None,
+            rest: Default::default(),
+        };
+        record.set_spare(&Spare {
+            pool: pool.name.clone(),
+            fit: pool.fit.clone(),
+        });
+        let transaction = new_context(self, node, transaction, &layout, record);
+        (self.spares.slots.entry(name.to_owned()).or_default()).launched(node.now());
+        self.spares.unread = Some((id.clone(), node.now().after(BACKOFF_MIN)));
+        self.commit_context(node, &id, transaction);
+    }
+
+    fn stop_spare(&mut self, node: &mut NodeHandle<'_>, spare: &Context) {
+        let (id, now) = (&spare.value.id, node.now());
+        let is_ending = spare.value.state == ContextState::Stopping || spare.value.ending.is_some();
+        let is_promised = self.spares.is_promised(id);
+        let local = self.local(id);
+        if is_ending || is_promised || local.busy {
+            return;
+        }
+        let retry_at = local.retry_at.unwrap_or_default();
+        let due = self.spares.since.after(GRACE).max(retry_at);
+        if now < due {
+            return self.wake(due);
+        }
+        let owner = self.view.owners.get(id).cloned();
+        let (Some(owner), Some(layout), Some(transaction)) = (owner, node.layout(), node.fenced())
+        else {
+            return;
+        };
+        let record = stopping(node, &spare.value, &owner.value);
+        let transaction = transaction.check(layout.owner(id), owner.version).put(
+            layout.context(id),
+            encode(&record),
+            spare.version,
+        );
+        self.spares.vacate(&spare.value.name, now);
+        self.commit_context(node, id, transaction);
+    }
+}
+
+/// A spare is `RUNNING` only if a holder of an older release made it so; it may have had jobs then.
+fn is_of(pool: &Pool, context: &ContextRecord) -> bool {
+    context.state != ContextState::Running
+        && context.spare().is_some_and(|spare| spare.fit == pool.fit)
+}
+
+fn fit_of_creation(operation: &CallOperation) -> Option<String> {
+    match operation {
+        CallOperation::CreateContext { settings, .. } => fit_of(settings),
+        CallOperation::DeleteContext { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_back_off_doubles_to_its_limit_and_starts_over_after_a_spare_that_lived() {
+        let mut slot = Slot::default();
+        let pauses = [(); 10].map(|()| {
+            let now = slot.not_before;
+            slot.launched(now);
+            slot.not_before.since(now).as_secs()
+        });
+        assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
+        let later = slot.not_before.after(BACKOFF_MAX);
+        slot.launched(later);
+        assert_eq!(slot.not_before.since(later), BACKOFF_MIN);
+    }
+}

@@ -1,0 +1,146 @@
+//! `kept_pools`: the spares are those of the singleton holder's pools, and no spare is leaked.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | a spare that no pool of the holder wants is stopped within [`STOPPED_WITHIN`] | no fault in that time |
+//! | a spare that fails is not started again in a loop | nothing |
+//! | every pool is full in the end, unless the limit of contexts is reached | the faults end |
+//!
+//! Rules P1, P4.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::ensure;
+use crate::oracle::support::{kinds, liveness};
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::identity::Incarnation;
+use doyen_core::input::{Command, Input};
+use doyen_core::records::context::{ContextRecord, ContextState};
+use doyen_core::records::spare::{Pool, slot_names};
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const NAME: &str = "kept_pools";
+/// A new holder waits for 5 s.
+const STOPPED_WITHIN: Duration = Duration::from_secs(15);
+/// A slot gets no more spares than this within [`WINDOW`]. Each new holder may create one at once.
+const CREATIONS_MAX: usize = 5;
+const WINDOW: Duration = Duration::from_secs(4);
+
+/// The oracle `kept_pools`.
+#[derive(Debug, Default)]
+pub(crate) struct KeptPools {
+    /// The pools of each server that has any.
+    pools: BTreeMap<Incarnation, Vec<Pool>>,
+    /// When the last spares of each name were created.
+    created: BTreeMap<String, Vec<Time>>,
+    awaited: Option<String>,
+}
+
+impl Oracle for KeptPools {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::COMMAND | kinds::STORE | kinds::VIEWS
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Input {
+                node,
+                input: Input::Command(Command::KeepPools { pools }),
+                ..
+            } => {
+                let server = facts.at_node(*node).map(|life| life.identity.incarnation);
+                (self.pools).extend(server.map(|server| (server, pools.clone())));
+            }
+            _ if self.pools.is_empty() => {}
+            Seen::Store(_) => {
+                for change in &facts.changes {
+                    if let Change::Context(_, step) = change
+                        && let (None, Some(context)) = (step.was(), step.now())
+                        && context.is_spare()
+                    {
+                        self.check_back_off(at, &context.name)?;
+                    }
+                }
+            }
+            Seen::Views { .. } => self.compare(at, facts)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.awaited.is_none()
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        self.awaited.clone()
+    }
+}
+
+impl KeptPools {
+    fn check_back_off(&mut self, at: Time, name: &str) -> Result<(), Violation> {
+        let times = self.created.entry(name.to_owned()).or_default();
+        times.retain(|time| at.since(*time) < WINDOW);
+        times.push(at);
+        let count = times.len();
+        ensure!(
+            NAME,
+            at,
+            count <= CREATIONS_MAX,
+            "loop",
+            "the spare {name} was created {count} times within {WINDOW:?}"
+        );
+        Ok(())
+    }
+
+    /// Compares the spares in the store with the holder's pools.
+    fn compare(&mut self, at: Time, facts: &Facts) -> Result<(), Violation> {
+        let records = &facts.records;
+        let Some(singleton) = &records.singleton else {
+            return Ok(());
+        };
+        let holder = singleton.value.holder.incarnation;
+        let pools = self.pools.get(&holder).into_iter().flatten();
+        let mut missing: BTreeMap<String, &str> = pools
+            .flat_map(|pool| slot_names(&pool.name, pool.size).map(|name| (name, &*pool.fit)))
+            .collect();
+        let span = STOPPED_WITHIN.saturating_add(liveness::membership_bound(facts));
+        let had_time = at.since(singleton.at) > span && facts.calm_for(span) && !facts.mixed;
+        self.awaited = None;
+        for (id, stored) in &records.contexts {
+            let (context, Some(spare)) = (&stored.value, stored.value.spare()) else {
+                continue;
+            };
+            if missing.get(&context.name) == Some(&&*spare.fit) {
+                missing.remove(&context.name);
+                continue;
+            }
+            ensure!(
+                NAME,
+                at,
+                is_ending(context) || !had_time,
+                "leaked",
+                "spare {id} ({}) is in no pool of the singleton holder, and is not stopped",
+                context.name
+            );
+            self.awaited = Some(format!("spare {id} is in no pool, and has not ended"));
+        }
+        if let Some(name) = missing.keys().next()
+            && records.contexts.len() < facts.limits.contexts_max
+        {
+            self.awaited = Some(format!("there is no spare {name}"));
+        }
+        Ok(())
+    }
+}
+
+fn is_ending(context: &ContextRecord) -> bool {
+    context.state == ContextState::Stopping || context.ending.is_some()
+}
