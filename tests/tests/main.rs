@@ -44,6 +44,7 @@ mod recorder;
 mod restart;
 mod shards;
 mod site;
+mod spares;
 mod spark;
 mod store;
 mod strategies;

@@ -215,6 +215,9 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
         Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
         Verb::Bench(Bench::Connect(options)) => block_on(bench::connect::run(options)),
+        Verb::Bench(Bench::Context(options)) if options.spare => {
+            block_on(bench::spare::run(options))
+        }
         Verb::Bench(Bench::Context(options)) => block_on(bench::spark::context(options)),
         Verb::Bench(Bench::Job(options)) => block_on(bench::spark::job(options)),
         Verb::Bench(Bench::Sql(options)) => block_on(bench::sql::run(options)),

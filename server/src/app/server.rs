@@ -28,6 +28,7 @@ use doyen_core::process::ClusterView;
 use doyen_core::records::cluster::Secret;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::quota::Account;
+use doyen_core::records::spare::Pool;
 use doyen_core::time::Time;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;
@@ -84,6 +85,7 @@ impl Site<'_> {
         };
         let of_service = service::Extras {
             configured_contexts: settings.contexts.clone(),
+            spares: super::tasks::spares(self),
             callback_hosts: features.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: features.access.engine_user.is_some(),
@@ -513,6 +515,10 @@ impl Gateway for HostGateway {
 
     fn leave(&self) {
         self.0.leave();
+    }
+
+    async fn keep_pools(&self, pools: Vec<Pool>) {
+        self.0.keep_pools(pools).await;
     }
 
     async fn waiting_for(&self, context: &ContextRecord) -> Option<String> {

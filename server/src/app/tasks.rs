@@ -10,11 +10,13 @@ use crate::engine::spark::class_archive::keep_archive;
 use crate::net::client::CA_FILE;
 use crate::net::tls::pem::authorities;
 use crate::service::Followers;
+use crate::service::contexts::spares::Spares;
 use crate::support::exit::Failure;
 use crate::tasks::callbacks::{self, Counts, Parts};
 use crate::tasks::log_cleanup::keep_cleaning;
 use crate::tasks::lost_drivers::{Killer, keep_killing};
 use crate::tasks::sweep::{Sweeper, sweep};
+use doyen_core::output::ClusterEvent;
 use doyen_runtime::launcher::Launcher;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,19 +74,50 @@ pub(super) fn callbacks(site: &Site<'_>) -> Result<Arc<Counts>, Failure> {
     Ok(callbacks::start(parts, &site.tasks))
 }
 
-/// Starts the journal of cluster events that the console shows.
-pub(super) fn console(site: &Site<'_>) -> Console {
-    let journal = Arc::new(Journal::default());
-    let (mut events, own) = (site.handle.events(), site.handle.view().identity.clone());
-    let writer = Arc::clone(&journal);
-    site.tasks.spawn("the console's journal", async move {
+fn follow_events(
+    site: &Site<'_>,
+    name: &'static str,
+    take: impl Fn(ClusterEvent) + Send + 'static,
+) {
+    let mut events = site.handle.events();
+    site.tasks.spawn(name, async move {
         loop {
             match events.recv().await {
-                Ok(event) => writer.record(event, &own),
+                Ok(event) => take(event),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             }
         }
+    });
+}
+
+/// The pools of warm spares. Starts counting their hand-outs.
+pub(super) fn spares(site: &Site<'_>) -> Spares {
+    let features = site.features;
+    let of_drivers = serde_json::json!([
+        env!("CARGO_PKG_VERSION"),
+        site.settings.spark_master,
+        features.access.engine_user,
+        features.connect.is_some(),
+    ]);
+    let spares = Spares {
+        pools: features.spares.clone(),
+        site: of_drivers.to_string(),
+        counts: Arc::default(),
+    };
+    let counts = Arc::clone(&spares.counts);
+    follow_events(site, "the counts of spares", move |event| {
+        counts.record(event);
+    });
+    spares
+}
+
+/// Starts the journal of cluster events that the console shows.
+pub(super) fn console(site: &Site<'_>) -> Console {
+    let journal = Arc::new(Journal::default());
+    let (writer, own) = (Arc::clone(&journal), site.handle.view().identity.clone());
+    follow_events(site, "the console's journal", move |event| {
+        writer.record(event, &own);
     });
     Console {
         journal,

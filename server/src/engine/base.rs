@@ -8,7 +8,7 @@ use super::paths::DriverFolder;
 use super::settings::Settings;
 use doyen_core::records::context::ContextRecord;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The surroundings of one context's engine.
 pub(super) struct EngineBase {
@@ -20,4 +20,13 @@ pub(super) struct EngineBase {
     pub(super) keeper: Arc<Keeper>,
     pub(super) copies: Arc<Copies>,
     pub(super) succession: Option<Succession>,
+    /// The settings of its owner, if the context began as a spare.
+    pub(super) adopted: OnceLock<Settings>,
+}
+
+impl EngineBase {
+    /// The settings for jobs. `settings` are those that the engine was started with.
+    pub(super) fn job_settings(&self) -> &Settings {
+        self.adopted.get().unwrap_or(&self.settings)
+    }
 }

@@ -22,6 +22,7 @@ use super::spark::placed::PLACED;
 use super::spark::{ConnectService, SparkEngine, Submitter};
 use super::{application, environment, held, job_defaults, process_engine};
 use crate::config::context_settings::restart;
+use crate::config::context_settings::spare::MISS_SETTING;
 use crate::storage::logs::status::Inspection;
 use async_trait::async_trait;
 use doyen_core::identity::JobId;
@@ -153,6 +154,12 @@ impl Launcher for DriverLauncher {
                     .map_or(0, |clock| clock.boot_nanos(until));
                 shared.lease.send_replace(Some(until));
             }
+            Effect::Adopt { context } => {
+                let engine = shared.engine.borrow().clone();
+                if let Some(engine) = engine {
+                    engine.adopt(&context);
+                }
+            }
             Effect::StopEngine => {
                 shared.stop.send_replace(true);
             }
@@ -214,6 +221,7 @@ impl Shared {
             copies: Copies::new(self.folder.packages()),
             folder: self.folder.clone(),
             succession: self.succession.get().copied(),
+            adopted: OnceLock::new(),
             setup,
             context,
             settings,
@@ -408,6 +416,18 @@ impl Shared {
 }
 
 impl Engine {
+    /// A spare has got its owner.
+    fn adopt(&self, context: &ContextRecord) {
+        let (spare, name) = (&self.base.context.name, &context.name);
+        tracing::info!("the warm spare {spare} is now the context {name}");
+        // A server has just made these settings.
+        let settings = Settings::parse(&context.settings).unwrap_or_default();
+        if let Some(spark) = &self.spark {
+            spark.adopt(context, &settings);
+        }
+        let _ = self.base.adopted.set(settings);
+    }
+
     fn drop_unused_copies(&self) {
         for copy in self.base.copies.unused() {
             match &self.spark {
@@ -441,6 +461,13 @@ async fn start_spark(
 ) -> Result<(Option<SparkEngine>, Option<Submitter>), JobError> {
     if let Some(warning) = restart::damage(&base.context.settings) {
         tracing::warn!("{warning}");
+    }
+    if let Some(reason) = base
+        .settings
+        .text(MISS_SETTING)
+        .filter(|_| base.context.attempt() == 1)
+    {
+        tracing::info!("{reason}");
     }
     match base.settings.text("doyen.engine").as_deref() {
         Some("process") => Ok((None, None)),

@@ -185,6 +185,7 @@ impl Launcher for ServerLauncher {
             | Effect::StartEngine { .. }
             | Effect::StopEngine
             | Effect::Lease { .. }
+            | Effect::Adopt { .. }
             | Effect::StartJob { .. }
             | Effect::KillJob { .. } => {
                 tracing::error!("an effect that is not the launcher's came to it: {effect:?}");

@@ -37,7 +37,7 @@ pub(super) async fn run(
         Ok(program) => program,
         Err(end) => return end,
     };
-    if base.settings.flag("doyen.validate") {
+    if base.job_settings().flag("doyen.validate") {
         match validate(base, job, files, control.clone(), program.path()).await {
             None => {}
             Some(end) => return end,

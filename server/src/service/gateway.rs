@@ -9,6 +9,7 @@ use doyen_core::process::ClusterView;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::quota::Account;
+use doyen_core::records::spare::Pool;
 use std::sync::Arc;
 
 /// Hands requests to core and waits for its answers. Dropping a future means that the client is
@@ -49,6 +50,10 @@ pub trait Gateway: Send + Sync + 'static {
 
     /// Leave the cluster gracefully and stop (rule S3).
     fn leave(&self);
+
+    /// Gives core this server's pools of warm spares (rule P1). By default they are ignored.
+    #[doc(hidden)]
+    async fn keep_pools(&self, _pools: Vec<Pool>) {}
 
     /// In cluster mode, what the start of a context's driver waits for, as a noun phrase.
     async fn waiting_for(&self, _context: &ContextRecord) -> Option<String> {

@@ -60,6 +60,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 255;
 pub(crate) struct Extras {
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured_contexts: BTreeMap<String, Value>,
+    pub(crate) spares: contexts::spares::Spares,
     pub(crate) callback_hosts: AllowedHosts,
     pub(crate) callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
@@ -88,6 +89,7 @@ pub(crate) struct Service {
     history: Arc<jobs::list::HistoryIndex>,
     activity: jobs::list::activity::ActivityCache,
     context_owners: contexts::OwnerCache,
+    templates: contexts::settings::fit::Templates,
     livy: livy::Shared,
     logs: logs::LogCache,
     piece_memory: jobs::rows::PieceMemory,
@@ -118,6 +120,7 @@ impl Service {
             history: Arc::default(),
             activity: Default::default(),
             context_owners: contexts::OwnerCache::default(),
+            templates: Default::default(),
             livy: livy::Shared::default(),
             logs: logs::LogCache::default(),
             piece_memory: jobs::rows::PieceMemory::default(),
@@ -127,6 +130,7 @@ impl Service {
             has_joined: AtomicBool::new(false),
         });
         contexts::configured::start(&service);
+        contexts::spares::start(&service);
         if service.extras.livy.is_some() {
             livy::start(&service);
         }

@@ -1,5 +1,6 @@
 //! The live contexts and jobs of the whole cluster, counted in the store when a scrape asks.
 
+use super::contexts::spares::{self, PoolStatus};
 use super::{Error, Service, jobs, quotas};
 use crate::storage::records::records;
 use doyen_core::records::context::ContextRecord;
@@ -22,6 +23,7 @@ const REUSED_FOR: Duration = Duration::from_secs(2);
 pub(crate) struct Workload {
     /// The number of contexts in each state that is not terminal.
     pub(crate) contexts: [(&'static str, usize); 4],
+    pub(crate) pools: Vec<PoolStatus>,
     pub(crate) restarts: u64,
     pub(crate) consecutive_restarts_max: u32,
     pub(crate) running_jobs: usize,
@@ -53,8 +55,11 @@ async fn count(service: &Service) -> Result<Workload, Error> {
     let query = Query::default().with_folder(folder.clone());
     let snapshot = service.read(query).await?;
     let jobs = jobs::list::all_live(service).await?;
-    let contexts: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
+    let mut contexts: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
+    let pools = spares::of_contexts(service, &contexts).await?;
+    contexts.retain(|context| !context.is_spare());
     let mut workload = Workload {
+        pools,
         contexts: [Started, Running, Stopping, Restarting].map(|state| {
             let of_state = contexts.iter().filter(|context| context.state == state);
             (state.name(), of_state.count())

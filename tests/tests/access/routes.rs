@@ -31,6 +31,7 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /metrics", "metrics:read", NoOwner, 200),
     ("GET /metricz", "metrics:read", NoOwner, 200),
     ("GET /cluster", "cluster:read", NoOwner, 200),
+    ("GET /spares", "cluster:read", Filtered, 200),
     ("GET /quotas", "jobs:read", Filtered, 200),
     ("GET /events", "events:read", Filtered, 200),
     ("POST /binaries/{name}", "binaries:upload", NoOwner, 201),

@@ -15,6 +15,7 @@ pub(crate) mod restart;
 pub(crate) mod scale;
 mod secure;
 mod shared;
+pub(crate) mod spare;
 pub(crate) mod spark;
 mod spin;
 pub(crate) mod sql;

@@ -33,10 +33,13 @@ pub(super) const START_WITHIN: Duration = Duration::from_secs(120);
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ContextOptions {
     #[command(flatten)]
-    common: BenchCommon,
+    pub(super) common: BenchCommon,
     /// How often; each starts Spark twice.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
+    pub(super) rounds: u32,
+    /// Take each context from a pool of warm spares, and measure until the rows of its first query.
+    #[arg(long)]
+    pub(crate) spare: bool,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -209,10 +212,20 @@ pub(super) async fn start(
     common: &BenchCommon,
     python: Option<&Path>,
 ) -> Outcome<(Cluster, Vec<u8>)> {
+    start_with(common, python, "").await
+}
+
+/// The same, with further lines in the server's file.
+pub(super) async fn start_with(
+    common: &BenchCommon,
+    python: Option<&Path>,
+    settings: &str,
+) -> Outcome<(Cluster, Vec<u8>)> {
     let step = Step::begin("build doyen");
     let program = build_doyen(common.profile.into())?;
     step.done("");
     let (mut servers, mut jar) = (Servers::new(&program, 1), Vec::new());
+    servers.extra.push_str(settings);
     if let Some(python) = python {
         servers.use_spark(python)?;
         jar = python::scala_examples(&program, python)?;
@@ -248,9 +261,14 @@ pub(super) async fn delete(api: &Api, context: &str) -> Outcome<()> {
 
 /// From the start of Python until the session is there.
 pub(super) async fn bare_start(python: &Path) -> Outcome<f64> {
+    bare_line(python, BARE).await
+}
+
+/// From the start of Python until this script prints a line.
+pub(super) async fn bare_line(python: &Path, script: &str) -> Outcome<f64> {
     let begun = Instant::now();
     let mut process = Command::new(python)
-        .args(["-c", BARE])
+        .args(["-c", script])
         .env("SPARK_HOME", doyen_tests::services::spark::home(python)?)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

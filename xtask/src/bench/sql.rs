@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-const CONTEXT: &str = "bench";
+pub(super) const CONTEXT: &str = "bench";
 /// The large result is read so often on each side, and the fastest time counts.
 const LARGE_ROUNDS: u32 = 3;
 
@@ -113,7 +113,7 @@ async fn small(api: &Api, rounds: u32) -> Outcome<Times> {
 }
 
 /// Runs a query, and returns the path of its rows.
-async fn submit(api: &Api, sql: &str) -> Outcome<String> {
+pub(super) async fn submit(api: &Api, sql: &str) -> Outcome<String> {
     let path = format!("/contexts/{CONTEXT}/sql?sync=true&timeout=39");
     let reply = api.call(Call::post(path, sql.to_owned())).await?;
     let job = reply.expect(&[200])?.json();

@@ -20,6 +20,9 @@ private[doyen] trait Application {
    */
   def prepare(job: Job, classPath: List[String], mainClass: String, configFile: String): () => Any
 
+  /** A spare has got its owner: later jobs get these settings, as JSON. */
+  def adopt(contextConfig: String): Unit = ()
+
   def stop(): Unit
 }
 

@@ -127,6 +127,7 @@ private final class Host(channel: Channel, start: Message) {
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
     case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())
+    case "adopt" => shared.application.adopt(command.text("context_config"))
     case "inspect" => inspection.answer(command)
     case "connect" => connect.answer(command)
     case "cancel" =>

@@ -114,6 +114,9 @@ object SharedSparkContext {
   /** The system property with the folder for Hive's tables and embedded metastore. */
   val WarehouseProperty = "doyen.warehouse"
 
+  /** The system property that is set if the JVM was started as a warm spare. */
+  val SpareProperty = "doyen.spare"
+
   def hasHive: Boolean =
     Try(Utils.classForName("org.apache.hadoop.hive.conf.HiveConf", false)).isSuccess
 
@@ -128,6 +131,11 @@ object SharedSparkContext {
     val usesHive = conf.getOption("spark.sql.catalogImplementation").contains("hive")
     val isConfigured = Utils.getContextOrSparkClassLoader.getResource("hive-site.xml") != null ||
       conf.getAll.exists { case (key, _) => key.contains("hive.metastore.") }
+    if (usesHive && !isConfigured && sys.props.contains(SpareProperty)) {
+      throw new IllegalArgumentException(
+        "a spare cannot use Hive's embedded metastore, which is kept under a context's name: " +
+          "give Spark a hive-site.xml, or set spark.session.hive.enabled = false")
+    }
     for (folder <- sys.props.get(WarehouseProperty) if usesHive && !isConfigured) {
       new File(folder).mkdirs()
       sys.props.getOrElseUpdate("derby.system.home", folder)

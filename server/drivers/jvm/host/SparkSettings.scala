@@ -56,6 +56,7 @@ private[doyen] object SparkSettings {
 
     for ((key, value) <- conf.getAll if key.startsWith("spark.")) sys.props(key) = value
     sys.props(SharedSparkContext.PackagesProperty) = start.text("packages")
+    if (start.flag("spare")) sys.props(SharedSparkContext.SpareProperty) = "true"
     start.optional("warehouse").foreach(sys.props(SharedSparkContext.WarehouseProperty) = _)
     conf
   }

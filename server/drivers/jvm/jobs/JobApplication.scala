@@ -32,7 +32,7 @@ final class JobApplication(setup: Setup) extends Application {
     case Some(name) => load(name)
   }
 
-  private val settings = {
+  @volatile private var settings = {
     val withDefaults = parse(start.text("context_config"))
     LaunchSettings.remember(parse(start.text("settings")), withDefaults)
     factory.updateConfig(withDefaults)
@@ -80,6 +80,9 @@ final class JobApplication(setup: Setup) extends Application {
       case Bad(problems) => throw Refusal.invalid(problems.toString)
     }
   }
+
+  override def adopt(contextConfig: String): Unit =
+    settings = factory.updateConfig(parse(contextConfig))
 
   def stop(): Unit = synchronized(context).stop()
 

@@ -88,7 +88,7 @@ def _run(task, request, attachment, events):
     job = _load(task, attachment)
     data = _validate(job, session, _tree_of_file(task["config"]))
     events.send("running")
-    settings = ConfigTree(json.loads(request["context_config"]))
+    settings = ConfigTree(json.loads(task.get("context_config") or request["context_config"]))
     named = NamedDataFrames(entry, session)
     environment = JobEnvironment(task["job"], named, settings, int(task["attempt"]))
     _keep(job.run_job(session, environment, data), task)

@@ -38,5 +38,12 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Configuration>, Vec<Finding>) 
         let evidence = format!("partitions are resolved by {}", core.strategy());
         findings.push(Finding::ok("strategy", evidence));
     }
+    for pool in read.iter().flat_map(|read| &read.features.spares) {
+        let evidence = format!(
+            "pool {} has the size {}; GET /spares shows its spares",
+            pool.name, pool.size
+        );
+        findings.push(Finding::ok("spares", evidence));
+    }
     (read, findings)
 }

@@ -76,9 +76,10 @@ pub(super) async fn list_page(
             p class="empty" { "Only the first " (NAMES_MAX) " names of ended contexts were searched." }
         }
     };
+    let spares = super::spares::section(app, caller).await?;
     Ok(html! {
         (widgets::title_with_search("Contexts", name))
-        div id="contexts" data-live { (card("Active", &live)) (card("Recently ended", &recent)) }
+        div id="contexts" data-live { (card("Active", &live)) (spares) (card("Recently ended", &recent)) }
     })
 }
 

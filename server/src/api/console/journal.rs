@@ -39,7 +39,9 @@ impl Journal {
         let mut history = lock(&self.0);
         match &event {
             // These name users' contexts, and a busy site would have nothing else here.
-            ClusterEvent::AttemptEnded { .. } => return,
+            ClusterEvent::AttemptEnded { .. }
+            | ClusterEvent::SpareTaken { .. }
+            | ClusterEvent::SpareMissed { .. } => return,
             ClusterEvent::SingletonMoved { epoch, holder } => history.moved(*epoch, holder, None),
             ClusterEvent::OfficeTaken { epoch, by } => history.moved(*epoch, own, Some(*by)),
             _ => {}

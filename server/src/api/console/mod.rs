@@ -20,6 +20,7 @@ mod query;
 mod quotas;
 mod sessions;
 mod sharing;
+mod spares;
 mod timeline;
 mod widgets;
 

@@ -130,7 +130,7 @@ pub(crate) struct Success<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     result: Option<&'a str>,
-    /// Parts of the request that had no effect.
+    /// Parts of the request that had no effect, and why a new context got no warm spare.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     warnings: Option<Vec<String>>,

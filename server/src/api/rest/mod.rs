@@ -12,6 +12,7 @@ mod logs;
 pub(crate) mod metrics;
 mod openapi;
 mod quotas;
+mod spares;
 pub(super) mod suggestions;
 
 use super::App;
@@ -56,6 +57,7 @@ pub(super) async fn perform(
         Operation::GetContextLog => logs::of_context(app, request).await,
         Operation::ListNamedObjects => contexts::list_objects(app, request).await,
         Operation::DropNamedObject => contexts::drop_object(app, request).await,
+        Operation::ListSpares => read!(spares::list),
         Operation::ListJobs => read!(jobs::list::list),
         Operation::SubmitJob => jobs::submit::submit(app, request, body).await,
         Operation::GetJob => read!(jobs::get),

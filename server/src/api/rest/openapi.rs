@@ -2,7 +2,9 @@
 
 use super::jobs::report::JobReport;
 use super::jobs::submit::JobOutcome;
-use super::{applications, binaries, cluster, contexts, data, events, grants, jobs, metrics};
+use super::{
+    applications, binaries, cluster, contexts, data, events, grants, jobs, metrics, spares,
+};
 use crate::api::description::{Description, common};
 use crate::api::http::operation::{OPERATIONS, Operation};
 use crate::api::http::reply::{self, ErrorResponse, Success};
@@ -48,6 +50,7 @@ server is configured for one.";
     livy::statements::LivyCompletion,
     livy::statements::LivyStatements,
     livy::version::LivyVersion,
+    spares::SparePool,
     super::quotas::Quota,
     ErrorResponse,
     JobOutcome<'_>,
@@ -85,6 +88,10 @@ fn document() -> Value {
     })
 }
 
+#[expect(
+    clippy::too_many_lines,
+    reason = "a table with one arm for each operation"
+)]
 fn describe(operation: Operation) -> Description {
     match operation {
         Operation::ListBinaries => binaries::describe_list(),
@@ -100,6 +107,7 @@ fn describe(operation: Operation) -> Description {
         Operation::GetContextLog => contexts::openapi::log(),
         Operation::ListNamedObjects => contexts::openapi::list_objects(),
         Operation::DropNamedObject => contexts::openapi::drop_object(),
+        Operation::ListSpares => spares::describe(),
         Operation::ListJobs => jobs::openapi::list(),
         Operation::SubmitJob => jobs::openapi::submit(),
         Operation::GetJob => jobs::openapi::get(),

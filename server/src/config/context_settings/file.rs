@@ -1,6 +1,8 @@
-//! Context settings in the server's file: `spark.context-settings` and `spark.contexts.NAME`.
+//! Context settings in the server's file: `spark.context-settings`, `spark.contexts.NAME` and the
+//! templates of `doyen.spares`.
 
-use super::{Flat, HIDDEN, NAME_CHARS_MAX, restart, warning};
+use super::{Flat, HIDDEN, NAME_CHARS_MAX, restart, spare, warning};
+use crate::config::features::spares::POOLS;
 use crate::config::hocon::value::{Located, Tree};
 use crate::config::hocon::{Document, Hidden};
 use crate::config::keys;
@@ -63,6 +65,7 @@ pub(in crate::config) fn check(document: &Document, report: &mut Report) {
             }
         });
     }
+    check_templates(document, report);
     let contexts = document.root.get(&["spark", "contexts"]);
     let Some(Tree::Map(contexts)) = contexts.map(|contexts| &contexts.tree) else {
         return;
@@ -78,6 +81,37 @@ pub(in crate::config) fn check(document: &Document, report: &mut Report) {
             if let Some(text) = finding(name, value).unwrap_or_else(refused) {
                 let place = document.sources.place(value.origin);
                 report.notes.push(format!("{place}: {text}"));
+            }
+        });
+    }
+}
+
+/// A pool with an invalid template would never have a spare, so that is an error.
+fn check_templates(document: &Document, report: &mut Report) {
+    let pools = document.root.get(&["doyen", "spares"]);
+    let Some(Tree::Map(pools)) = pools.map(|pools| &pools.tree) else {
+        return;
+    };
+    for template in pools.values().filter_map(|pool| pool.get(&["settings"])) {
+        for_each_setting(template, "", &mut |name, value| {
+            let found = finding(name, value).and_then(|warning| {
+                if spark_key(name).is_some_and(|found| found.key == "spark.proxy.user") {
+                    return Err(format!("a spare cannot run as a proxy user: remove {name}"));
+                }
+                let unused =
+                    || format!("{name} has no effect in a pool: a spare gets it from its owner");
+                Ok(warning.or_else(|| spare::is_applied_at_hand_out(name).then(unused)))
+            });
+            let place = document.sources.place(value.origin);
+            match found {
+                Ok(warning) => {
+                    (report.notes).extend(warning.map(|text| format!("{place}: {text}")));
+                }
+                Err(message) => report.errors.push(Problem {
+                    place: Some(place),
+                    key: Some(POOLS.to_owned()),
+                    message,
+                }),
             }
         });
     }

@@ -5,6 +5,7 @@
 pub(super) mod file;
 pub(crate) mod restart;
 pub(crate) mod result_limit;
+pub(crate) mod spare;
 
 use super::features::lifecycle::PLACEMENTS;
 use super::keys;

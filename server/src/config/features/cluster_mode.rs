@@ -27,6 +27,7 @@ pub(in crate::config) const SERVERS_ONLY: &[&str] = &[
     "doyen.access",
     "doyen.callbacks",
     "doyen.cluster-mode",
+    "doyen.spares",
     "doyen.tls",
     "doyen.token-file",
     "spark.contexts",

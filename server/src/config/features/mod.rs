@@ -15,6 +15,7 @@ pub(crate) mod object_stores;
 pub(crate) mod observe;
 pub(crate) mod quotas;
 pub(crate) mod recorder;
+pub(crate) mod spares;
 pub(crate) mod tls;
 
 use super::checks::Context;
@@ -34,6 +35,7 @@ pub(crate) struct Features {
     pub(crate) observe: observe::ObserveSettings,
     pub(crate) quotas: quotas::QuotaSettings,
     pub(crate) recorder: recorder::RecorderSettings,
+    pub(crate) spares: Vec<spares::PoolSettings>,
     pub(crate) stops_drivers: bool,
     pub(crate) tls: tls::TlsSettings,
     /// The texts that all settings came from.
@@ -55,6 +57,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         observe::KEYS,
         quotas::KEYS,
         recorder::KEYS,
+        spares::KEYS,
         engine_user::KEYS,
         tls::KEYS,
     ]
@@ -76,6 +79,7 @@ impl Features {
             livy: livy::read(context),
             observe: observe::read(context),
             recorder: recorder::read(context),
+            spares: spares::read(context),
             stops_drivers: lifecycle::stops_drivers(context),
             tls: tls::read(context),
             snapshot: Arc::default(),

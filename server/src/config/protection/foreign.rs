@@ -9,11 +9,12 @@ use crate::config::report::{Problem, Report};
 use doyen_core::config::switch;
 
 /// Keys that are not checked here: those that are read, and Spark's settings.
-const SKIPPED: [&str; 7] = [
+const SKIPPED: [&str; 8] = [
     "access-control.provider",
     "access-control.shiro.use-as-proxy-user",
     "akka.http.server.ssl-encryption",
     "doyen.access",
+    "doyen.spares",
     "doyen.token-file",
     "spark.context-settings",
     "spark.contexts",

@@ -25,6 +25,7 @@ pub(crate) mod site_files;
 pub(crate) mod statement;
 mod submit;
 mod succession;
+mod warm_up;
 
 pub(super) use application::Submitter;
 pub(super) use connect::ConnectService;
@@ -41,6 +42,7 @@ use crate::config::spark_settings::{DEFAULTED, masked};
 use crate::storage::logs::status::Inspection;
 use application::OwnContext;
 use conf::SparkConf;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::orphans::settings_object;
 use doyen_core::records::rows::QUERY_CLASS;
@@ -51,7 +53,7 @@ use serde_json::{Value, json};
 use statement::Sessions;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use submit::{PYTHON_FACTORIES, Submission};
 use tokio::time::timeout;
@@ -91,6 +93,8 @@ pub(super) struct SparkEngine {
     own: Option<OwnContext>,
     /// The command that starts Spark Connect's service.
     connect: Value,
+    /// The `contextConfig` of jobs, if the context began as a spare.
+    adopted: OnceLock<String>,
 }
 
 /// The copies of a job's binaries, each with the binary's name.
@@ -111,7 +115,9 @@ impl SparkEngine {
             None => installed(base, &python).await?,
         };
         let mut conf = SparkConf::of(settings, &base.setup.defaults.spark_master);
-        conf.set_if_missing("spark.app.name", &base.context.name);
+        let name = &base.context.name;
+        let of_spare = name.strip_prefix('~').filter(|_| base.context.is_spare());
+        conf.set_if_missing("spark.app.name", of_spare.unwrap_or(name));
         if let Some(placed) = &placed {
             conf.warnings.extend(placed.warnings.iter().cloned());
             python.variables.clone_from(&placed.variables);
@@ -150,6 +156,13 @@ impl SparkEngine {
             }
             publish(base, &spark, &conf, &ready).await;
         }
+        if base.context.is_spare() {
+            // An owner who needs a Python that does not work gets this error with the first job.
+            if ready.admits_python {
+                let _ = python.warm_up().await;
+            }
+            warm_up::run(&host, base).await?;
+        }
         Ok(Self {
             sessions: Sessions::new(base, Arc::clone(&host), Arc::clone(&python)),
             python: ready.admits_python.then_some(python),
@@ -159,7 +172,15 @@ impl SparkEngine {
             own,
             connect,
             host,
+            adopted: OnceLock::new(),
         })
+    }
+
+    /// Gives later jobs the name and the settings of the spare's owner.
+    pub(super) fn adopt(&self, context: &ContextRecord, settings: &Settings) {
+        let config = context_config::of(context, settings);
+        (self.host).send(json!({"command": "adopt", "context_config": config}));
+        let _ = self.adopted.set(config);
     }
 
     /// Returns when the JVM or its context is gone, with why.
@@ -231,6 +252,8 @@ impl SparkEngine {
             "config": files.config,
             "result": files.result,
             "result_bytes_max": super::result::RESULT_BYTES_MAX,
+            // The processes of Python jobs are started before the hand-out.
+            "context_config": self.adopted.get().filter(|_| !class_path.packages.is_empty()),
         });
         match &self.python {
             _ if class_path.packages.is_empty() => {

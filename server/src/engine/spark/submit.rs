@@ -133,6 +133,7 @@ impl Submission<'_> {
         Ok(json!({
             "name": base.context.name,
             "application": is_application,
+            "spare": base.context.is_spare(),
             "tag": base.succession.map(|succession| succession.tag.to_string()),
             "settings": base.context.settings,
             "context_config": context_config::of(&base.context, settings),
@@ -192,7 +193,7 @@ impl Submission<'_> {
     }
 
     /// Hive's folder, by the context's name: only one JVM at a time can open its metastore. An
-    /// ad-hoc context has a name that never comes again, so it gets none.
+    /// ad-hoc context has a name that never comes again, so it gets none; nor does a spare.
     fn warehouse(&self) -> Option<PathBuf> {
         const NAME_BYTES_MAX: usize = 200;
         let context = &self.base.context;
@@ -200,7 +201,7 @@ impl Submission<'_> {
             name if name.len() <= NAME_BYTES_MAX && !name.contains('%') => name,
             _ => hex(&Sha256::digest(&context.name)),
         };
-        (!context.adhoc).then(|| self.base.folder.warehouses().join(name))
+        (!context.adhoc && !context.is_spare()).then(|| self.base.folder.warehouses().join(name))
     }
 
     fn named_object_timeout(&self) -> Result<Duration, JobError> {

@@ -3,7 +3,7 @@
 use super::names::{self, Usage};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::config::context_settings::restart;
+use crate::config::context_settings::{restart, spare};
 use crate::config::spark_settings::masked;
 use crate::service::{Error, Service, payload};
 use doyen_core::identity::ContextId;
@@ -39,7 +39,11 @@ pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Resul
     let reported = payload::load(service, &Payload::Object(settings_object(&context.id))).await?;
     let reported = reported.and_then(|text| serde_json::from_str(&text).ok());
     let mut reported: Reported = reported.unwrap_or_default();
-    let settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
+    let mut settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
+    if let Some(settings) = settings.as_object_mut() {
+        // A secret could be guessed from the fit, which is a digest of the settings.
+        settings.retain(|name, _| !name.starts_with(spare::OWN_PREFIX));
+    }
     let own = settings
         .pointer("/doyen/warnings")
         .and_then(Value::as_array);

@@ -8,6 +8,7 @@ pub(super) mod names;
 pub(crate) mod objects;
 pub(crate) mod reset;
 pub(crate) mod settings;
+pub(crate) mod spares;
 
 pub(super) use names::OwnerCache;
 pub(crate) use names::explain_missing;
@@ -37,7 +38,7 @@ pub(crate) struct Listed {
 impl Listed {
     pub(crate) fn of(record: ContextRecord, caller: &Caller) -> Option<Self> {
         let name = caller.visible_name(&record.name, &record.user)?.to_owned();
-        Some(Self { name, record })
+        (!record.is_spare()).then_some(Self { name, record })
     }
 }
 
@@ -82,7 +83,7 @@ pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Li
 pub(super) async fn all_live(service: &Service) -> Result<Vec<ContextRecord>, Error> {
     let folder = service.layout()?.contexts();
     let mut contexts: Vec<ContextRecord> = service.read_folder(folder, "a context").await?;
-    contexts.retain(|context| !context.state.is_final());
+    contexts.retain(|context| !context.state.is_final() && !context.is_spare());
     Ok(contexts)
 }
 
@@ -180,6 +181,7 @@ pub(crate) async fn create(
     caller.require(Permission::ContextsStart)?;
     let settings = settings::resolve(service, settings.for_caller(caller)).await;
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
+    let has_pools = !service.extras.spares.pools.is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
     let answer = match quotas::account(service, caller).await? {
         Some(account) => service.gateway.call_charged(call, account).await,
@@ -195,7 +197,13 @@ pub(crate) async fn create(
         )));
     }
     match answer {
-        Answer::Call(CallOutcome::ContextCreated { .. }) => Ok(settings.warnings),
+        Answer::Call(CallOutcome::ContextCreated { context: id }) => {
+            let mut warnings = settings.warnings;
+            if has_pools && let Ok(Some((context, _))) = find(service, &name).await {
+                warnings.extend(settings::fit::cold_start(&context).filter(|_| context.id == id));
+            }
+            Ok(warnings)
+        }
         other => Err(failure(service, &name, other)),
     }
 }

@@ -13,6 +13,7 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord};
 use doyen_core::records::grants::Right;
+use doyen_core::records::spare::is_slot_name;
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,7 +23,7 @@ const CACHED_MAX: usize = 4_096;
 /// The names of contexts begin with a letter.
 pub(in crate::service) const NO_CONTEXT: &str = "~";
 
-/// The owners of contexts by id. An owner never changes.
+/// The owners of contexts by id. An owner never changes, once a spare has got one.
 #[derive(Default)]
 pub(crate) struct OwnerCache(Mutex<BTreeMap<ContextId, Arc<str>>>);
 
@@ -183,6 +184,9 @@ pub(super) async fn resolve(
     name: &str,
     usage: Usage,
 ) -> Result<Named, Error> {
+    if is_slot_name(name) {
+        return Err(usage.not_found(name));
+    }
     if caller.has(Permission::AllUsers) && !caller.is_proxied {
         return Ok(Named::unchecked(name));
     }
@@ -278,6 +282,7 @@ async fn owner_of(
         .filter_map(|key| record::<ContextRecord>(&records, key, "a context"));
     let owner = found
         .next()
+        .filter(|context| !context.value.is_spare())
         .map(|context| cache.insert(&id, &context.value.user));
     Ok(owner.map(|owner| (id, owner)))
 }

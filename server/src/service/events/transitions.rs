@@ -243,6 +243,9 @@ impl Tracker {
     }
 
     fn see_context(&mut self, mut context: ContextRecord) {
+        if context.is_spare() {
+            return;
+        }
         let ended = (context.state.is_final()).then(|| context.ended.unwrap_or(context.started));
         if self.is_news(self.layout.ended(&context.id), context.state.name(), ended) {
             (context.error, context.settings) = (context.error.map(brief), String::new());

@@ -4,7 +4,7 @@ use super::callback;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::contexts::names::{self, Usage};
-use crate::service::contexts::settings::{self, Layer};
+use crate::service::contexts::settings::{self, Layer, fit};
 use crate::service::{
     Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
     quotas,
@@ -76,6 +76,8 @@ pub(crate) struct Submitted {
     pub(crate) context: String,
     /// Its job, also if the wait for that has timed out.
     pub(crate) job: Option<JobId>,
+    /// Why its ad-hoc context got no spare, on a site with pools.
+    pub(crate) cold_start: Option<String>,
     pub(crate) outcome: Result<Taken, Error>,
 }
 
@@ -144,6 +146,7 @@ pub(in crate::service) async fn send(
         adhoc: adhoc.as_ref().map(|adhoc| adhoc.call.clone()),
         wait,
     };
+    let miss = adhoc.as_ref().and_then(|new| fit::miss_of(&new.settings));
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
     let config = payload::store(service, &id, job.config).await?;
     callback::store(service, &id, callback.as_ref()).await?;
@@ -173,6 +176,7 @@ pub(in crate::service) async fn send(
     Ok(Submitted {
         context: context.clone(),
         job: job.cloned(),
+        cold_start: miss.filter(|_| request.started_its_context(&answer)),
         outcome: request.outcome(service, answer),
     })
 }
@@ -273,6 +277,15 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
+    /// A new context has the id of its creation; a spare has its own.
+    fn started_its_context(&self, answer: &Answer) -> bool {
+        let (Answer::JobAccepted(job) | Answer::JobDone(job), Some(call)) = (answer, &self.adhoc)
+        else {
+            return false;
+        };
+        job.context.as_str() == call.as_str()
+    }
+
     fn outcome(&self, service: &Service, answer: Answer) -> Result<Taken, Error> {
         let name = self.context_name;
         Err(match (answer, &self.adhoc) {

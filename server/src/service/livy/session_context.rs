@@ -30,12 +30,19 @@ const FIXED: [(&str, &str); 4] = [
     ("stop-context-on-job-error", "false"),
 ];
 
-/// The context of a session, and the user that it runs as.
+pub(super) struct SessionContext {
+    pub(super) context: NewContext,
+    /// The user that it runs as.
+    pub(super) proxy_user: Option<String>,
+    /// Why it fits no pool of spares.
+    pub(super) misfit: Option<String>,
+}
+
 pub(super) async fn resolve(
     service: &Service,
     client: &Client<'_>,
     mut launch: Launch,
-) -> Result<(NewContext, Option<String>), Error> {
+) -> Result<SessionContext, Error> {
     service.check_ready()?;
     let found = match launch.conf.remove(ATTACH) {
         Some(name) => existing(service, client, &name, &launch).await,
@@ -73,7 +80,7 @@ async fn existing(
     client: &Client<'_>,
     name: &str,
     launch: &Launch,
-) -> Result<(NewContext, Option<String>), Error> {
+) -> Result<SessionContext, Error> {
     let caller = client.caller;
     let is_other = |user: &str| caller.name().is_none() || !caller.is(user);
     let asks_for_user = client.do_as.is_some() && caller.proxy_user().is_none();
@@ -109,15 +116,18 @@ async fn existing(
         )));
     }
     let (id, name) = (context.id, context.name);
-    let proxy_user = caller.proxy_user().map(str::to_owned);
-    Ok((NewContext::Existing { id, name }, proxy_user))
+    Ok(SessionContext {
+        context: NewContext::Existing { id, name },
+        proxy_user: caller.proxy_user().map(str::to_owned),
+        misfit: None,
+    })
 }
 
 async fn own(
     service: &Service,
     client: &Client<'_>,
     launch: Launch,
-) -> Result<(NewContext, Option<String>), Error> {
+) -> Result<SessionContext, Error> {
     let (application, _open) = launch.check(service, client, None).await?;
     let mut conf = application.settings()?;
     for (key, value) in FIXED {
@@ -130,12 +140,17 @@ async fn own(
     let class_path = add_files(service, client.caller, &application, &mut conf).await?;
     let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
     let asked = Layer::of_query(pairs)?.for_caller(client.caller);
+    let asked = asked.with_incidental_name(application.name.is_some());
     let resolved = settings::resolve(service, asked.with_class_path(class_path)).await?;
     let context = NewContext::Own {
         prefix: context_prefix(client.caller, resolved.proxy_user.as_deref()),
         settings: resolved.text,
     };
-    Ok((context, resolved.proxy_user))
+    Ok(SessionContext {
+        context,
+        proxy_user: resolved.proxy_user,
+        misfit: resolved.misfit,
+    })
 }
 
 /// Puts URIs into Spark's settings. Returns the files of the binary store, for the context's class path.

@@ -145,9 +145,11 @@ pub(crate) async fn create(
 ) -> Result<Session, Error> {
     client.caller.require(Permission::JobsStart)?;
     let timeouts = timeouts(service, &session)?;
-    let details = details(&mut session)?;
+    let mut details = details(&mut session)?;
     let resolve = || session_context::resolve(service, client, session.launch.clone());
-    let (context, proxy_user) = client.patiently(resolve).await?;
+    let resolved = client.patiently(resolve).await?;
+    let (context, proxy_user) = (resolved.context, resolved.proxy_user);
+    details.notes.extend(resolved.misfit);
     // It also names the session in the driver.
     let token = uuid::Uuid::new_v4().to_string();
     let close = Statement {

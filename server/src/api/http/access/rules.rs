@@ -17,6 +17,7 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::CreateContext => Permission::ContextsStart,
         Operation::DeleteContext => Permission::ContextsDelete,
         Operation::GetContextLog => Permission::ContextsLog,
+        Operation::ListSpares => Permission::ClusterRead,
         Operation::ListNamedObjects => Permission::ObjectsRead,
         Operation::DropNamedObject => Permission::ObjectsDelete,
         Operation::ListJobs | Operation::GetJob | Operation::GetJobConfig => Permission::JobsRead,

@@ -8,7 +8,7 @@ use crate::api::http::reply::{self, Exception, MALFORMED_URL, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
-use crate::service::contexts::settings::Layer;
+use crate::service::contexts::settings::{Layer, fit};
 use crate::service::contexts::{self, Listed, Stopped, history, reset};
 use crate::support::time::instant;
 use axum::body::Body;
@@ -66,6 +66,14 @@ pub(super) struct ContextReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     server: Option<String>,
+    /// The pool that it was taken from, if it began as a warm spare.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    spare_pool: Option<String>,
+    /// Why it got no warm spare, on a site that has pools.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cold_start: Option<String>,
     /// Only with a restart policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -181,6 +189,8 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         end_message: end_cause.and_then(|_| history::describe_end(record)),
         stopped_by: history::stopped_by(record),
         server: record.server().map(str::to_owned),
+        spare_pool: record.hand_out().map(|hand_out| hand_out.pool),
+        cold_start: fit::cold_start(record),
         attempt: record.restart_policy().map(|_| record.attempt()),
         restart_cause: Some(record.restarts().cause).filter(|cause| !cause.is_empty()),
         waiting_for: context.waiting_for,

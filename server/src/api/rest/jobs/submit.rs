@@ -87,9 +87,18 @@ pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response
         Ok(Taken::Ended(job)) => ended(app, &job).await,
         Err(error) => reply::of_error(error),
     };
+    if let Some(warning) = submitted.cold_start.as_deref().and_then(warning) {
+        response.headers_mut().append(WARNING, warning);
+    }
     let (job, context) = (submitted.job, submitted.context);
     response.extensions_mut().insert(Submitted { job, context });
     response
+}
+
+/// The text names settings, which may have any characters.
+fn warning(text: &str) -> Option<HeaderValue> {
+    let text = text.replace(|c| !matches!(c, ' '..='~') || matches!(c, '"' | '\\'), "?");
+    HeaderValue::from_str(&format!("299 doyen \"{text}\"")).ok()
 }
 
 async fn ended(app: &App, job: &JobRecord) -> Response {

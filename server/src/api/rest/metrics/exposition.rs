@@ -1,6 +1,6 @@
 //! Writes Prometheus' text format, version 0.0.4.
 //!
-//! Label values are words of this program, never users' text, so they need no escaping.
+//! Label values are words of this program or names of pools, never users' text, so they need no escaping.
 
 use super::histogram::{BOUNDS, Histogram};
 use std::fmt::{Display, Write};

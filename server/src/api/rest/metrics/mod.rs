@@ -4,6 +4,7 @@ mod exposition;
 mod histogram;
 mod meters;
 pub(super) mod prometheus;
+mod spares;
 mod store;
 mod timer;
 

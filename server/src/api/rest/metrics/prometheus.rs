@@ -22,6 +22,8 @@ pub(crate) async fn get(app: &App) -> Response {
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
     quotas(&mut out, app, workload.as_ref());
+    let pools = workload.map(|workload| workload.pools).unwrap_or_default();
+    super::spares::write(&mut out, &app.service, &pools);
     callbacks(&mut out, app);
     spark_connect(&mut out, app);
     process(&mut out, meters);

@@ -3,6 +3,7 @@
 
 mod application;
 mod class_path;
+pub(crate) mod fit;
 mod isolation;
 pub(in crate::service) mod reuse;
 
@@ -46,6 +47,8 @@ pub(crate) struct Layer {
     caller: Caller,
     /// Whether the context is for one application, which starts Spark itself.
     is_for_application: bool,
+    /// Whether its `spark.app.name` is only the name of a session, and so need not fit a pool.
+    has_incidental_name: bool,
     /// Entries of the class path that are resolved already.
     class_path: Vec<Value>,
 }
@@ -57,6 +60,8 @@ pub(crate) struct Resolved {
     pub(crate) text: String,
     pub(crate) proxy_user: Option<String>,
     pub(crate) warnings: Vec<String>,
+    /// Why it fits no pool of spares, on a site that has some.
+    pub(crate) misfit: Option<String>,
 }
 
 impl Layer {
@@ -162,6 +167,12 @@ impl Layer {
     /// Makes this top layer that of an application's own context.
     pub(crate) const fn for_application(mut self) -> Self {
         self.is_for_application = true;
+        self
+    }
+
+    /// Lets this top layer take a spare, whose application has another name.
+    pub(crate) const fn with_incidental_name(mut self, is_incidental: bool) -> Self {
+        self.has_incidental_name = is_incidental;
         self
     }
 
@@ -295,6 +306,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
             settings.set(class_path::RESOLVED, Value::Array(path));
         }
     }
+    let misfit = fit::mark(service, &asked, &mut settings);
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
     let text = bounded(&settings.to_json()).map_err(Error::Invalid)?;
     private_uploads::check_settings(service, &asked.caller, &text).await?;
@@ -310,6 +322,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
         text,
         proxy_user: proxy_user.map(str::to_owned),
         warnings: asked.warnings,
+        misfit,
     })
 }
 

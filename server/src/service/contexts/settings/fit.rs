@@ -1,0 +1,184 @@
+//! Whether a new context fits a pool of warm spares.
+//!
+//! Its *fit* is a digest of all that is fixed when a context starts. The singleton holder compares only
+//! fits, so servers with different templates never hand out a wrong spare (rule P2).
+
+use super::{Layer, PROXY_USER, bounded};
+use crate::config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
+use crate::config::features::spares::PoolSettings;
+use crate::config::spark_settings::{DEFAULTED, spark_key};
+use crate::service::Service;
+use crate::support::hex::hex;
+use crate::support::lock::lock;
+use crate::support::text::cut;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::spare::{FIT_SETTING, Pool};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+/// How many differing settings a message names.
+const NAMED_MAX: usize = 5;
+const AS_PROXY_USER: &str = "a context that runs as a proxy user never takes one";
+
+/// The resolved templates of this server's pools, or why one has none, by name.
+pub(in crate::service) type Templates = Mutex<BTreeMap<String, Result<Template, String>>>;
+
+/// No `Debug`: it may hold secrets.
+pub(in crate::service) struct Template {
+    pub(in crate::service) pool: Pool,
+    fixed: Fixed,
+}
+
+/// The settings that are fixed at the start, with one name for all spellings.
+struct Fixed(BTreeMap<String, Setting>);
+
+struct Setting {
+    spelling: String,
+    /// Its value as text, and whether that is a default, which Spark's own files override.
+    meaning: (String, bool),
+}
+
+impl Template {
+    /// `resolved` is the pool's template over the server's defaults.
+    pub(in crate::service) fn new(
+        service: &Service,
+        pool: &PoolSettings,
+        resolved: &str,
+    ) -> Result<Self, String> {
+        let resolved: Value = serde_json::from_str(resolved).map_err(|e| e.to_string())?;
+        let mut settings = Layer::default();
+        settings.add_all(&resolved, &mut Vec::new());
+        (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
+        let fixed = Fixed::of(&settings);
+        if fixed.has_proxy_user() {
+            return Err(format!("{PROXY_USER} is set, and {AS_PROXY_USER}"));
+        }
+        let pool = Pool {
+            name: pool.name.clone(),
+            size: pool.size,
+            max_age: pool.max_age,
+            fit: fixed.fit(service),
+            settings: bounded(&settings.to_json())?,
+        };
+        Ok(Self { pool, fixed })
+    }
+}
+
+impl Fixed {
+    fn of(settings: &Layer) -> Self {
+        let defaulted = settings.get(DEFAULTED).and_then(Value::as_array);
+        let mut found = Vec::new();
+        for (path, (_, value)) in &settings.values {
+            let text = match value {
+                _ if path == DEFAULTED || is_applied_at_hand_out(path) => continue,
+                Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
+                Value::Null | Value::Object(_) => continue,
+                Value::String(text) => text.clone(),
+                other => other.to_string(),
+            };
+            let is_default = defaulted.is_some_and(|names| names.iter().any(|name| name == path));
+            // Spark's keys stay apart from Doyen's: `passthrough.cp` is not `cp`.
+            let (rank, name) = spark_key(path).map_or_else(
+                || (0, path.clone()),
+                |found| (found.rank, format!("passthrough.{}", found.key)),
+            );
+            let setting = Setting {
+                spelling: path.clone(),
+                meaning: (text, is_default),
+            };
+            found.push(((!is_default, rank), name, setting));
+        }
+        // Of two spellings, the one that Spark gets comes last.
+        found.sort_by_key(|(rank, ..)| *rank);
+        let named = found.into_iter().map(|(_, name, setting)| (name, setting));
+        Self(named.collect())
+    }
+
+    fn has_proxy_user(&self) -> bool {
+        let user = self.0.get(&format!("passthrough.{PROXY_USER}"));
+        user.is_some_and(|user| !user.meaning.0.is_empty())
+    }
+
+    fn fit(&self, service: &Service) -> String {
+        let meanings = (self.0.iter()).map(|(name, setting)| json!([name, setting.meaning]));
+        let all = json!([service.extras.spares.site, meanings.collect::<Vec<_>>()]);
+        hex(&Sha256::digest(all.to_string()))
+    }
+
+    /// The names of the settings that differ, as they were written.
+    fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a str> {
+        let names: BTreeSet<&String> = self.0.keys().chain(other.0.keys()).collect();
+        let differing = names.into_iter().filter_map(|name| {
+            let (ours, theirs) = (self.0.get(name), other.0.get(name));
+            let is_same = ours.map(|it| &it.meaning) == theirs.map(|it| &it.meaning);
+            let named = ours.or(theirs).filter(|_| !is_same)?;
+            Some(named.spelling.as_str())
+        });
+        differing.collect()
+    }
+}
+
+/// On a site with pools, adds to a new context's settings their fit, and the reason to show if it gets
+/// no spare. Returns that reason if it is certain already.
+pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
+    // No client chooses its own fit.
+    (settings.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
+    if service.extras.spares.pools.is_empty() || asked.is_for_application {
+        return None;
+    }
+    let mut fixed = Fixed::of(settings);
+    if asked.has_incidental_name {
+        fixed.0.remove("passthrough.spark.app.name");
+    }
+    let mut add = |key: &str, text: String| {
+        let value = (vec![key.to_owned()], text.into());
+        settings.values.insert(key.to_owned(), value);
+    };
+    let (reason, is_certain) = if fixed.has_proxy_user() {
+        (AS_PROXY_USER.to_owned(), true)
+    } else {
+        add(FIT_SETTING, fixed.fit(service));
+        explain(service, &fixed)
+    };
+    let reason = format!("no warm spare was used: {reason}");
+    add(MISS_SETTING, reason.clone());
+    is_certain.then_some(reason)
+}
+
+/// Why these settings would get no spare of the nearest pool, and whether they differ from it.
+fn explain(service: &Service, fixed: &Fixed) -> (String, bool) {
+    let templates = lock(&service.templates);
+    let compared = templates.values().flatten().map(|template| {
+        let differences = fixed.differences(&template.fixed);
+        (differences.len(), &template.pool.name, differences)
+    });
+    let Some((count, pool, differences)) = compared.min() else {
+        return ("no pool had one ready".to_owned(), false);
+    };
+    let names = differences.iter().take(NAMED_MAX);
+    let names = names.map(|name| cut(name, 100)).collect::<Vec<_>>();
+    let names = names.join(", ");
+    let reason = match count {
+        0 => format!("pool {pool} had none ready"),
+        1 => format!("the setting {names} differs from pool {pool}"),
+        2..=NAMED_MAX => format!("the settings {names} differ from pool {pool}"),
+        _ => format!("the settings {names} and others differ from pool {pool}"),
+    };
+    (reason, count > 0)
+}
+
+/// The reason to show if a context of these resolved settings got no spare.
+pub(in crate::service) fn miss_of(settings: &str) -> Option<String> {
+    if !settings.contains(MISS_SETTING) {
+        return None;
+    }
+    let settings: Map<String, Value> = serde_json::from_str(settings).ok()?;
+    Some(settings.get(MISS_SETTING)?.as_str()?.to_owned())
+}
+
+/// Why a context was started without a spare, on a site with pools.
+pub(crate) fn cold_start(context: &ContextRecord) -> Option<String> {
+    miss_of(&context.settings).filter(|_| context.hand_out().is_none())
+}
