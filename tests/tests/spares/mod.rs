@@ -293,6 +293,7 @@ fn mistakes_in_a_pool_are_reported_with_their_remedy() {
     for (text, is_valid, expected) in [
         ("p = 2", false, "write it in braces"),
         ("p {}", false, "set size to a whole number"),
+        ("p { size = 1, settings.password = x }", true, "(redacted)"),
         ("p.size = 101", false, "from 0 to 100"),
         ("P.size = 1", false, "lower-case letters"),
         (
