@@ -53,6 +53,11 @@ impl Contacts {
         self.owners.get(context)
     }
 
+    /// The context that a driver named in its heartbeats to this server.
+    pub(super) fn context_of(&self, driver: Incarnation) -> Option<&ContextId> {
+        Some(&self.get(driver)?.heartbeat.as_ref()?.context)
+    }
+
     /// Records a heartbeat, and confirms it only if it reaches the holder, who could otherwise declare
     /// the driver lost. True if the driver was unknown or disconnected before.
     pub(super) fn heartbeat(&mut self, node: &mut NodeHandle<'_>, heartbeat: Heartbeat) -> bool {

@@ -72,6 +72,7 @@ impl JobService {
                 owns,
                 ..
             } => {
+                let driver = from.incarnation;
                 let heartbeat = Heartbeat {
                     from,
                     sequence,
@@ -80,7 +81,8 @@ impl JobService {
                     owns,
                 };
                 if self.drivers.heartbeat(node, heartbeat) {
-                    self.supervisor.drivers_changed();
+                    let context = self.drivers.context_of(driver);
+                    self.supervisor.drivers_changed(context);
                 }
                 true
             }
@@ -183,7 +185,8 @@ impl Service for JobService {
 
     fn disconnected(&mut self, peer: &Identity) {
         if self.drivers.disconnected(peer) {
-            self.supervisor.drivers_changed();
+            let context = self.drivers.context_of(peer.incarnation);
+            self.supervisor.drivers_changed(context);
         }
     }
 

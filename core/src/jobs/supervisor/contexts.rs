@@ -310,6 +310,8 @@ impl Supervisor {
         }
         if stopping {
             self.kill_if_overdue(node, id, records, owner, &local);
+        } else if linked && records.context.value.state == ContextState::Running {
+            self.agenda.rest(id, lost);
         }
     }
 

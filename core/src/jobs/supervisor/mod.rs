@@ -6,6 +6,7 @@
 //! | taking over | all open records are read (the barrier of S9 is the same round) |
 //! | serving | endings begun are finished, intents recovered, calls settled, as records change |
 
+mod agenda;
 mod calls;
 mod cleanup;
 mod contexts;
@@ -60,6 +61,7 @@ pub(crate) struct Supervisor {
     epoch: Epoch,
     view: View,
     locals: BTreeMap<ContextId, Progress>,
+    agenda: agenda::Agenda,
     /// Calls whose decision is under way; with their context's name if it changes the context.
     busy_calls: BTreeMap<CallId, Option<String>>,
     /// Calls whose decision was not committed: not before then again.
@@ -139,8 +141,11 @@ impl Supervisor {
         self.has_changes && self.phase == Phase::Serving
     }
 
-    /// A driver came, beat or went.
-    pub(crate) fn drivers_changed(&mut self) {
+    /// The driver of this context connected or disconnected.
+    pub(crate) fn drivers_changed(&mut self, context: Option<&ContextId>) {
+        if let Some(context) = context.filter(|_| self.phase != Phase::Idle) {
+            self.agenda.add(context);
+        }
         self.has_changes = true;
     }
 
@@ -222,15 +227,8 @@ impl Supervisor {
         self.due = None;
         self.find_ready_spares(node, drivers);
         self.decide_calls(node);
-        for context in self.view.contexts.keys().cloned().collect::<Vec<_>>() {
-            self.evaluate(node, &context, drivers);
-        }
+        self.evaluate_agenda(node, drivers);
         self.keep_pools(node);
-        let (live, busy, now) = (&self.view.contexts, &self.busy_calls, node.now());
-        self.locals.retain(|context, local| {
-            let awaited = busy.contains_key(&CallId::new(context.as_str()));
-            local.busy || awaited || local.is_placed_but_unread(now) || live.contains_key(context)
-        });
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -359,6 +357,7 @@ impl Supervisor {
             if self.reading {
                 self.newer.insert(key.clone(), stored.clone());
             }
+            self.agenda.add(&ContextId::new(key.name()));
             // What was put keeps the time of its creation.
             if let Err(error) = self.view.absorb(layout, &key, stored.as_ref()) {
                 node.warn(&error);
@@ -415,6 +414,7 @@ impl Supervisor {
         let newer = std::mem::take(&mut self.newer);
         let mut errors = Vec::new();
         if matches!(op, SupervisorOp::ReadAll(_)) {
+            self.agenda.add_all();
             let old = std::mem::take(&mut self.view);
             (self.view, errors) = View::of(old, &layout, snapshot);
             for (key, stored) in &newer {
@@ -423,6 +423,7 @@ impl Supervisor {
         } else {
             let keys = query.into_iter().flat_map(|query| query.keys.iter());
             for key in keys.filter(|key| !newer.contains_key(*key)) {
+                self.agenda.add(&ContextId::new(key.name()));
                 let found = snapshot.records.get(key).map(|stored| &**stored);
                 errors.extend(self.view.absorb(&layout, key, found).err());
             }
@@ -463,6 +464,7 @@ impl Supervisor {
     }
 
     fn local(&mut self, context: &ContextId) -> &mut Progress {
+        self.agenda.add(context);
         self.locals.entry(context.clone()).or_default()
     }
 
