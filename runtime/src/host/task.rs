@@ -27,6 +27,8 @@ const CHANGES_MAX: usize = 1_024;
 const EVENTS_MAX: usize = 1_024;
 /// The view is made again at most so often, unless an event says that something happened.
 const VIEW_PAUSE: Duration = Duration::from_millis(20);
+/// With many drivers in it, the pause grows by so much for each member.
+const VIEW_PAUSE_PER_MEMBER: Duration = Duration::from_micros(300);
 /// It is made again at the latest so long after the last one, if the process was told anything
 /// since. At rest another input mostly comes before, and no timer is needed: each costs a wake.
 const VIEW_AGE_MAX: Duration = Duration::from_millis(600);
@@ -319,7 +321,9 @@ impl<D: Decider> Task<D> {
     }
 
     fn refresh_view(&mut self) {
-        let due = self.view_made.after(VIEW_PAUSE);
+        let members = u32::try_from(self.view.borrow().members.len()).unwrap_or(u32::MAX);
+        let pause = VIEW_PAUSE.max(VIEW_PAUSE_PER_MEMBER.saturating_mul(members));
+        let due = self.view_made.after(pause);
         if self.view_due && self.mechanism.clock.now() >= due {
             self.make_view();
         }

@@ -1,4 +1,7 @@
 //! Keeps one address dialled: at once after a break, then with growing pauses.
+//!
+//! A server hurries, because a refused connection proves a death. A driver proves nothing, and a
+//! thousand of them that dial at once take the processors from the servers that are failing over.
 
 use super::connection::{Connection, run};
 use super::encryption::Tls;
@@ -9,7 +12,7 @@ use super::me::Me;
 use super::socket::connect;
 use super::table::Direction;
 use crate::platform::{sleep, timeout};
-use doyen_core::identity::Address;
+use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Input, LinkEvent};
 use std::io;
 use std::net::SocketAddr;
@@ -27,12 +30,17 @@ const GOOD_AFTER: Duration = Duration::from_millis(100);
 /// the pause.
 const DYING_PAUSE: Duration = Duration::from_millis(1);
 const DYING_ATTEMPTS_MAX: u32 = 4;
+/// A driver's first pause after a break is at least this, and up to the spread longer.
+const DRIVER_PAUSE_MS: u64 = 100;
+const DRIVER_SPREAD_MS: u64 = 800;
 
 /// The growing pause between attempts.
 #[derive(Debug)]
 pub(crate) struct Pause {
     next: Duration,
     at_once: Option<Instant>,
+    /// Of a driver: how long it waits after the break of a good connection.
+    patience: Option<Duration>,
 }
 
 impl Pause {
@@ -41,6 +49,16 @@ impl Pause {
         Self {
             next: PAUSE_MIN,
             at_once: None,
+            patience: None,
+        }
+    }
+
+    /// The first pause of this process. Incarnations are random, so drivers dial at different times.
+    fn of(me: &Identity) -> Self {
+        let ms = DRIVER_PAUSE_MS + me.incarnation.0 % DRIVER_SPREAD_MS;
+        Self {
+            patience: is_driver(me).then_some(Duration::from_millis(ms)),
+            ..Self::new()
         }
     }
 
@@ -55,7 +73,10 @@ impl Pause {
     /// and drops connections in a loop is dialled at once ten times a second at most.
     pub(crate) fn after_break(&mut self, made: Instant, now: Instant) -> bool {
         if now.saturating_duration_since(made) >= GOOD_AFTER {
-            self.next = PAUSE_MIN;
+            self.next = self.patience.unwrap_or(PAUSE_MIN);
+        }
+        if self.patience.is_some() {
+            return false;
         }
         let again = |last| now.saturating_duration_since(last) >= GOOD_AFTER;
         let at_once = self.at_once.is_none_or(again);
@@ -64,6 +85,11 @@ impl Pause {
         }
         at_once
     }
+}
+
+/// A driver listens nowhere.
+pub(super) fn is_driver(process: &Identity) -> bool {
+    process.address.port() == 0
 }
 
 /// Why an attempt failed.
@@ -98,7 +124,7 @@ pub(crate) async fn attempt(
             Err(Attempt::Failed(failure)) => failure,
             Ok(connection) => return Ok(connection),
         };
-        if dying < DYING_ATTEMPTS_MAX && failure.is_a_break() {
+        if dying < DYING_ATTEMPTS_MAX && failure.is_a_break() && !is_driver(&me.identity) {
             sleep(DYING_PAUSE.saturating_mul(1 << dying)).await;
             dying += 1;
             continue;
@@ -161,7 +187,7 @@ pub(crate) async fn keep_dialled(
     token: CancellationToken,
     wake: Arc<Notify>,
 ) {
-    let mut pause = Pause::new();
+    let mut pause = Pause::of(&hub.me().identity);
     let mut hint = Hint::default();
     while !token.is_cancelled() && !hub.closing.is_cancelled() {
         if dial_once(&hub, &address, &token, &mut pause, &mut hint).await {
@@ -276,5 +302,22 @@ mod tests {
         assert!(pause.after_break(at(0), at(5)));
         assert!(!pause.after_break(at(6), at(10)));
         assert!(pause.after_break(at(30), at(200)));
+    }
+
+    #[test]
+    fn drivers_dial_a_lost_server_later_and_at_different_times() {
+        let made = Instant::now();
+        let first_pause = |address: &str, incarnation| {
+            let mut pause = Pause::of(&Identity {
+                address: address.parse().unwrap(),
+                incarnation: doyen_core::identity::Incarnation(incarnation),
+            });
+            assert_eq!(pause.next(), PAUSE_MIN, "a start is not delayed");
+            let at_once = pause.after_break(made, made + GOOD_AFTER);
+            (!at_once).then(|| pause.next().as_millis())
+        };
+        assert_eq!(first_pause("host:2552", 7), None);
+        assert_eq!(first_pause("host:0", 7), Some(107));
+        assert_eq!(first_pause("host:0", 1_599), Some(899));
     }
 }

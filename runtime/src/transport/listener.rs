@@ -1,6 +1,7 @@
 //! Accepts connections, within bounds that a stranger cannot exceed.
 
 use super::connection::{Connection, run, run_beats};
+use super::dialler::is_driver;
 use super::handshake::accept;
 use super::hello::{Failure, HANDSHAKE_TIMEOUT, Lane};
 use super::hub::Hub;
@@ -35,8 +36,7 @@ struct Permits {
 impl Permits {
     /// A permit for this peer, if one is free.
     fn take(&self, peer: &Identity) -> Option<OwnedSemaphorePermit> {
-        // A driver listens nowhere.
-        let of_its_kind = if peer.address.port() == 0 {
+        let of_its_kind = if is_driver(peer) {
             &self.drivers
         } else {
             &self.servers

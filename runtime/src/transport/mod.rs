@@ -134,7 +134,7 @@ impl Transport {
     }
 
     /// Keeps exactly these addresses dialled. A broken connection is dialled again at once, then
-    /// after 20 ms doubling to a second. Every attempt that fails is told.
+    /// after 20 ms doubling to a second; a driver waits 0.1 to 0.9 s after a break. Every attempt that fails is told.
     pub fn dial(&mut self, addresses: BTreeSet<Address>) {
         while self.diallers.try_join_next().is_some() {}
         for (address, token, wake) in self.hub.dialled(addresses) {

@@ -1,4 +1,5 @@
-//! What keeps one address dialled, and the pauses that it makes (runtime/src/transport/dialler.rs).
+//! What keeps one address dialled, and the pauses that it makes (runtime/src/transport/dialler.rs). Drivers make
+//! the pauses of servers here; their own longer first pause is simulated by the madsim backend.
 
 use super::connection::{ConnId, Lane};
 use crate::trace::seen::NodeId;
