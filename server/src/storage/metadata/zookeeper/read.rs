@@ -17,7 +17,7 @@ use zookeeper_client::{Error, MultiReadResult};
 const BATCH: usize = 64;
 /// The same of a page, which may end early.
 const PAGE_BATCH: usize = 16;
-/// Requests of one folder under way at once.
+/// Requests of whole folders under way at once.
 const BATCHES_AT_ONCE: usize = 4;
 
 /// Why a read gave nothing.
@@ -77,10 +77,13 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     for (folder, list) in folders.into_iter().zip(join_all(lists).await) {
         children.insert(folder, names(list)?);
     }
+    // Together: a new holder waits for four folders, which need not cost four round trips.
+    let mut keys = Vec::new();
     for folder in &query.folders {
         let names = children.get(folder).map_or(&[][..], Vec::as_slice);
-        whole(link, folder, names, &mut snapshot).await?;
+        keys.extend(whole(folder, names)?);
     }
+    add_all(link, &keys, &mut snapshot).await?;
     let mut room = PageRoom::default();
     for (folder, page) in &query.pages {
         let names = children.get(folder).map_or(&[][..], Vec::as_slice);
@@ -102,19 +105,18 @@ fn names(list: Result<Vec<String>, Error>) -> Result<Vec<String>, ReadError> {
     Ok(names)
 }
 
-async fn whole(
-    link: &Link,
-    folder: &Key,
-    names: &[String],
-    snapshot: &mut Snapshot,
-) -> Result<(), ReadError> {
+/// The keys of a folder that is read whole.
+fn whole(folder: &Key, names: &[String]) -> Result<Vec<Key>, ReadError> {
     if names.len() > FOLDER_RECORDS_MAX {
         return Err(ReadError::Refused(format!(
             "folder `{folder}` has {} records, more than the limit of {FOLDER_RECORDS_MAX}",
             names.len()
         )));
     }
-    let keys: Vec<Key> = names.iter().map(|name| folder.child(name)).collect();
+    Ok(names.iter().map(|name| folder.child(name)).collect())
+}
+
+async fn add_all(link: &Link, keys: &[Key], snapshot: &mut Snapshot) -> Result<(), ReadError> {
     let mut batches = stream::iter(keys.chunks(BATCH).map(<[Key]>::to_vec))
         .map(|keys| async move { batch(link, &keys).await })
         .buffered(BATCHES_AT_ONCE);
