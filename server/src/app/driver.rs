@@ -46,7 +46,7 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
         binaries,
         mut rolled_back,
         ..
-    } = Stores::open_for(heeded, settings.clone(), &args.data_dir)?;
+    } = Stores::open_for(heeded, &settings, &args.data_dir)?;
     let publication = Publication {
         stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
         attempt: IntentNumber(args.intent),

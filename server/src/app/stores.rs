@@ -11,7 +11,7 @@ use crate::storage::binaries::s3::S3Binaries;
 use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
 use crate::storage::metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
 use crate::storage::metadata::postgres::PostgresStore;
-use crate::storage::metadata::zookeeper::{Watched, ZooKeeperStore};
+use crate::storage::metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
 use crate::support::exit::Failure;
 use doyen_core::jobs::driver::Heeded;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -45,16 +45,21 @@ enum Probing {
 impl Stores {
     /// Opens both; `data_dir` is the host's. A store that is out of reach is dialled for ever.
     pub(super) fn open(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
-        Self::open_with(settings, data_dir, Probing::On)
+        Self::open_with(settings, data_dir, Probing::On, Watched::All)
     }
 
     /// The same for a command that is no server.
     pub(super) fn open_unprobed(settings: &Settings, data_dir: &Path) -> Result<Self, Failure> {
-        Self::open_with(settings, data_dir, Probing::Off)
+        Self::open_with(settings, data_dir, Probing::Off, Watched::All)
     }
 
-    fn open_with(settings: &Settings, data_dir: &Path, probing: Probing) -> Result<Self, Failure> {
-        let (metadata, folders, rolled_back) = metadata(settings, data_dir)?;
+    fn open_with(
+        settings: &Settings,
+        data_dir: &Path,
+        probing: Probing,
+        watched: Watched,
+    ) -> Result<Self, Failure> {
+        let (metadata, folders, rolled_back) = metadata(settings, data_dir, watched)?;
         Ok(Self {
             metadata,
             folders,
@@ -67,27 +72,30 @@ impl Stores {
     /// of changes a second, and a host may have many drivers.
     pub(super) fn open_for(
         heeded: Heeded,
-        mut settings: Settings,
+        settings: &Settings,
         data_dir: &Path,
     ) -> Result<Self, Failure> {
-        if let StoreKind::ZooKeeper(options) = &mut settings.store {
-            options.watched = Watched::Part {
-                records: heeded.records().to_vec(),
-                folder: heeded.jobs().clone(),
-            };
-        }
-        let stores = Self::open_unprobed(&settings, data_dir)?;
+        let watched = Watched::Part {
+            records: heeded.records().to_vec(),
+            folder: heeded.jobs().clone(),
+        };
+        let stores = Self::open_with(settings, data_dir, Probing::Off, watched)?;
         let store = stores.metadata;
         let metadata = Arc::new(HeededStore { store, heeded });
         Ok(Self { metadata, ..stores })
     }
 }
 
-fn metadata(settings: &Settings, data_dir: &Path) -> Result<MetadataStore, Failure> {
+fn metadata(
+    settings: &Settings,
+    data_dir: &Path,
+    watched: Watched,
+) -> Result<MetadataStore, Failure> {
     match &settings.store {
         StoreKind::Embedded => {
             let program = std::env::current_exe().map_err(Failure::failed)?;
-            let store = EmbeddedStore::open(data_dir, program).map_err(|error| match error {
+            let store = EmbeddedStore::open_watching(data_dir, program, watched);
+            let store = store.map_err(|error| match error {
                 StoreError::NetworkFileSystem { .. } => Failure::usage(error),
                 _ => Failure::failed(error),
             })?;
@@ -100,7 +108,11 @@ fn metadata(settings: &Settings, data_dir: &Path) -> Result<MetadataStore, Failu
             ))
         }
         StoreKind::ZooKeeper(options) => {
-            let store = ZooKeeperStore::open(options.clone()).map_err(Failure::usage)?;
+            let options = ZooKeeperOptions {
+                watched,
+                ..options.clone()
+            };
+            let store = ZooKeeperStore::open(options).map_err(Failure::usage)?;
             Ok((Arc::new(store.clone()), Arc::new(store), pending().boxed()))
         }
         StoreKind::Postgres(options) => {

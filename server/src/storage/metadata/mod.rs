@@ -6,6 +6,7 @@ pub(crate) mod folders;
 pub mod line;
 pub mod postgres;
 mod refusal;
+mod watched;
 pub mod zookeeper;
 
 use doyen_core::store::key::Key;

@@ -1,11 +1,14 @@
 //! One connection of the store process.
 
+use super::events::{Events, Frame, PartWatch};
 use super::frame::{
     Answer, FrameError, OPEN_MAX, RECEIVE_BYTES, REQUEST_BYTES_MAX, Request, encode, take,
 };
-use super::worker::{Frame, Idle, Job, Work};
+use super::worker::{Idle, Job, Work};
 use bytes::BytesMut;
+use doyen_core::store::key::Key;
 use std::io;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{broadcast, mpsc, watch};
@@ -19,6 +22,7 @@ pub(super) struct Serving {
     pub(super) jobs: mpsc::Sender<Job>,
     pub(super) idle: Idle,
     pub(super) events: broadcast::Receiver<Frame>,
+    pub(super) watches: Arc<Events>,
     /// True when the process ends: what was received is answered, nothing more is read.
     pub(super) stop: watch::Receiver<bool>,
 }
@@ -41,6 +45,7 @@ pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(
     let (reply, mut answers) = mpsc::channel::<Vec<u8>>(OPEN_MAX + 1);
     let (mut received, mut out) = (BytesMut::new(), BytesMut::from(&*with.hello));
     let (mut open, mut stopping) = (0, *with.stop.borrow());
+    let mut _part = None;
     loop {
         while open <= OPEN_MAX && out.len() < OUT_BYTES_MAX {
             let Some(request) = take(&mut received, REQUEST_BYTES_MAX)? else {
@@ -49,6 +54,10 @@ pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(
             let (id, work) = match request {
                 Request::Ping => {
                     out.extend_from_slice(&encode(&Answer::Pong, REQUEST_BYTES_MAX)?);
+                    continue;
+                }
+                Request::Watch { keys } => {
+                    _part = Some(watch_part(&mut out, keys, &mut with)?);
                     continue;
                 }
                 Request::Commit { id, transaction } => (id, Work::Commit(transaction)),
@@ -94,6 +103,14 @@ pub(super) async fn serve(mut stream: UnixStream, mut with: Serving) -> Result<(
     }
 }
 
+/// The new queue is there before the old one is emptied, so that no event is lost between them.
+fn watch_part(out: &mut BytesMut, keys: Vec<Key>, with: &mut Serving) -> Result<PartWatch, Ended> {
+    let (part, events) = with.watches.watch_part(keys);
+    push_events(out, &mut with.events)?;
+    with.events = events;
+    Ok(part)
+}
+
 type Event = Result<Frame, broadcast::error::RecvError>;
 
 fn next_event(events: &mut broadcast::Receiver<Frame>) -> Option<Event> {
@@ -111,10 +128,15 @@ fn push_answer(
     answer: &[u8],
     events: &mut broadcast::Receiver<Frame>,
 ) -> Result<(), Ended> {
+    push_events(out, events)?;
+    out.extend_from_slice(answer);
+    Ok(())
+}
+
+fn push_events(out: &mut BytesMut, events: &mut broadcast::Receiver<Frame>) -> Result<(), Ended> {
     while let Some(event) = next_event(events) {
         push_event(out, event)?;
     }
-    out.extend_from_slice(answer);
     Ok(())
 }
 

@@ -46,6 +46,12 @@ pub(crate) enum Request {
     },
     /// Are you there?
     Ping,
+    /// From now on, tell of these changes alone. It has no answer, and is sent only to a store whose
+    /// greeting offers it.
+    Watch {
+        /// Records, and folders whose records are meant.
+        keys: Vec<Key>,
+    },
 }
 
 /// What the store says.
@@ -60,6 +66,9 @@ pub(crate) enum Answer {
         store_id: String,
         /// Who serves.
         process: ProcessMark,
+        /// Whether it takes [`Request::Watch`]; a store of release 0.2 does not.
+        #[serde(default)]
+        watches_parts: bool,
     },
     /// The first and last frame of a connection that is not served.
     Refused {

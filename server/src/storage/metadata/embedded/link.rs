@@ -3,7 +3,7 @@
 use super::folder::StoreFolder;
 use super::frame::{ANSWER_BYTES_MAX, Answer, PROTOCOL, take};
 use super::log::last_line;
-use super::process::{ProcessMark, waits_for_disk};
+use super::process::{ProcessMark, is_runnable, waits_for_disk};
 use crate::support::retry::{Retry, RetryPolicy};
 use crate::support::rotated::append;
 use bytes::BytesMut;
@@ -26,6 +26,15 @@ const LOOK_AGAIN: Duration = Duration::from_millis(4);
 const HERD: Duration = Duration::from_millis(8);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A store that only lacks processor time is not killed for so long: another would lack it too, and
+/// all clients would have to connect again.
+const STARVED_MAX: Duration = Duration::from_secs(60);
+/// A host may have a thousand drivers. If each looked for a missing store as often as a server does,
+/// no store would get the processor time to start. Each pause is a random part of these.
+const DRIVER_LOOKS: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(64), Duration::from_secs(2));
+/// A driver leaves the start of a store to the servers for so long.
+const DRIVER_STARTS_AFTER: Duration = Duration::from_millis(500);
 /// After the store process failed to start.
 const RESTART: RetryPolicy = RetryPolicy::backoff(PAUSE_MIN, PAUSE_MAX);
 
@@ -34,6 +43,7 @@ pub(super) struct Link {
     pub(super) stream: UnixStream,
     pub(super) store_id: String,
     pub(super) process: ProcessMark,
+    pub(super) watches_parts: bool,
     /// What came behind the greeting.
     pub(super) received: BytesMut,
 }
@@ -57,6 +67,11 @@ pub(super) struct Dialler {
     /// The next look at a dead socket starts a store; see [`HERD`].
     is_second_look: bool,
     restarts: Retry,
+    /// Since when the store has been spared because it was runnable.
+    starved: Option<Instant>,
+    is_driver: bool,
+    /// Of a driver: since when it has looked for the store in vain, and its next pauses.
+    outage: Option<(Instant, Retry)>,
     /// Why the store is out of reach, for the reasons of outcomes.
     pub(super) reason: String,
 }
@@ -67,7 +82,7 @@ struct Started {
 }
 
 impl Dialler {
-    pub(super) fn new(folder: StoreFolder, program: PathBuf) -> Self {
+    pub(super) fn new(folder: StoreFolder, program: PathBuf, is_driver: bool) -> Self {
         Self {
             folder,
             program,
@@ -75,12 +90,26 @@ impl Dialler {
             silent: None,
             is_second_look: false,
             restarts: RESTART.start(),
+            starved: None,
+            is_driver,
+            outage: None,
             reason: "not connected to the embedded store yet".to_owned(),
         }
     }
 
     /// Tries once; takes at most [`HUNG_AFTER`].
     pub(super) async fn dial(&mut self) -> Dialled {
+        match self.dial_once().await {
+            Dialled::Later(pause) if self.is_driver => {
+                let begin = || (Instant::now(), DRIVER_LOOKS.start());
+                let (_, looks) = self.outage.get_or_insert_with(begin);
+                Dialled::Later(pause.max(looks.next_pause().mul_f64(random_part())))
+            }
+            dialled => dialled,
+        }
+    }
+
+    async fn dial_once(&mut self) -> Dialled {
         // Read before the dial: only who was there then can be the one that does not answer.
         let process = ProcessMark::read(&self.folder.lock());
         let stream = UnixStream::connect(self.folder.short("socket")).await;
@@ -111,6 +140,15 @@ impl Dialler {
             self.reason = format!("process {} of the store waits for its disk", process.pid);
             return;
         }
+        if is_runnable(process.pid)
+            && self.starved.get_or_insert_with(Instant::now).elapsed() < STARVED_MAX
+        {
+            let pid = process.pid;
+            tracing::warn!(pid, "the embedded store is overloaded: {why}");
+            self.reason = format!("process {pid} of the store is overloaded");
+            return;
+        }
+        self.starved = None;
         let killed = process.kill();
         tracing::warn!(
             pid = process.pid,
@@ -135,6 +173,7 @@ impl Dialler {
             Ok(Ok(Some(link))) => {
                 self.silent = None;
                 self.is_second_look = false;
+                (self.starved, self.outage) = (None, None);
                 self.restarts = RESTART.start();
                 if let Some(mut started) = self.started.take() {
                     // Only so that it leaves no zombie: it outlives this process.
@@ -152,7 +191,9 @@ impl Dialler {
             return match started.child.try_wait() {
                 Ok(None)
                     if started.since.elapsed() < START_MAX
-                        || started.child.id().is_some_and(waits_for_disk) =>
+                        || started.child.id().is_some_and(waits_for_disk)
+                        || (started.since.elapsed() < STARVED_MAX
+                            && started.child.id().is_some_and(is_runnable)) =>
                 {
                     Dialled::Later(LOOK_AGAIN)
                 }
@@ -177,6 +218,10 @@ impl Dialler {
             return self.wait_for(process, START_MAX);
         }
         self.silent = None;
+        let has_waited = |(since, _): &(Instant, Retry)| since.elapsed() >= DRIVER_STARTS_AFTER;
+        if self.is_driver && !self.outage.as_ref().is_some_and(has_waited) {
+            return Dialled::Later(LOOK_AGAIN);
+        }
         if !std::mem::replace(&mut self.is_second_look, true) {
             return Dialled::Later(HERD.mul_f64(random_part()));
         }
@@ -266,10 +311,12 @@ pub(super) async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String
             protocol: PROTOCOL,
             store_id,
             process,
+            watches_parts,
         } => Ok(Some(Link {
             stream,
             store_id,
             process,
+            watches_parts,
             received,
         })),
         Answer::Hello { protocol, .. } => Err(format!(
@@ -291,4 +338,67 @@ fn random_part() -> f64 {
 /// Waits before the next try.
 pub(super) async fn pause(duration: Duration) {
     sleep(duration).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dialler(data_dir: &std::path::Path, is_driver: bool) -> Dialler {
+        Dialler::new(
+            StoreFolder::open(data_dir).unwrap(),
+            "true".into(),
+            is_driver,
+        )
+    }
+
+    /// The pauses of so many looks for a store that never comes.
+    async fn pauses(mut dialler: Dialler, looks: usize) -> Duration {
+        let mut total = Duration::ZERO;
+        for _ in 0..looks {
+            let Dialled::Later(pause) = dialler.dial().await else {
+                panic!("there is no store");
+            };
+            total += pause;
+        }
+        total
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_driver_looks_for_a_missing_store_less_often_than_a_server_and_starts_one_later() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(pauses(dialler(folder.path(), false), 100).await < Duration::from_secs(1));
+        assert!(pauses(dialler(folder.path(), true), 100).await > Duration::from_secs(50));
+        let mut driver = dialler(folder.path(), true);
+        for wait in [Duration::ZERO, DRIVER_STARTS_AFTER] {
+            tokio::time::advance(wait).await;
+            driver.dial().await;
+            driver.dial().await;
+            assert_eq!(driver.started.is_some(), !wait.is_zero());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_store_that_is_runnable_is_killed_only_after_a_long_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut dialler = dialler(folder.path(), false);
+        let mut spins = std::process::Command::new("sh");
+        let mut spins = spins.args(["-c", "while :; do :; done"]).spawn().unwrap();
+        let mark = ProcessMark::of(spins.id()).unwrap();
+        mark.write(&mut dialler.folder.open_lock().unwrap())
+            .unwrap();
+        // Once it has used processor time, it is past its start and never sleeps.
+        let process = procfs::process::Process::new(spins.id().cast_signed()).unwrap();
+        while process.stat().unwrap().utime < 2 {
+            std::thread::yield_now();
+        }
+        dialler.kill(&mark, "it is silent");
+        let spared = dialler.reason.clone();
+        tokio::time::advance(STARVED_MAX).await;
+        dialler.kill(&mark, "it is silent");
+        spins.kill().unwrap();
+        spins.wait().unwrap();
+        assert!(spared.contains("overloaded"), "{spared}");
+        assert!(dialler.reason.contains("was killed"), "{}", dialler.reason);
+    }
 }

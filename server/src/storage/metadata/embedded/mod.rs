@@ -16,6 +16,7 @@
 mod client;
 mod connection;
 mod database;
+mod events;
 mod folder;
 pub(crate) mod frame;
 #[cfg(feature = "server")]

@@ -21,7 +21,10 @@ pub(crate) struct ProcessMark {
 impl ProcessMark {
     /// The mark of this process.
     pub(super) fn own() -> io::Result<Self> {
-        let pid = std::process::id();
+        Self::of(std::process::id())
+    }
+
+    pub(super) fn of(pid: u32) -> io::Result<Self> {
         let (_, start_time) = state_and_start(pid)?;
         let boot = boot()?;
         Ok(Self {
@@ -77,6 +80,11 @@ impl ProcessMark {
 /// then end a store that can answer again.
 pub(super) fn waits_for_disk(pid: u32) -> bool {
     state_and_start(pid).is_ok_and(|(state, _)| state == 'D')
+}
+
+/// Whether a process runs or waits for a processor.
+pub(super) fn is_runnable(pid: u32) -> bool {
+    state_and_start(pid).is_ok_and(|(state, _)| state == 'R')
 }
 
 fn boot() -> io::Result<String> {

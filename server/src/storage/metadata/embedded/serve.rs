@@ -3,11 +3,12 @@
 use super::StoreError;
 use super::connection::{self, Serving};
 use super::database::Database;
+use super::events::{Events, Frame};
 use super::folder::StoreFolder;
 use super::frame::{ANSWER_BYTES_MAX, Answer, OPEN_MAX, PROTOCOL, encode};
 use super::log::Log;
 use super::process::ProcessMark;
-use super::worker::{self, Frame};
+use super::worker;
 use std::fs::{self, File, Permissions, TryLockError};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
@@ -28,8 +29,6 @@ const CONNECTIONS_MAX: usize = 1_200;
 /// Requests that wait for the database: all that clients may have open, since a connection that waits
 /// for room answers no ping. The channel takes memory only for what is in it.
 const JOBS_MAX: usize = CONNECTIONS_MAX * (OPEN_MAX + 1);
-/// Groups of events that a connection may be behind before it is told "everything".
-const EVENTS_MAX: usize = 256;
 /// How often the process looks whether its files are still its own.
 const LOOK_AFTER_FILES: Duration = Duration::from_secs(5);
 /// How long the commits in hand may take when the process is told to end.
@@ -127,7 +126,7 @@ struct Server {
     hello: Frame,
     jobs: mpsc::Sender<worker::Job>,
     idle: worker::Idle,
-    events: broadcast::Sender<Frame>,
+    events: Arc<Events>,
     worker: oneshot::Receiver<Result<(), StoreError>>,
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
@@ -146,10 +145,11 @@ impl Server {
             protocol: PROTOCOL,
             store_id: database.store_id().to_owned(),
             process,
+            watches_parts: true,
         };
         let hello = encode(&hello, ANSWER_BYTES_MAX).unwrap_or_default().into();
         let (jobs, work) = mpsc::channel(JOBS_MAX);
-        let events = broadcast::Sender::new(EVENTS_MAX);
+        let events = Events::new();
         let (done, worker) = oneshot::channel();
         let sender = events.clone();
         let thread = std::thread::Builder::new().name("database".to_owned());
@@ -256,7 +256,8 @@ impl Server {
             hello: self.hello.clone(),
             jobs: self.jobs.clone(),
             idle: self.idle.clone(),
-            events: self.events.subscribe(),
+            events: self.events.watch_all(),
+            watches: Arc::clone(&self.events),
             stop: self.stop.subscribe(),
         };
         let log = self.log.clone();

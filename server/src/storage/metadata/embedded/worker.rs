@@ -2,24 +2,18 @@
 
 use super::StoreError;
 use super::database::Database;
+use super::events::Events;
 use super::frame::{ANSWER_BYTES_MAX, Answer, encode};
-use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Query, ReadOutcome, TRANSACTION_BYTES_MAX, Transaction,
 };
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, TryLockError, Weak};
-use tokio::sync::{broadcast, mpsc};
-
-/// An encoded frame, shared by all connections that it goes to.
-pub(super) type Frame = Arc<[u8]>;
+use tokio::sync::mpsc;
 
 /// Jobs of one group: bounds what the first of them waits for.
 const GROUP_JOBS_MAX: usize = 256;
 /// Bytes of one group, likewise.
 const GROUP_BYTES_MAX: usize = 4 * TRANSACTION_BYTES_MAX;
-/// Changes that are told one by one; more become "everything".
-const CHANGES_MAX: usize = 512;
 /// Groups after which the WAL is moved into the database as soon as nobody waits.
 const CHECKPOINT_AFTER: usize = 256;
 
@@ -71,7 +65,7 @@ pub(super) fn share(database: Database) -> (Arc<Mutex<Database>>, Idle) {
 pub(super) fn run(
     database: &Mutex<Database>,
     mut jobs: mpsc::Receiver<Job>,
-    events: &broadcast::Sender<Frame>,
+    events: &Events,
 ) -> Result<(), StoreError> {
     let mut groups = 0;
     loop {
@@ -121,39 +115,18 @@ fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>) -> (Reads, Commits) {
     (reads, commits)
 }
 
-fn commit(
-    database: &mut Database,
-    commits: &Commits,
-    events: &broadcast::Sender<Frame>,
-) -> Result<(), StoreError> {
+fn commit(database: &mut Database, commits: &Commits, events: &Events) -> Result<(), StoreError> {
     let transactions: Vec<_> = commits
         .iter()
         .map(|(_, transaction, _)| transaction)
         .collect();
     let group = database.commit(&transactions);
-    // Before the answers: see `Answer::Changed`. Nobody may be listening.
-    if let Some(event) = event(group.changed) {
-        let _ = events.send(event);
-    }
+    // Before the answers: see `Answer::Changed`.
+    events.tell(group.changed);
     for ((id, _, reply), outcome) in commits.iter().zip(group.outcomes) {
         answer_commit(*id, outcome, reply);
     }
     group.broken.map_or(Ok(()), Err)
-}
-
-fn event(changed: BTreeSet<Key>) -> Option<Frame> {
-    let answer = match changed.len() {
-        0 => return None,
-        1..=CHANGES_MAX => Answer::Changed {
-            keys: changed.into_iter().collect(),
-        },
-        _ => Answer::ChangedEverything,
-    };
-    let frame = encode(&answer, ANSWER_BYTES_MAX).or_else(|_| {
-        // Keys may be long; "everything" always fits.
-        encode(&Answer::ChangedEverything, ANSWER_BYTES_MAX)
-    });
-    frame.ok().map(Frame::from)
 }
 
 fn answer_commit(id: u64, outcome: CommitOutcome, reply: &mpsc::Sender<Vec<u8>>) {

@@ -34,11 +34,11 @@ mod read;
 mod session;
 mod together;
 mod view;
-mod watched;
+mod watchers;
 
+pub use super::watched::Watched;
 pub use access::{Login, Scheme, Tls};
 pub use client::ZooKeeperStore;
-pub use watched::Watched;
 
 use crate::net::host::is_loopback;
 use std::path::PathBuf;

@@ -10,7 +10,7 @@ use super::clock::{StoreClock, stamp};
 use super::node::{CLOCK, Root, STORE};
 use super::together::Together;
 use super::view::{Events, View};
-use super::watched::Watchers;
+use super::watchers::Watchers;
 use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
 use crate::storage::metadata::refusal::Refusal;
 use crate::support::retry::RetryPolicy;

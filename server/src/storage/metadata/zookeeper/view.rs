@@ -5,7 +5,7 @@
 //! passes both on in that order. So once the session has taken note of all events that came before
 //! that answer, what is still known here is what the store held then, or later.
 
-use super::watched::Watched;
+use super::Watched;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Stored;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,7 @@ use super::super::frame::{
 };
 use super::super::link::{HUNG_AFTER, Link};
 use super::Ask;
+use crate::storage::metadata::watched::Watched;
 use bytes::BytesMut;
 use doyen_core::store::transaction::{Change, CommitOutcome};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,6 +26,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(super) struct Conversation {
     asks: mpsc::Receiver<Ask>,
     changes: broadcast::Sender<Change>,
+    watched: Watched,
     /// Asks to be written first: reads whose connection broke, and commits that were not written.
     again: VecDeque<Ask>,
     open: BTreeMap<u64, Open>,
@@ -56,10 +58,15 @@ pub(super) enum Closed {
 }
 
 impl Conversation {
-    pub(super) fn new(asks: mpsc::Receiver<Ask>, changes: broadcast::Sender<Change>) -> Self {
+    pub(super) fn new(
+        asks: mpsc::Receiver<Ask>,
+        changes: broadcast::Sender<Change>,
+        watched: Watched,
+    ) -> Self {
         Self {
             asks,
             changes,
+            watched,
             again: VecDeque::new(),
             open: BTreeMap::new(),
             next_id: 0,
@@ -127,6 +134,10 @@ impl Conversation {
     }
 
     async fn talk(&mut self, link: Link) -> Result<Closed, Closed> {
+        if let (Watched::Part { records, folder }, true) = (&self.watched, link.watches_parts) {
+            let keys = records.iter().chain([folder]).cloned().collect();
+            self.push(&Request::Watch { keys })?;
+        }
         let mut stream = link.stream;
         let (mut source, mut sink) = stream.split();
         let mut received = link.received;

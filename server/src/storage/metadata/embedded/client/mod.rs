@@ -7,11 +7,14 @@
 //! | written, no answer in time | `Unknown` | `Failed` |
 
 mod conversation;
+#[cfg(test)]
+mod tests;
 
 use super::StoreError;
 use super::folder::StoreFolder;
 use super::link::{Dialled, Dialler, pause};
 use crate::storage::metadata::refusal::Refusal;
+use crate::storage::metadata::watched::Watched;
 use async_trait::async_trait;
 use conversation::{Closed, Conversation};
 use doyen_core::store::model::over_bounds;
@@ -117,6 +120,15 @@ impl EmbeddedStore {
     /// # Errors
     /// When a store cannot lie there: see [`StoreError`].
     pub fn open(data_dir: &Path, program: PathBuf) -> Result<Self, StoreError> {
+        Self::open_watching(data_dir, program, Watched::All)
+    }
+
+    /// The same for a driver, which needs only some changes. An older store tells it of all.
+    pub(crate) fn open_watching(
+        data_dir: &Path,
+        program: PathBuf,
+        watched: Watched,
+    ) -> Result<Self, StoreError> {
         let folder = StoreFolder::open(data_dir)?;
         let program = match program.components().count() {
             // A bare name is looked up in PATH.
@@ -126,11 +138,11 @@ impl EmbeddedStore {
         };
         let (asks, waiting) = mpsc::channel(ASKS_MAX);
         let changes = broadcast::Sender::new(EVENTS_MAX);
-        let dialler = Dialler::new(folder, program);
+        let dialler = Dialler::new(folder, program, watched != Watched::All);
         let (tell, state) = watch::channel(State::Away {
             reason: dialler.reason.clone(),
         });
-        let conversation = Conversation::new(waiting, changes.clone());
+        let conversation = Conversation::new(waiting, changes.clone(), watched);
         tokio::spawn(stay_connected(dialler, conversation, tell));
         Ok(Self {
             asks,

@@ -1,35 +1,11 @@
-//! What of the store a process is told of. Every event goes to every session that watches it: a job
-//! that is written is no affair of the drivers of other contexts.
+//! The watches of a connection to ZooKeeper.
 
 use super::node::Root;
-use doyen_core::store::key::Key;
+use crate::storage::metadata::watched::Watched;
 use futures_util::future::select_all;
 use zookeeper_client::{AddWatchMode, Client, Error, PersistentWatcher, WatchedEvent};
 
-/// The part of the store whose changes are told.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Watched {
-    /// All of it.
-    #[default]
-    All,
-    /// These records, and those directly in this folder.
-    Part {
-        /// Single ones.
-        records: Vec<Key>,
-        /// The folder.
-        folder: Key,
-    },
-}
-
 impl Watched {
-    /// Whether changes of this record are told.
-    pub(super) fn has(&self, key: &Key) -> bool {
-        match self {
-            Self::All => true,
-            Self::Part { records, folder } => records.contains(key) || key.is_in(folder),
-        }
-    }
-
     /// The nodes that are watched, with all that is below them. They need not be there.
     fn nodes(&self, root: &Root) -> Vec<String> {
         match self {
@@ -75,6 +51,7 @@ impl Watchers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use doyen_core::store::key::Key;
 
     #[test]
     fn a_part_is_some_records_and_a_folder() {
