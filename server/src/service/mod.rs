@@ -73,7 +73,7 @@ pub(crate) struct Extras {
     pub(crate) livy: Option<LivySettings>,
     pub(crate) quotas: quotas::Quotas,
     pub(crate) tasks: Supervisor,
-    /// Without it, a list reads every hour of the retention.
+    /// Without it, a list reads every hour of the retention, and the jobs of every context.
     pub(crate) folders: Option<Arc<dyn FolderList>>,
 }
 

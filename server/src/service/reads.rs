@@ -119,6 +119,16 @@ impl Service {
         Ok(records(&snapshot, &folder, what))
     }
 
+    /// The folders with the same parent as this one that have records, and maybe more; `None` if the
+    /// store cannot tell now.
+    pub(super) async fn folders_beside(&self, any: &Key) -> Option<Vec<Key>> {
+        let (list, parent) = (self.extras.folders.as_ref()?, any.folder()?);
+        let listed = tokio::time::timeout(self.settings.read_deadline, list.subfolders(&parent));
+        let listed = listed.await.ok()?;
+        let failed = |error: &String| tracing::debug!(error, %parent, "cannot list the folders");
+        listed.inspect_err(failed).ok()
+    }
+
     /// What `keep` makes of each record of these folders, which are read page by page.
     pub(super) async fn read_pages<T: Record, U>(
         &self,

@@ -7,6 +7,7 @@ use doyen_tests::follow::Follower;
 use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
+use std::time::Duration;
 
 async fn work_is_seen(options: Options) {
     let cluster = Cluster::start(options).await.unwrap();
@@ -36,7 +37,38 @@ async fn work_is_seen(options: Options) {
     let cursor = header(&page, "doyen-next-cursor");
     let page = get(&other, format!("/jobs?status=FINISHED&cursor={cursor}")).await;
     assert_eq!(page.json()[0]["jobId"], first);
-    stop_clean(cluster, &[CONTEXT]).await;
+    live_jobs_are_listed_among_many_contexts(cluster).await;
+}
+
+/// With so many contexts, a list asks the store which of them have jobs.
+async fn live_jobs_are_listed_among_many_contexts(cluster: Cluster) {
+    let mut contexts: Vec<String> = (0..17).map(|number| format!("idle-{number}")).collect();
+    let api = cluster.api(cluster.len() - 1);
+    for name in &contexts {
+        api.create_process_context(name).await.unwrap();
+    }
+    let running = async || {
+        let jobs = get(&api, "/jobs?status=RUNNING").await.json();
+        let jobs = jobs.as_array().unwrap().iter();
+        jobs.map(|job| job["jobId"].clone()).collect::<Vec<_>>()
+    };
+    assert!(running().await.is_empty());
+    let job = start_script(&cluster, "waits", "gate b").await;
+    assert_eq!(running().await, [job.as_str()]);
+    open_gate(&cluster, "b");
+    let limit = Duration::from_secs(60);
+    api.wait_job(&job, "FINISHED", limit).await.unwrap();
+    assert!(running().await.is_empty());
+    contexts.push(CONTEXT.to_owned());
+    let contexts: Vec<&str> = contexts.iter().map(String::as_str).collect();
+    stop_clean(cluster, &contexts).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn live_jobs_are_listed_among_many_contexts_of_the_embedded_store() {
+    let cluster = Cluster::start(Options::new(find_doyen(), 1)).await.unwrap();
+    prepare_process_context(&cluster.api(0)).await.unwrap();
+    live_jobs_are_listed_among_many_contexts(cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// How many jobs are read by their keys at once: a record may have 256 KiB.
@@ -240,17 +240,9 @@ impl Walk<'_> {
 
 /// The hours that have a folder beside this one; `None` if the store cannot tell now.
 async fn used_hours(service: &Service, any_hour: &Key) -> Option<BTreeSet<u64>> {
-    let (list, parent) = (service.extras.folders.as_ref()?, any_hour.folder()?);
-    let listed = timeout(service.settings.read_deadline, list.subfolders(&parent));
-    let listed = listed.await.ok()?;
-    let folders = listed.inspect_err(|error| tracing::debug!(error, "cannot list the hours"));
-    Some(
-        folders
-            .ok()?
-            .iter()
-            .filter_map(|folder| folder.name().parse().ok())
-            .collect(),
-    )
+    let folders = service.folders_beside(any_hour).await?;
+    let hours = folders.iter().filter_map(|one| one.name().parse().ok());
+    Some(hours.collect())
 }
 
 fn start_of(hour: u64) -> Uuid {

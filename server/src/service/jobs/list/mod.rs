@@ -4,9 +4,11 @@ pub(crate) mod activity;
 mod filter;
 mod history;
 mod index;
+mod live;
 mod prefix;
 
 pub(crate) use index::HistoryIndex;
+pub(in crate::service) use live::all_live;
 pub(crate) use prefix::IdPrefix;
 
 use crate::auth::Permission;
@@ -16,7 +18,6 @@ use crate::service::selection::{Criteria, Search};
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
-use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Snapshot;
@@ -28,8 +29,6 @@ use uuid::Uuid;
 
 /// The most jobs of one answer, whatever `limit` says.
 const LIMIT_MAX: usize = 10_000;
-/// How many contexts' jobs one read asks for.
-const CONTEXTS_PER_READ: usize = 100;
 
 /// Which jobs to list.
 #[derive(Default)]
@@ -174,23 +173,4 @@ pub(in crate::service) fn without_payloads(job: JobRecord) -> JobRecord {
         result: None,
         ..job
     }
-}
-
-/// The jobs of all users that have not ended, without their configurations.
-pub(in crate::service) async fn all_live(service: &Service) -> Result<Vec<JobRecord>, Error> {
-    let layout = service.layout()?;
-    let contexts: Vec<ContextRecord> = service.read_folder(layout.contexts(), "a context").await?;
-    let mut jobs = Vec::new();
-    for some in contexts.chunks(CONTEXTS_PER_READ) {
-        let folders: Vec<Key> = some
-            .iter()
-            .map(|context| layout.jobs(&context.id))
-            .collect();
-        jobs.extend(
-            service
-                .read_pages(folders, "a job", without_payloads)
-                .await?,
-        );
-    }
-    Ok(jobs)
 }
