@@ -131,6 +131,9 @@ enum Bench {
     Rest(bench::rest::Options),
     /// Latency of `GET /jobs` and of a server's start with a long job history.
     List(bench::list::Options),
+    /// How a submission, a list, a failover, a server's start and its memory grow with ten times the
+    /// contexts, and with ten times the stored jobs. Needs 5 GB of memory and 2 GB of disk.
+    Growth(bench::growth::Options),
     /// Memory of a server while many clients follow logs and events.
     Follow(bench::follow::Options),
     /// Latency and throughput of the Spark Connect gateway, compared with a port of the driver.
@@ -212,6 +215,7 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Scale(options)) => block_on(bench::scale::run(options)),
         Verb::Bench(Bench::Upload(options)) => block_on(bench::upload::run(options)),
         Verb::Bench(Bench::Rest(options)) => block_on(bench::rest::run(options)),
+        Verb::Bench(Bench::Growth(options)) => block_on(bench::growth::run(options)),
         Verb::Bench(Bench::List(options)) => block_on(bench::list::run(options)),
         Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
         Verb::Bench(Bench::Connect(options)) => block_on(bench::connect::run(options)),

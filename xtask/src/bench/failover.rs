@@ -270,6 +270,22 @@ async fn keep_busy(cluster: &Cluster) -> Outcome<()> {
     Ok(())
 }
 
+/// Kills the holder and starts it again. Returns the gap in milliseconds.
+pub(super) async fn gap_after_kill(
+    cluster: &mut Cluster,
+    beside: &mut Beside,
+    number: u64,
+) -> Outcome<f64> {
+    let round = round(cluster, beside, FaultKind::Kill, number).await?;
+    match (sum_up(&round.samples).failures.first(), round.downed) {
+        (None, 0) => Ok(round.gap_ms),
+        (Some(failure), _) => Err(trouble(format!(
+            "a request failed in a failover: {failure}"
+        ))),
+        (None, _) => Err(trouble("a server was downed in a failover")),
+    }
+}
+
 async fn round(
     cluster: &mut Cluster,
     beside: &mut Beside,

@@ -9,6 +9,7 @@ use crate::say;
 use crate::{BenchCommon, Verdict};
 use clap::Args;
 use doyen_tests::api::Api;
+use doyen_tests::cluster::Cluster;
 use doyen_tests::load::millis;
 use doyen_tests::program::{Profile, build_example, root};
 use doyen_tests::{Outcome, trouble};
@@ -38,24 +39,14 @@ pub(crate) struct Options {
 /// The server does not come up, its store cannot be filled, or a page is not what it should be.
 pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let common = &options.common;
-    let history = build_example(Profile::from(common.profile), "history")?;
     let ground = Ground::Loopback(options.store);
     let (mut cluster, beside) = start_cluster_on(ground, common, 1).await?;
     let api = cluster.api(0);
-    let program = std::fs::read(root().join("demo/jobs/quick_job"))?;
-    api.upload_executable("quick", program).await?;
+    api.upload_executable("quick", quick_job()?).await?;
     api.create_process_context("past").await?;
     api.run_job("past", "quick", "quick", &Value::Null).await?;
     api.delete_context("past").await?.expect(&[200, 202])?;
-    let mut command = Command::new(history);
-    command.arg(&cluster.server(0).config);
-    command.args([options.jobs.to_string(), options.hours.to_string()]);
-    let fill = async {
-        let ended = command.status().await?;
-        let good = ended.success().then_some(());
-        good.ok_or_else(|| trouble(format!("the store is not filled: {ended}")))
-    };
-    say::step(format!("make {} final jobs", options.jobs), fill).await?;
+    add_history(common, &cluster, options.jobs, options.hours).await?;
 
     let machine = Machine::before();
     cluster.stop(0).await?;
@@ -103,6 +94,29 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::Good)
 }
 
+/// An executable that does nothing.
+pub(super) fn quick_job() -> Outcome<Vec<u8>> {
+    std::fs::read(root().join("demo/jobs/quick_job"))
+}
+
+/// Stores so many copies of the last job that ended, over the last hours.
+pub(super) async fn add_history(
+    common: &BenchCommon,
+    cluster: &Cluster,
+    jobs: u32,
+    hours: u32,
+) -> Outcome<()> {
+    let mut command = Command::new(build_example(Profile::from(common.profile), "history")?);
+    command.arg(&cluster.server(0).config);
+    command.args([jobs.to_string(), hours.to_string()]);
+    let fill = async {
+        let ended = command.status().await?;
+        let good = ended.success().then_some(());
+        good.ok_or_else(|| trouble(format!("the store is not filled: {ended}")))
+    };
+    say::step(format!("make {jobs} final jobs"), fill).await
+}
+
 /// A filtered page in the middle of the history, and how many jobs are on it and behind it.
 async fn deep_page(api: &Api, errors: u32) -> Outcome<(String, u32)> {
     const FILTER: &str = "/jobs?status=ERROR&context=past&user=anonymous";
@@ -115,7 +129,7 @@ async fn deep_page(api: &Api, errors: u32) -> Outcome<(String, u32)> {
 }
 
 /// Asks for a page again and again, which has 50 of `all` jobs.
-async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Outcome<Times> {
+pub(super) async fn pages(api: &Api, path: &str, all: u32, rounds: usize) -> Outcome<Times> {
     let mut times = Times::default();
     for _ in 0..rounds {
         let asked = Instant::now();

@@ -7,6 +7,7 @@ mod disk;
 pub(crate) mod failover;
 pub(crate) mod flap;
 pub(crate) mod follow;
+pub(crate) mod growth;
 pub(crate) mod idle;
 pub(crate) mod list;
 mod machine;

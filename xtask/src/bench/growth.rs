@@ -1,0 +1,235 @@
+//! `bench growth`: what gets slower or larger with ten times the contexts, and with ten times the
+//! stored jobs.
+
+use super::failover::gap_after_kill;
+use super::list::{add_history, pages, quick_job};
+use super::machine::Machine;
+use super::shared::{Beside, Ground, StoreKind, name};
+use super::stats::{Times, rounded};
+use super::{report, start_cluster_on, stop_cluster};
+use crate::say::{self, Step};
+use crate::{BenchCommon, Verdict};
+use clap::Args;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::load::millis;
+use doyen_tests::procfs::resident_bytes;
+use doyen_tests::{Outcome, trouble, wait};
+use serde_json::{Map, Value, json};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+const FACTOR: u32 = 10;
+const SERVERS: usize = 3;
+const MEASURES: [&str; 5] = ["submit_ms", "list_ms", "failover_ms", "start_ms", "rss_mib"];
+/// Submissions and lists of which the median is taken.
+const REQUESTS: u32 = 200;
+const HISTORY_HOURS: u32 = 24;
+/// During a failover contexts come and go, and the limit of 1,000 counts those too.
+const KEPT_FREE: u32 = 2;
+/// Drivers dial a server that is back within a second.
+const RECONNECT_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    common: BenchCommon,
+    /// Which store the servers share.
+    #[arg(long, value_enum, default_value_t = StoreKind::Embedded)]
+    store: StoreKind,
+    /// Contexts of the smaller site; the larger one has ten times as many. 0 leaves them out.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=100))]
+    contexts: u32,
+    /// Stored jobs of the smaller site, over a day. 0 leaves them out.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
+    jobs: u32,
+    /// Failovers and starts at each size.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    rounds: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Axis {
+    Contexts,
+    Jobs,
+}
+
+/// A site that grows along one axis.
+struct Site<'a> {
+    options: &'a Options,
+    cluster: Cluster,
+    beside: Beside,
+    contexts: u32,
+    failovers: u64,
+}
+
+/// # Errors
+/// The site does not come up or grow, or a request fails.
+pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+    let axes = [
+        (Axis::Contexts, "contexts", options.contexts),
+        (Axis::Jobs, "jobs", options.jobs),
+    ];
+    let machine = Machine::before();
+    let (mut result, mut rows, mut worst) = (Map::new(), Vec::new(), 0.0_f64);
+    result.insert("store".to_owned(), name(&options.store).into());
+    for (axis, what, size) in axes {
+        result.insert(what.to_owned(), size.into());
+        if size == 0 {
+            continue;
+        }
+        let mut site = Site::start(&options).await?;
+        site.grow(axis, 0..size).await?;
+        let small = site.measure().await?;
+        site.grow(axis, size..size * FACTOR).await?;
+        let large = site.measure().await?;
+        site.stop().await?;
+        for ((measure, small), large) in MEASURES.into_iter().zip(small).zip(large) {
+            let ratio = rounded(large / small);
+            worst = worst.max(ratio);
+            let (small, large) = (rounded(small), rounded(large));
+            rows.push(json!({
+                "grows": what, "measure": measure, "small": small, "large": large, "ratio": ratio,
+            }));
+        }
+    }
+    if rows.is_empty() {
+        return Err(trouble("--contexts and --jobs are both 0: nothing grows"));
+    }
+    result.insert("rounds".to_owned(), options.rounds.into());
+    result.insert("rows".to_owned(), rows.into());
+    result.insert("worst_ratio".to_owned(), worst.into());
+    machine.after(&options.common, &mut result);
+    report(&options.common, result);
+    Ok(Verdict::Good)
+}
+
+impl<'a> Site<'a> {
+    /// Three servers and one context, which has run more than a page of jobs.
+    async fn start(options: &'a Options) -> Outcome<Self> {
+        let ground = Ground::Loopback(options.store);
+        let (cluster, beside) = start_cluster_on(ground, &options.common, SERVERS).await?;
+        let api = cluster.api(0);
+        api.upload_executable("quick", quick_job()?).await?;
+        api.create_process_context(&context(0)).await?;
+        let site = Self {
+            options,
+            cluster,
+            beside,
+            contexts: 1,
+            failovers: 0,
+        };
+        site.submissions().await?;
+        Ok(site)
+    }
+
+    async fn grow(&mut self, axis: Axis, sizes: Range<u32>) -> Outcome<()> {
+        if axis == Axis::Jobs {
+            let (common, more) = (&self.options.common, sizes.end - sizes.start);
+            return add_history(common, &self.cluster, more, HISTORY_HOURS).await;
+        }
+        let wanted = sizes.end.saturating_sub(KEPT_FREE);
+        let step = Step::begin(format!("grow to {wanted} contexts"));
+        let api = self.cluster.api(0);
+        while self.contexts < wanted {
+            api.create_process_context(&context(self.contexts)).await?;
+            self.contexts += 1;
+            if self.contexts.is_multiple_of(50) {
+                step.progress(&self.contexts.to_string());
+            }
+        }
+        step.done("");
+        Ok(())
+    }
+
+    /// Each of [`MEASURES`].
+    async fn measure(&mut self) -> Outcome<[f64; 5]> {
+        let (mut failovers, mut starts) = (Times::default(), Times::default());
+        let step = Step::begin("failovers and starts");
+        for _ in 0..self.options.rounds {
+            self.wait_for_drivers().await?;
+            self.failovers += 1;
+            let gap = gap_after_kill(&mut self.cluster, &mut self.beside, self.failovers).await?;
+            let start = self.restart().await?;
+            step.progress(&format!("{gap:.1} ms, {start:.1} ms"));
+            failovers.add(gap);
+            starts.add(start);
+        }
+        step.done("");
+        self.wait_for_drivers().await?;
+        let submissions = say::step("submissions", self.submissions()).await?;
+        let api = self.cluster.api(0);
+        let lists = pages(&api, "/jobs", REQUESTS, REQUESTS as usize);
+        let lists = say::step("lists", lists).await?;
+        let median = |times: Times| times.percentile(50).unwrap_or_default();
+        let [submit, list, failover, start] = [submissions, lists, failovers, starts].map(median);
+        Ok([submit, list, failover, start, self.largest_server_mib()?])
+    }
+
+    /// Jobs that do nothing, one after another, each until its result.
+    async fn submissions(&self) -> Outcome<Times> {
+        let (api, context, mut times) = (self.cluster.api(0), context(0), Times::default());
+        for _ in 0..REQUESTS {
+            let asked = Instant::now();
+            api.run_job(&context, "quick", "quick", &Value::Null)
+                .await?;
+            times.add(millis(asked.elapsed()));
+        }
+        Ok(times)
+    }
+
+    /// Stops a server that does not hold the singleton. Returns the time from its start until it
+    /// is ready.
+    async fn restart(&mut self) -> Outcome<f64> {
+        let index = (self.cluster.holder().await? + 1) % SERVERS;
+        self.cluster.stop(index).await?;
+        let begun = Instant::now();
+        self.cluster.start_server(index)?;
+        let api = self.cluster.api(index);
+        wait::until("the server is ready", RECONNECT_MAX, async || {
+            api.ready().await
+        })
+        .await?;
+        let took = millis(begun.elapsed());
+        let all: Vec<usize> = (0..SERVERS).collect();
+        self.cluster.wait_up(&all).await?;
+        Ok(took)
+    }
+
+    /// Until every driver is connected to every server, as on a site that has run for a while.
+    async fn wait_for_drivers(&self) -> Outcome<()> {
+        let wanted = SERVERS + self.contexts as usize;
+        for api in (0..SERVERS).map(|index| self.cluster.api(index)) {
+            wait::until("all drivers are connected", RECONNECT_MAX, async || {
+                let cluster = api.get("/cluster").await.map_err(|e| e.to_string())?.json();
+                let members = cluster["members"].as_array().map_or(0, Vec::len);
+                let all = (members >= wanted).then_some(());
+                all.ok_or_else(|| format!("{members} of {wanted} members"))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    fn largest_server_mib(&self) -> Outcome<f64> {
+        let mut largest = 0;
+        for pid in (0..SERVERS).filter_map(|index| self.cluster.server(index).pid()) {
+            largest = largest.max(resident_bytes(pid)? / 1024);
+        }
+        Ok(u32::try_from(largest).map_or(f64::INFINITY, f64::from) / 1024.0)
+    }
+
+    async fn stop(self) -> Outcome<()> {
+        let step = Step::begin(format!("delete {} contexts", self.contexts));
+        let api = self.cluster.api(0);
+        for number in 0..self.contexts {
+            let deleted = api.delete_context(&context(number)).await?;
+            deleted.expect(&[200, 202])?;
+        }
+        step.done("");
+        stop_cluster(self.cluster).await
+    }
+}
+
+fn context(number: u32) -> String {
+    format!("site-{number}")
+}
