@@ -323,7 +323,7 @@ impl<D: Decider> Task<D> {
     fn refresh_view(&mut self) {
         let members = u32::try_from(self.view.borrow().members.len()).unwrap_or(u32::MAX);
         let pause = VIEW_PAUSE.max(VIEW_PAUSE_PER_MEMBER.saturating_mul(members));
-        let due = self.view_made.after(pause);
+        let due = self.view_made.after(pause.min(VIEW_AGE_MAX));
         if self.view_due && self.mechanism.clock.now() >= due {
             self.make_view();
         }

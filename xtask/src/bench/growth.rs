@@ -143,6 +143,8 @@ impl<'a> Site<'a> {
 
     /// Each of [`MEASURES`].
     async fn measure(&mut self) -> Outcome<[f64; 5]> {
+        // Before the restarts too: a server that has just started holds nothing of the growth.
+        let grown_mib = self.largest_server_mib()?;
         let (mut failovers, mut starts) = (Times::default(), Times::default());
         let step = Step::begin("failovers and starts");
         for _ in 0..self.options.rounds {
@@ -162,7 +164,8 @@ impl<'a> Site<'a> {
         let lists = say::step("lists", lists).await?;
         let median = |times: Times| times.percentile(50).unwrap_or_default();
         let [submit, list, failover, start] = [submissions, lists, failovers, starts].map(median);
-        Ok([submit, list, failover, start, self.largest_server_mib()?])
+        let mib = grown_mib.max(self.largest_server_mib()?);
+        Ok([submit, list, failover, start, mib])
     }
 
     /// Jobs that do nothing, one after another, each until its result.

@@ -29,6 +29,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A store that only lacks processor time is not killed for so long: another would lack it too, and
 /// all clients would have to connect again.
 const STARVED_MAX: Duration = Duration::from_secs(60);
+/// A store that was not seen starved for so long has recovered in between.
+const STARVED_GAP: Duration = Duration::from_secs(15);
 /// A host may have a thousand drivers. If each looked for a missing store as often as a server does,
 /// no store would get the processor time to start. Each pause is a random part of these.
 const DRIVER_LOOKS: RetryPolicy =
@@ -67,13 +69,19 @@ pub(super) struct Dialler {
     /// The next look at a dead socket starts a store; see [`HERD`].
     is_second_look: bool,
     restarts: Retry,
-    /// Since when the store has been spared because it was runnable.
-    starved: Option<Instant>,
+    starved: Option<Starved>,
     is_driver: bool,
     /// Of a driver: since when it has looked for the store in vain, and its next pauses.
     outage: Option<(Instant, Retry)>,
     /// Why the store is out of reach, for the reasons of outcomes.
     pub(super) reason: String,
+}
+
+/// A store that was silent but runnable, from the first time that it was seen so to the last.
+struct Starved {
+    process: ProcessMark,
+    since: Instant,
+    seen: Instant,
 }
 
 struct Started {
@@ -140,15 +148,9 @@ impl Dialler {
             self.reason = format!("process {} of the store waits for its disk", process.pid);
             return;
         }
-        if is_runnable(process.pid)
-            && self.starved.get_or_insert_with(Instant::now).elapsed() < STARVED_MAX
-        {
-            let pid = process.pid;
-            tracing::warn!(pid, "the embedded store is overloaded: {why}");
-            self.reason = format!("process {pid} of the store is overloaded");
+        if self.spares(process) {
             return;
         }
-        self.starved = None;
         let killed = process.kill();
         tracing::warn!(
             pid = process.pid,
@@ -156,6 +158,27 @@ impl Dialler {
             "killing the embedded store: {why}"
         );
         self.reason = format!("process {} of the store was killed: {why}", process.pid);
+    }
+
+    /// Whether a silent store gets more time, because it only lacks processor time.
+    pub(super) fn spares(&mut self, process: &ProcessMark) -> bool {
+        let (pid, now) = (process.pid, Instant::now());
+        if !is_runnable(pid) {
+            return false;
+        }
+        let goes_on = |known: &Starved| known.process == *process && now - known.seen < STARVED_GAP;
+        let known = self.starved.take().filter(goes_on);
+        if known.is_none() {
+            tracing::warn!(pid, "the embedded store is overloaded, and silent for 2 s");
+        }
+        let since = known.map_or(now, |known| known.since);
+        self.starved = Some(Starved {
+            process: process.clone(),
+            since,
+            seen: now,
+        });
+        self.reason = format!("process {pid} of the store is overloaded");
+        now - since < STARVED_MAX
     }
 
     async fn greet(&mut self, stream: UnixStream, process: Option<ProcessMark>) -> Dialled {
@@ -173,7 +196,7 @@ impl Dialler {
             Ok(Ok(Some(link))) => {
                 self.silent = None;
                 self.is_second_look = false;
-                (self.starved, self.outage) = (None, None);
+                self.outage = None;
                 self.restarts = RESTART.start();
                 if let Some(mut started) = self.started.take() {
                     // Only so that it leaves no zombie: it outlives this process.
@@ -392,13 +415,16 @@ mod tests {
         while process.stat().unwrap().utime < 2 {
             std::thread::yield_now();
         }
-        dialler.kill(&mark, "it is silent");
-        let spared = dialler.reason.clone();
-        tokio::time::advance(STARVED_MAX).await;
-        dialler.kill(&mark, "it is silent");
+        let mut spared = Vec::new();
+        // One silence, a recovery, and then a silence that lasts.
+        for seconds in [0, 100, 10, 10, 10, 10, 10, 10] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            dialler.kill(&mark, "it is silent");
+            spared.push(dialler.reason.contains("overloaded"));
+        }
         spins.kill().unwrap();
         spins.wait().unwrap();
-        assert!(spared.contains("overloaded"), "{spared}");
+        assert_eq!(spared, [true, true, true, true, true, true, true, false]);
         assert!(dialler.reason.contains("was killed"), "{}", dialler.reason);
     }
 }

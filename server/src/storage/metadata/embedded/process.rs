@@ -82,9 +82,12 @@ pub(super) fn waits_for_disk(pid: u32) -> bool {
     state_and_start(pid).is_ok_and(|(state, _)| state == 'D')
 }
 
-/// Whether a process runs or waits for a processor.
+/// Whether a thread of a process runs or waits for a processor. The others may wait for that one.
 pub(super) fn is_runnable(pid: u32) -> bool {
-    state_and_start(pid).is_ok_and(|(state, _)| state == 'R')
+    let process = procfs::process::Process::new(pid.cast_signed());
+    let threads = process.and_then(|process| process.tasks());
+    let mut threads = threads.into_iter().flatten().flatten();
+    threads.any(|thread| thread.stat().is_ok_and(|stat| stat.state == 'R'))
 }
 
 fn boot() -> io::Result<String> {

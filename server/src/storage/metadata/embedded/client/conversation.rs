@@ -96,11 +96,11 @@ impl Conversation {
         }
     }
 
-    /// Talks until the connection is over.
-    pub(super) async fn run(&mut self, link: Link) -> Closed {
+    /// Talks until the connection is over. A silent store keeps it while `is_spared` says so.
+    pub(super) async fn run(&mut self, link: Link, is_spared: impl FnMut() -> bool) -> Closed {
         self.written = 0;
         self.out.clear();
-        match self.talk(link).await {
+        match self.talk(link, is_spared).await {
             Ok(closed) | Err(closed) => closed,
         }
     }
@@ -133,7 +133,11 @@ impl Conversation {
         self.again = again;
     }
 
-    async fn talk(&mut self, link: Link) -> Result<Closed, Closed> {
+    async fn talk(
+        &mut self,
+        link: Link,
+        mut is_spared: impl FnMut() -> bool,
+    ) -> Result<Closed, Closed> {
         if let (Watched::Part { records, folder }, true) = (&self.watched, link.watches_parts) {
             let keys = records.iter().chain([folder]).cloned().collect();
             self.push(&Request::Watch { keys })?;
@@ -173,6 +177,7 @@ impl Conversation {
                 said = Silence::look(&mut silence) => match said {
                     Say::Nothing => {}
                     Say::Ping => self.push(&Request::Ping)?,
+                    Say::Hung if is_spared() => silence = None,
                     Say::Hung => return Ok(Closed::Hung),
                 },
             }

@@ -257,7 +257,7 @@ async fn stay_connected(
             store_id: link.store_id.clone(),
         });
         conversation.changed(Change::Everything);
-        let closed = conversation.run(link).await;
+        let closed = conversation.run(link, || dialler.spares(&process)).await;
         let reason = closed.to_string();
         if matches!(closed, Closed::Hung) {
             dialler.kill(&process, &reason);
