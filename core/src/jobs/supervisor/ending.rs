@@ -318,7 +318,8 @@ fn end_jobs(
         if index > 0 && over_bounds(&with).is_some() {
             break;
         }
-        for less in [without_stack, without_configuration, without_class_path] {
+        // The class path goes first: its absence tells that the job cannot be run again as it was.
+        for less in [without_stack, without_class_path, without_configuration] {
             if over_bounds(&with).is_some() {
                 less(&mut record);
                 with = end(&record);
