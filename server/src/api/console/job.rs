@@ -24,7 +24,7 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         .await?;
     let is_live = !job.state.is_final();
     let progress = jobs::progress(&app.service, std::slice::from_ref(&job)).await?;
-    let callback = jobs::callback_of(&app.service, &job).await?;
+    let callback = jobs::callback_of(&app.service, caller, &job).await?;
     let timeline = timeline::card(&job, progress.get(&job.id), callback.as_ref());
     let end = job.ended.or_else(|| is_live.then(widgets::now));
     let duration = end.map(|end| widgets::duration(end.0.saturating_sub(job.started.0)));

@@ -115,6 +115,13 @@ async fn commit(
     service.patiently(limit, attempt).await
 }
 
+/// The path of a webhook may be its secret, so those who only share the job's context get the origin.
+pub(super) fn without_path(mut report: CallbackReport) -> CallbackReport {
+    let shown = Url::parse(&report.url).map(|url| origin(&url));
+    report.url = shown.unwrap_or_default();
+    report
+}
+
 /// The state of a job's callback. `read` is a snapshot that asked for the pending record, if there is one.
 pub(super) async fn state(
     service: &Service,

@@ -77,6 +77,13 @@ pub(crate) async fn get(
         }
     };
     check_right(service, caller, &job.record, Right::See).await?;
+    let job = match job.callback.is_none() || caller.may_access(&job.record.user) {
+        true => job,
+        false => Arc::new(Job {
+            record: job.record.clone(),
+            callback: job.callback.clone().map(callback::without_path),
+        }),
+    };
     // Clients poll, and most jobs are not in the record of progress.
     let progress = found
         .progress
@@ -150,9 +157,14 @@ pub(crate) async fn result<'a>(
 /// The state of the callback of a job that the caller has got from this service.
 pub(crate) async fn callback_of(
     service: &Service,
+    caller: &Caller,
     job: &JobRecord,
 ) -> Result<Option<CallbackReport>, Error> {
-    callback::state(service, job, None).await
+    let state = callback::state(service, job, None).await?;
+    Ok(match caller.may_access(&job.user) {
+        true => state,
+        false => state.map(callback::without_path),
+    })
 }
 
 /// The progress of those of these jobs that have not ended.

@@ -2,7 +2,7 @@
 
 use super::{PERMISSIONS, PRIVATE, Site, expect};
 use crate::access::support::{Server, doyen, shiro_settings};
-use doyen_tests::api::encode;
+use doyen_tests::api::{Api, encode};
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, drivers, executable};
 use doyen_tests::program::find_doyen;
@@ -74,6 +74,32 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
     expect(alice, &format!("DELETE {grants}?role=Analysts"), 404).await;
     let idle = expect(alice, "POST /binaries/team/grants?user=bob&right=see", 200).await;
     assert!(idle.text().contains("is not private"), "{}", idle.brief());
+    alice.delete_context("team").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_grantee_is_not_misled_and_learns_no_secret() {
+    let site = Site::start("").await;
+    let (alice, bob) = (&site.alice, site.user("bob", &[]));
+    expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
+    let shows = async |api: &Api, path: &str, text: &str| {
+        let reply = expect(api, &format!("GET {path}"), 200).await;
+        reply.text().contains(text)
+    };
+
+    let hook = alice.client().url("/hook-of-alice");
+    let query = [
+        ("cp", "team"),
+        ("mainClass", "m"),
+        ("context", "team"),
+        ("callbackUrl", hook.as_str()),
+    ];
+    let reply = alice.submit(&query, &json!({"seconds": 3_600})).await;
+    let job = reply.unwrap().json()["jobId"].as_str().unwrap().to_owned();
+    for path in [format!("/jobs/{job}"), format!("/console/jobs/{job}")] {
+        assert!(shows(alice, &path, "hook-of-alice").await, "{path}");
+        assert!(!shows(&bob, &path, "hook-of-alice").await, "{path}");
+    }
     alice.delete_context("team").await.unwrap();
 }
 
