@@ -95,7 +95,8 @@ pub(crate) async fn get(
     ))
 }
 
-/// The whole record of a job. The secrets in a small configuration are masked unless the caller owns it.
+/// The whole record of a job. The secrets in a small configuration and in URIs are masked unless
+/// the caller owns it.
 pub(crate) async fn record(
     service: &Service,
     caller: &Caller,
@@ -106,7 +107,19 @@ pub(crate) async fn record(
     if let Payload::Inline(text) = &job.config {
         job.config = Payload::Inline(shown_to(caller, &job, text.clone())?);
     }
+    if !caller.sees_secrets_of(&job.user) {
+        job.class_path.iter_mut().for_each(mask_uri);
+    }
     Ok(job)
+}
+
+/// A URI may hold a login or a token.
+fn mask_uri(entry: &mut ClassPathEntry) {
+    if entry.hash.is_none()
+        && let Value::String(shown) = masked("", &Value::from(entry.name.as_str()))
+    {
+        entry.name = shown;
+    }
 }
 
 /// The posted configuration as JSON. As in spark-jobserver, a synchronous job has none.
@@ -290,4 +303,26 @@ pub(super) fn executable(job: &JobRecord) -> Option<&ClassPathEntry> {
 
 pub(crate) fn not_found(id: &str) -> Error {
     Error::NotFound(format!("No such job ID {id}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_uri_with_a_secret_is_masked() {
+        for (uri, is_kept) in [
+            ("https://example.org/a.jar", true),
+            ("https://alice:pw@example.org/a.jar", false),
+            ("https://example.org/a.jar?token=t", false),
+        ] {
+            let mut entry = ClassPathEntry {
+                name: uri.to_owned(),
+                binary_type: BinaryType::Uri,
+                hash: None,
+            };
+            mask_uri(&mut entry);
+            assert_eq!(entry.name == uri, is_kept, "{uri}");
+        }
+    }
 }
