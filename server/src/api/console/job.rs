@@ -5,8 +5,8 @@ use super::timeline;
 use super::widgets::{self, badge, card, checksum, code, facts, table, text, time, url};
 use crate::api::App;
 use crate::api::rest::jobs::indented;
-use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::auth::{ANONYMOUS, Permission};
 use crate::service::binaries::{self, Version};
 use crate::service::jobs::{self, rerun};
 use crate::service::{Error, contexts};
@@ -128,7 +128,11 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
         && !record.state.is_final()
     {
         path += &url("?context=", &record.name);
-        place = format!(", in the new context {}", record.name);
+        let (name, owner) = (&record.name, &record.user);
+        place = match owner == ANONYMOUS || caller.is(owner) {
+            true => format!(", in the new context {name}"),
+            false => format!(", in the new context {name}, which belongs to {owner}"),
+        };
     }
     let question = format!("Run this job again with the same binaries and configuration{place}?");
     html! { button type="button" data-again=(path) data-confirm=(question) { "Run again" } }

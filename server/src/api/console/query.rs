@@ -35,13 +35,13 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
     };
     Ok(html! {
         h1 { "SQL" }
-        section class="card" { (form(&contexts, job.as_ref())) }
+        section class="card" { (form(caller, &contexts, job.as_ref())) }
         div id="outcome" data-live { (outcome) }
     })
 }
 
 /// It shows the job's query, so that it can be changed and run again.
-fn form(contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
+fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
     let config = match job.map(|job| (job.sync, &job.config)) {
         Some((false, Payload::Inline(text))) => serde_json::from_str(text).unwrap_or_default(),
         _ => Value::Null,
@@ -51,6 +51,11 @@ fn form(contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
     let running = contexts
         .iter()
         .filter(|context| context.record.state == ContextState::Running && !context.record.adhoc);
+    // Anybody can share a context with the caller, and would then read the query and its rows.
+    let own = running
+        .clone()
+        .find(|context| caller.may_access(&context.record.user));
+    let own = own.map(|context| context.name.as_str());
     let running: Vec<&str> = running.map(|context| context.name.as_str()).collect();
     let chosen = job.map(|job| job.context_name.as_str());
     html! {
@@ -63,7 +68,7 @@ fn form(contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
             }
             label {
                 "Context"
-                input name="context" list="context-names" required value=[chosen.or(running.first().copied())];
+                input name="context" list="context-names" required value=[chosen.or(own)];
                 datalist id="context-names" data-live { @for name in &running { option value=(name) {} } }
             }
             label {

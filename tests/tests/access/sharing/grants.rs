@@ -100,7 +100,17 @@ async fn a_grantee_is_not_misled_and_learns_no_secret() {
         assert!(shows(alice, &path, "hook-of-alice").await, "{path}");
         assert!(!shows(&bob, &path, "hook-of-alice").await, "{path}");
     }
+
+    let preset = r#"required value="team""#;
+    assert!(shows(alice, "/console/sql", preset).await);
+    assert!(!shows(&bob, "/console/sql", preset).await);
+    expect(alice, &format!("DELETE /jobs/{}", site.job), 200).await;
     alice.delete_context("team").await.unwrap();
+    bob.create_process_context("team").await.unwrap();
+    expect(&bob, "POST /contexts/team/grants?user=alice&right=use", 200).await;
+    let page = format!("/console/jobs/{}", site.job);
+    assert!(shows(alice, &page, "context team, which belongs to bob?").await);
+    bob.delete_context("team").await.unwrap();
 }
 
 #[tokio::test]
