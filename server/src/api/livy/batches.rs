@@ -5,7 +5,7 @@ use super::{LivyAppInfo, LivyState, client};
 use crate::api::App;
 use crate::api::description::{Description, JSON, schema, string};
 use crate::api::http::access::Submitted;
-use crate::api::http::reply::{self, Outcome};
+use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::livy::batches::{self, Batch, BatchState, NewBatch};
@@ -85,7 +85,14 @@ pub(in crate::api) async fn create(app: &App, request: &ApiRequest, body: Body) 
         class,
         args,
     };
-    let batch = batches::create(&app.service, &client(app, request)?, batch).await?;
+    let batch = match batches::create(&app.service, &client(app, request)?, batch).await {
+        // A hidden upload gets the response to a missing one.
+        Err(Error::NotTheOwner(text)) => {
+            let missing = reply::of_error(Error::Invalid(text));
+            return Ok(Refusal::of_other_user(missing));
+        }
+        created => created?,
+    };
     let submitted = Submitted {
         job: Some(JobId::new(batch.record.token.as_str())),
         context: batch.record.context_name.clone(),

@@ -27,7 +27,7 @@ const DOORS: &[(&str, &str, [u16; 4])] = &[
     ("POST /jobs?cp=team&mainClass=m&context=common&sync=true&timeout=30", "seconds=0", [200, 200, 403, 404]),
     ("POST /contexts/jars?doyen.engine=spark&cp=team", "", [400, 400, 403, 404]),
     ("POST /applications", r#"{"file": "team", "context": "common"}"#, [400, 400, 403, 404]),
-    ("POST /batches", r#"{"file": "team", "conf": {"spark.home": "/nonexistent"}}"#, [400, 400, 403, 404]),
+    ("POST /batches", r#"{"file": "team", "conf": {"spark.home": "/nonexistent"}}"#, [400, 400, 403, 400]),
     ("POST /sessions", r#"{"jars": ["team"], "conf": {"spark.home": "/nonexistent"}}"#, [201, 201, 403, 400]),
 
     ("GET /data", "", [SHOWN, SHOWN, SHOWN, HIDDEN]),
