@@ -203,7 +203,12 @@ async fn same_place(
             let reused = settings::reuse::check(service, caller, &context.settings)?;
             private_uploads::check_settings(service, caller, &context.settings).await?;
             for entry in &reused.class_path {
-                check_entry(service, caller, job, entry).await?;
+                // As in a new submission, the server's own file may name any user's binary.
+                let asker = match settings::reuse::is_configured(service, &entry.name) {
+                    true => Caller::default(),
+                    false => caller.clone(),
+                };
+                check_entry(service, &asker, job, entry).await?;
             }
             let prefix = submit::context_prefix(caller, reused.proxy_user.as_deref());
             let label = job.main_class.trim_start_matches(PREFIX);

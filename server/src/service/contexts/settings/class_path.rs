@@ -8,7 +8,7 @@ use doyen_core::records::job::BinaryType;
 use serde_json::{Value, json};
 
 /// The settings that have it, in the order in which they count.
-const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
+pub(super) const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
 
 /// The setting that the driver reads.
 pub(super) const RESOLVED: &str = "doyen.class-path";

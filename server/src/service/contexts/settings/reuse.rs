@@ -1,8 +1,10 @@
 //! The stored settings of an ad-hoc context, for a new one. The server's rules may have changed since.
 
+use super::class_path::KEYS;
 use super::{Layer, PROXY_USER, isolation};
 use crate::auth::caller::Caller;
 use crate::config::spark_settings::spark_key;
+use crate::service::class_path::texts;
 use crate::service::{Error, Service};
 use doyen_core::records::job::{BinaryType, ClassPathEntry};
 use serde_json::Value;
@@ -48,6 +50,13 @@ pub(in crate::service) fn check(
         proxy_user,
         class_path,
     })
+}
+
+/// Whether the server's own file puts this binary on the class path of contexts.
+pub(in crate::service) fn is_configured(service: &Service, binary: &str) -> bool {
+    let mut defaults = Layer::default();
+    defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
+    (KEYS.iter()).any(|key| texts(defaults.get(key)).iter().any(|name| name == binary))
 }
 
 /// `None` for a URI.
