@@ -86,6 +86,7 @@ async fn a_grantee_is_not_misled_and_learns_no_secret() {
         let reply = expect(api, &format!("GET {path}"), 200).await;
         reply.text().contains(text)
     };
+    assert!(shows(&bob, "/", "Running jobs</span><strong>1<").await);
 
     let hook = alice.client().url("/hook-of-alice");
     let query = [

@@ -100,12 +100,13 @@ pub(crate) async fn list(
     Ok(JobList { jobs, next })
 }
 
-/// The load of the caller's jobs.
+/// The load of the jobs that the caller's list has.
 pub(crate) async fn own_load(service: &Service, caller: &Caller) -> Result<Load, Error> {
     caller.require(Permission::JobsRead)?;
     let (mut load, jobs) = (Load::default(), all_live(service).await?);
+    let shared = SharedContexts::of(service, caller).await?;
     jobs.iter()
-        .filter(|job| caller.may_access(&job.user))
+        .filter(|job| caller.may_access(&job.user) || shared.contains(&job.context))
         .for_each(|job| load.add(job));
     Ok(load)
 }
