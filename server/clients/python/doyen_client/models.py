@@ -38,10 +38,21 @@ class Binary:
     type: str
     """`Jar`, `Wheel`, `Egg` or `Executable`."""
     upload_time: datetime
+    sha256: str | None = None
+    """An older server tells none of these three."""
+    owner: str | None = None
+    uploader: str | None = None
 
     @classmethod
     def from_json(cls, name: str, data: dict[str, Any]) -> Binary:
-        return cls(name, data["binary-type"], _time(data["upload-time"]))
+        return cls(
+            name,
+            data["binary-type"],
+            _time(data["upload-time"]),
+            sha256=data.get("sha256"),
+            owner=data.get("owner"),
+            uploader=data.get("uploader"),
+        )
 
 
 @dataclass(frozen=True)

@@ -244,6 +244,9 @@ const PYTHON: &str = r#"
 import sys
 from doyen_client import Client, Grant, NotFoundError
 client = Client(sys.argv[1], token=sys.argv[2])
+(binary,) = client.binaries()
+assert (binary.owner, binary.uploader) == ("alice", "alice")
+assert binary.sha256 == client.versions("team")[0].sha256
 client.share("binary", "team", "see", user="bob")
 assert client.grants("binary", "team") == [Grant("see", user="bob"), Grant("use", role="analysts")]
 client.unshare("binary", "team", user="bob")
