@@ -132,6 +132,8 @@ async fn interrupt_the_servers_training(site: &mut Site) {
         list.exists().then_some(()).ok_or_else(String::new)
     });
     begun.await.unwrap();
+    let scratch = fs::metadata(jvm.join(".archive-build")).unwrap();
+    assert_eq!(scratch.permissions().mode() & 0o077, 0, "it has a secret");
     let priorities = priorities_in(&jvm);
     assert!(!priorities.is_empty() && priorities.iter().all(|nice| nice == "19"));
     site.cluster.kill(0).await.unwrap();

@@ -31,8 +31,10 @@ const TETHER: &str = r#"exec 3<&0
 wait $job; code=$?
 kill $watcher; wait $watcher 2>/dev/null
 exit $code"#;
-const TRAINING_SETTINGS: [&str; 6] = [
+const TRAINING_SETTINGS: [&str; 7] = [
     "spark.master=local[2]",
+    // The training runs as the server's user or root, and any local user can reach Spark's ports.
+    "spark.authenticate=true",
     "spark.ui.enabled=false",
     "spark.sql.shuffle.partitions=2",
     "spark.rdd.compress=true",
@@ -82,7 +84,9 @@ pub(crate) async fn ensure(
         scratch: folder.join(SCRATCH),
     };
     remove(&maker.scratch)?;
-    make_private(&maker.scratch.join("conf"))?;
+    // It will hold the training's secret.
+    make_private(&maker.scratch)?;
+    fs::create_dir(maker.scratch.join("conf"))?;
     remove_old(&folder)?;
     if let Ok(archive) = maker.origin.find(&part.folders)
         && maker.check(&archive).await.is_ok()
