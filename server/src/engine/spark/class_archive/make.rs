@@ -71,11 +71,14 @@ pub(crate) async fn ensure(
     progress: &(dyn Fn(&str) + Sync),
 ) -> io::Result<PathBuf> {
     let origin = Origin::of(spark).map_err(io::Error::other)?;
-    let folder = part.folders.first().ok_or(io::ErrorKind::NotFound)?;
-    let made = fs::create_dir_all(folder).and_then(|()| fs::canonicalize(folder));
-    let folder = made.map_err(|e| named(&e, "cannot make the folder", folder))?;
-    check_folder(&folder).map_err(io::Error::other)?;
-    let _lock = lock(&folder, progress).await?;
+    let (folder, _lock) = match claim(part, progress).await {
+        Ok(claimed) => claimed,
+        // A read-only folder, or the package's, may have one that contexts use all the same.
+        Err(error) => {
+            let found = origin.find(&part.folders);
+            return found.map(|archive| archive.file).map_err(|_| error);
+        }
+    };
     let maker = Maker {
         origin,
         part,
@@ -83,10 +86,6 @@ pub(crate) async fn ensure(
         urgency,
         scratch: folder.join(SCRATCH),
     };
-    remove(&maker.scratch)?;
-    // It will hold the training's secret.
-    make_private(&maker.scratch)?;
-    fs::create_dir(maker.scratch.join("conf"))?;
     remove_old(&folder)?;
     if let Ok(archive) = maker.origin.find(&part.folders)
         && maker.check(&archive).await.is_ok()
@@ -99,6 +98,21 @@ pub(crate) async fn ensure(
     remove(&target)?;
     fs::rename(built, &target).map_err(|e| named(&e, "cannot make", &target))?;
     Ok(target.join(CLASSES))
+}
+
+/// Locks the first of the part's folders, and makes an empty scratch folder in it.
+async fn claim(part: &JvmPart, progress: &(dyn Fn(&str) + Sync)) -> io::Result<(PathBuf, File)> {
+    let folder = part.folders.first().ok_or(io::ErrorKind::NotFound)?;
+    let made = fs::create_dir_all(folder).and_then(|()| fs::canonicalize(folder));
+    let folder = made.map_err(|e| named(&e, "cannot make the folder", folder))?;
+    check_folder(&folder).map_err(io::Error::other)?;
+    let locked = lock(&folder, progress).await?;
+    let scratch = folder.join(SCRATCH);
+    remove(&scratch)?;
+    // It will hold the training's secret.
+    make_private(&scratch)?;
+    fs::create_dir(scratch.join("conf"))?;
+    Ok((folder, locked))
 }
 
 /// Polls, since a thread that waits for the lock would hold up the end of a server.
@@ -243,5 +257,28 @@ impl Maker<'_> {
 impl Drop for Maker<'_> {
     fn drop(&mut self) {
         let _ = remove(&self.scratch);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::stored::tests::Site;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_folder_that_cannot_be_written_matters_only_without_an_archive() {
+        let site = Site::new();
+        site.write("file", "");
+        for (second, is_found) in [("jvm", true), ("none", false)] {
+            let part = JvmPart {
+                jar: PathBuf::new(),
+                libraries: Vec::new(),
+                connect_jar: None,
+                folders: vec![site.root.join("file/jvm"), site.root.join(second)],
+            };
+            let (environment, urgency) = (BTreeMap::new(), Urgency::Background);
+            let found = ensure(&site.spark, &part, &environment, urgency, &|_: &str| {}).await;
+            assert_eq!(found.is_ok(), is_found, "{found:?}");
+        }
     }
 }
