@@ -103,7 +103,7 @@ impl Creation {
     fn step(&mut self, next: Next) -> CreationStep {
         match next {
             Next::Answer(Answer::Call(CallOutcome::ContextCreated { context })) => {
-                if self.call.is_used() {
+                if self.call.is_own() {
                     self.own = Some(context.clone());
                 }
                 CreationStep::Context(context)

@@ -68,7 +68,12 @@ impl CallRequest {
 
     /// Whether the store has, or had, this very call: its id is used up.
     pub(super) fn is_used(&self) -> bool {
-        self.stage != Stage::Writing && self.watched == self.call.id
+        self.stage != Stage::Writing && self.is_own()
+    }
+
+    /// Whether its answer is that of this very call, and not of another one with its key.
+    pub(super) fn is_own(&self) -> bool {
+        self.watched == self.call.id
     }
 
     pub(super) fn go_on(&mut self, node: &mut NodeHandle<'_>) -> Next {
