@@ -104,7 +104,10 @@ impl Supervisor {
 
     pub(super) fn find_ready_spares(&mut self, node: &NodeHandle<'_>, drivers: &Contacts) {
         let silence = (node.times().driver_beat).saturating_mul(HEARTBEATS_MISSED_MAX);
-        let ready = self.view.contexts.iter().filter_map(|(id, context)| {
+        let ids = Vec::from_iter(&self.view.spares);
+        planted!(SpareGivenTwice => let ids = Vec::from_iter(self.view.contexts.keys()));
+        let ready = ids.into_iter().filter_map(|id| {
+            let context = self.view.contexts.get(id)?;
             let spare = context.value.spare();
             planted!(SpareGivenTwice => let spare = spare.or_else(|| {
                 let (pool, fit) = (context.value.hand_out()?.pool, fit_of(&context.value.settings)?);
@@ -194,8 +197,8 @@ impl Supervisor {
 
     /// Creates the spares that are missing, and stops those that are not wanted (P1, P4).
     pub(super) fn keep_pools(&mut self, node: &mut NodeHandle<'_>) {
-        let spares = self.view.contexts.values();
-        let spares = spares.filter(|context| context.value.is_spare());
+        let spares = self.view.spares.iter();
+        let spares = spares.filter_map(|id| self.view.contexts.get(id));
         let mut spares: BTreeMap<String, Context> = spares
             .map(|context| (context.value.name.clone(), Arc::clone(context)))
             .collect();

@@ -9,7 +9,7 @@ use crate::store::content::Record;
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Stored, Version};
 use crate::store::{RecordError, Versioned, decode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Records as they were read, shared with whoever decides from them.
@@ -22,6 +22,8 @@ pub(super) struct View {
     pub(super) contexts: Records<ContextId, ContextRecord>,
     pub(super) owners: Records<ContextId, OwnerRecord>,
     pub(super) lives: Records<ContextId, LifeRecord>,
+    /// The unclaimed spares among the contexts, so that a step need not look at all of those.
+    pub(super) spares: BTreeSet<ContextId>,
 }
 
 impl View {
@@ -98,7 +100,13 @@ impl View {
             put(maps, CallId::new(key.name()), key, "a call", stored)
         } else if key.is_in(contexts) {
             let maps = (&mut self.contexts, &mut old.contexts);
-            put(maps, context(), key, "a context", stored)
+            let (taken, id) = (put(maps, context(), key, "a context", stored), context());
+            if (self.contexts.get(&id)).is_some_and(|known| known.value.is_spare()) {
+                self.spares.insert(id);
+            } else {
+                self.spares.remove(&id);
+            }
+            taken
         } else if key.is_in(owners) {
             let maps = (&mut self.owners, &mut old.owners);
             put(maps, context(), key, "an owner", stored)
