@@ -250,8 +250,10 @@ impl Restoration {
             StartContexts::Supervised => context.restart_policy().is_some(),
             StartContexts::All => true,
         };
-        let is_single_use =
-            context.adhoc || context.is_spare() || self.survey.livy.is_of_session(&context.id);
+        // A session that has just got a spare still names its creation (P2).
+        let ids = [context.id.as_str(), context.creation().as_str()].map(ContextId::new);
+        let is_of_session = ids.iter().any(|id| self.survey.livy.is_of_session(id));
+        let is_single_use = context.adhoc || context.is_spare() || is_of_session;
         is_wanted && runs && context.ending.is_none() && !is_single_use
     }
 
