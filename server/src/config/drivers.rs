@@ -103,6 +103,7 @@ mod tests {
         let text = format!(
             "base = {:?}\nspark.contexts.a.b = 1\nakka.http.server.keystorePW = hunter2\n\
              app {{ a = 1, b = hunter2 }}\ndoyen.job-config-roots = [app.a]\n\
+             doyen.token-file = ${{base}}/tokens\ndoyen.quotas.default.jobs = 1\n\
              doyen {{ data-dir = ${{base}}, store = postgres, postgres.url = \"postgres://u@h/d\"\n\
              postgres.password-file = ${{base}}/password }}",
             folder.path()
@@ -117,6 +118,8 @@ mod tests {
         assert_eq!(config.files, expected.into());
         assert_eq!(config.tree["doyen"]["store"], "postgres");
         assert_eq!(config.tree["app"]["a"], 1);
+        // Without the logins, which it does not get, a driver would refuse them.
+        assert!(config.tree["doyen"]["quotas"].is_null());
         assert!(!config.tree.to_string().contains("hunter2"));
         assert!(config.tree["base"].is_null() && config.tree["spark"]["contexts"].is_null());
     }
