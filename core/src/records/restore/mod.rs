@@ -14,7 +14,7 @@
 //! | a call that is not settled | left out, with its idempotency key |
 //! | a pending callback | `FAILED`, unless [`Callbacks::Send`] |
 //! | Livy's batches; its sessions | kept, and never launched; left out |
-//! | the bounds of quotas | left out: the use is counted again |
+//! | quotas | keep their members; the use is counted again |
 //! | everything else, known or not | kept |
 
 mod livy;

@@ -14,6 +14,7 @@ use crate::records::grants::CONTEXT_GRANTS;
 use crate::records::job::{JobContextRecord, JobError, JobRecord, JobState, Payload};
 use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
+use crate::records::quota::QuotaRecord;
 use crate::records::restart::Restarts;
 use crate::records::singleton::{
     ChallengeRecord, Epoch, PulseRecord, SingletonRecord, SplitRecord,
@@ -100,7 +101,7 @@ impl Restoration {
         let key = self.layout.root().child(&record.path);
         let changed = match record.kind() {
             "singleton" | "pulse" | "challenge" | "split" | "call" | "owner" | "life"
-            | "context-name" | "context-last" | "job-context" | "quota" | CONTEXT_GRANTS => {
+            | "context-name" | "context-last" | "job-context" | CONTEXT_GRANTS => {
                 return Vec::new();
             }
             "job" => return self.unfinished_job(key, record),
@@ -109,6 +110,7 @@ impl Restoration {
             "key" | "callback" | "long-lived" if self.is_void(record) => return Vec::new(),
             "done" => self.with_cancelled_callback(record),
             "ended" => without_processes(record),
+            "quota" => without_bound(record),
             "data-index" => self.recounted(record),
             _ => self.with_new_keys(record),
         };
@@ -370,4 +372,12 @@ fn without_processes(record: &SavedRecord) -> Option<Content> {
     let mut fields = record.value.read::<Rest>().ok()?;
     fields.remove("given_up")?;
     Some(encode(&fields))
+}
+
+/// A role keeps the members that only their logins told. No quota has an empty digest, so the next
+/// request counts the use (Q2).
+fn without_bound(record: &SavedRecord) -> Option<Content> {
+    let mut quota = record.value.read::<QuotaRecord>().ok()?;
+    quota.members_digest.clear();
+    Some(encode(&quota))
 }

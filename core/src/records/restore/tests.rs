@@ -114,6 +114,13 @@ fn an_unfinished_job_fails_unless_it_ended_during_the_backup() {
 }
 
 #[test]
+fn a_roles_quota_keeps_its_members_and_is_counted_again() {
+    let quota = |digest: &str| json!({"bound": 1, "generation": 9, "members_digest": digest, "users": ["ann"], "later": 7});
+    let site = restore(&[("quota/bytes/ab".to_owned(), quota("cd"))]);
+    assert_eq!(site["quota/bytes/ab"], quota(""));
+}
+
+#[test]
 fn an_idempotency_key_stays_only_with_its_job_or_successful_call() {
     let call = |number, adhoc, outcome: &str| {
         let record = json!({"id": id(number), "user": "u", "route": "r", "deadline_ms": 1,
