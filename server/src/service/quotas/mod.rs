@@ -15,6 +15,11 @@ use doyen_core::records::quota::{Account, Exceeded, Quota, Resource};
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A turn only saves conflicts, and a task's own timeout does not run while it waits for one.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What a server keeps for quotas. The default has none.
 #[derive(Default)]
@@ -85,8 +90,9 @@ pub(super) async fn run<T: Task<Request = Infallible, Response = Infallible>>(
     task: T,
     account: Option<Account>,
 ) -> Result<(T::Outcome, Charged<T>), Error> {
-    let _turn = match &account {
-        Some(account) => Some(service.extras.quotas.turns.take(account.user.clone()).await),
+    let turns = &service.extras.quotas.turns;
+    let _turn = match account.as_ref().map(|account| account.user.clone()) {
+        Some(user) => timeout(TURN_WAIT_MAX, turns.take(user)).await.ok(),
         None => None,
     };
     let generation = service.gateway.view().generation;
