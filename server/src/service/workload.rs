@@ -58,13 +58,15 @@ async fn count(service: &Service) -> Result<Workload, Error> {
     let mut contexts: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
     let pools = spares::of_contexts(service, &contexts).await?;
     contexts.retain(|context| !context.is_spare());
+    // These take many reads and the files of logins. The other gauges do not depend on that.
+    let ratios = timeout(READ_TIMEOUT / 2, quotas::usage::highest_ratios(service)).await;
     let mut workload = Workload {
         pools,
         contexts: [Started, Running, Stopping, Restarting].map(|state| {
             let of_state = contexts.iter().filter(|context| context.state == state);
             (state.name(), of_state.count())
         }),
-        quota_ratios: quotas::usage::highest_ratios(service).await?,
+        quota_ratios: ratios.ok().and_then(Result::ok).unwrap_or_default(),
         ..Workload::default()
     };
     for restarts in contexts.iter().map(ContextRecord::restarts) {
