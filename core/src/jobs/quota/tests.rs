@@ -1,16 +1,18 @@
 //! What the simulator's constant quotas and roles do not show.
 
 use super::*;
-use crate::identity::ClusterId;
+use crate::identity::{ClusterId, ContextId};
 use crate::jobs::catalog::{Change, Edit};
 use crate::jobs::task::{Reply, Step, Task};
 use crate::records::cluster::Generation;
 use crate::records::data::DataRecord;
 use crate::records::layout::Layout;
 use crate::records::quota::{Account, Quota, Resource};
+use crate::store::encode;
 use crate::store::model::StoreModel;
-use crate::store::transaction::{ReadOutcome, TransactionId};
+use crate::store::transaction::{ReadOutcome, Transaction, TransactionId};
 use crate::time::{Stamp, Time};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -110,4 +112,22 @@ fn q3_an_applications_file_counts_once_and_for_a_day() {
     assert_eq!(site.apply("ann", own(10), file("b")), Err(6));
     site.now = site.now.after(Duration::from_secs(24 * 3_600));
     assert_eq!(site.apply("ann", own(10), file("b")), Ok(()));
+}
+
+#[test]
+fn q3_a_spare_counts_for_nobody() {
+    let (mut site, layout) = (Site::default(), Layout::new(&ClusterId::new("one")));
+    let mut all = Transaction::new(TransactionId("t".into()));
+    for (id, user, mark) in [("a", "ann", "later"), ("b", "~spare", "spare")] {
+        let mut context = json!({"id": id, "name": id, "settings": "{}", "adhoc": false,
+            "user": user, "state": "STARTED", "started": 1});
+        context[mark] = json!({"pool": "p", "fit": "f"});
+        all = all.create(layout.context(&ContextId::new(id)), encode(&context));
+    }
+    let _ = site.store.commit(&all, site.now);
+    let mut census = census::Census::new(&layout, [Resource::Contexts].into(), None);
+    while let Some(query) = census.query() {
+        census.see(&site.store.read(&query, site.now));
+    }
+    assert_eq!(census.holders(), BTreeSet::from(["ann"]));
 }
