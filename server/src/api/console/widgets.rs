@@ -151,8 +151,12 @@ pub(super) fn title_with_search(title: &str, search: Option<&str>) -> Markup {
     }
 }
 
-/// A button that sends `DELETE path` after a confirmation.
+/// A button that sends `DELETE path` after a confirmation. There is none for the names `.` and `..`,
+/// which a browser resolves however they are encoded: `/contexts/etl/objects/..` is the context.
 pub(super) fn delete_button(verb: &str, path: &str, question: &str) -> Markup {
+    if path.split('/').any(|segment| matches!(segment, "." | "..")) {
+        return html! {};
+    }
     html! {
         button type="button" class="danger" data-delete=(path) data-confirm=(question) { (verb) }
     }
@@ -164,6 +168,19 @@ pub(super) fn log(path: &str, id: &str) -> Markup {
         section class="card" {
             h2 { "Log" span id="log-state" class="muted" {} a href={ (path) "/log" } { "Whole log" } }
             pre id="log" data-source={ (path) "/log" } data-owner=(id) tabindex="0" {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_button_deletes_the_parent_of_its_object() {
+        for (name, has_button) in [("..", false), (".", false), ("../..", true), ("a..", true)] {
+            let button = delete_button("Drop", &url("/contexts/etl/objects/", name), "Drop it?");
+            assert_eq!(!button.into_string().is_empty(), has_button, "{name}");
         }
     }
 }
