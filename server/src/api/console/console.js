@@ -265,6 +265,7 @@ document.addEventListener("click", ({ target }) => {
   }
   if (target.dataset?.run) {
     byId("submit").appName.value = target.dataset.run;
+    byId("submit").dispatchEvent(new Event("input"));
     byId("submit").classPath.focus();
   }
 });
@@ -305,18 +306,20 @@ onSubmit("share", async (form) => {
   return ["Shared.", ...warnings.map((warning) => `Warning: ${warning}`)];
 });
 
-// The key outlives a submission whose outcome is unknown, so a second click cannot run the job twice.
+// A second click cannot run the job twice: the key outlives a submission whose outcome is unknown, and
+// one that has succeeded, since this page stays until the job's has loaded.
 let idempotencyKey = null;
+addEventListener("pageshow", ({ persisted }) => persisted && (idempotencyKey = null));
 for (const id of ["submit", "query"]) byId(id)?.addEventListener("input", () => (idempotencyKey = null));
 
 // Submits a job, and opens the page whose URL ends with the job's id.
 async function submit(path, body, page) {
   idempotencyKey ??= crypto.getRandomValues(new Uint32Array(4)).join("-");
   const report = await call("POST", path, { body, headers: { "Idempotency-Key": idempotencyKey } }).catch((error) => {
-    if (error.status < 500) idempotencyKey = null;
+    // A refused login says nothing about an earlier attempt.
+    if (error.status < 500 && ![401, 429].includes(error.status)) idempotencyKey = null;
     throw error;
   });
-  idempotencyKey = null;
   location.assign(page + encodeURIComponent(JSON.parse(report).jobId));
   return "Submitted.";
 }
