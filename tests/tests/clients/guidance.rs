@@ -188,6 +188,9 @@ async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
     let listed = jobs.iter().map(|job| ambiguous.stderr.contains(job));
     assert_eq!(listed.collect::<Vec<_>>(), [true, true, false]);
     assert_eq!(run(&bob, "jobs 0 --json").await.json()["jobId"], jobs[2]);
+    for line in ["kill 0", "rerun 0"] {
+        run(&bob, line).await.fails(2, "at least 8 characters");
+    }
     let short = jobs[0][..18].to_uppercase();
     run(&bob, &format!("jobs {short}"))
         .await

@@ -199,7 +199,7 @@ class Client(Sharing):
         """
         if context == "":
             raise ValueError("expected the name of a context, or None for the job's")
-        segments = ["jobs", self._id(job_id), "rerun"]
+        segments = ["jobs", lookup.whole_id_to_change(self._transport, job_id), "rerun"]
         query = {"context": context, "callbackUrl": callback_url}
         return self._submit(Request("POST", segments, query, idempotency_key=_key(idempotency_key)))
 
@@ -377,7 +377,7 @@ class Client(Sharing):
 
     def kill(self, job_id: str) -> Job:
         """Kills a job, and returns it once it has ended; its status says how."""
-        job_id = self._id(job_id)
+        job_id = lookup.whole_id_to_change(self._transport, job_id)
         try:
             self._transport.call(Request("DELETE", ["jobs", job_id]))
         except NotFoundError:

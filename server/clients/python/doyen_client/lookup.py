@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     Moment = Union[datetime, date, timedelta, str]
 
 CANDIDATES_MAX = 10
+# Fewer characters are common to jobs of different minutes, and "0" begins every id.
+TO_CHANGE_LENGTH_MIN = 8
 _FORM = "00000000-0000-0000-0000-000000000000"
 
 
@@ -32,6 +34,17 @@ def whole_id(transport: Transport, text: str) -> str:
     if len(jobs) > 1:
         raise AmbiguousIdError(text, jobs)
     return jobs[0].id if jobs else text
+
+
+def whole_id_to_change(transport: Transport, text: str) -> str:
+    """The same for a job that is killed or run again, which a stray number must not select."""
+    job_id = whole_id(transport, text)
+    if job_id != text and len(text) < TO_CHANGE_LENGTH_MIN:
+        raise ValueError(
+            f"{text} is too short to be sure that you mean job {job_id}; "
+            f"give at least {TO_CHANGE_LENGTH_MIN} characters of the id"
+        )
+    return job_id
 
 
 def time_text(moment: Moment | None) -> str | None:

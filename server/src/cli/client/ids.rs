@@ -13,6 +13,8 @@ use uuid::Uuid;
 const CANDIDATES_SHOWN: usize = 10;
 /// An id's millisecond and twelve random bits, as in `019b6f3a-1c2d-7e4f`.
 const SHORT_LENGTH: usize = 18;
+/// Fewer characters are common to jobs of different minutes, and `0` begins every id.
+const TO_CHANGE_LENGTH_MIN: usize = 8;
 
 /// The whole id. A text that begins no id stays as it is, and the server reports it.
 pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error> {
@@ -34,6 +36,18 @@ pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error
         [job] => Ok(cell(&job["jobId"])),
         several => Err(Error::Usage(ambiguous(text, several))),
     }
+}
+
+/// The same for a job that is killed or run again, which a stray number must not select.
+pub(super) async fn resolve_to_change(client: &Client, text: &str) -> Result<String, Error> {
+    let id = resolve(client, text).await?;
+    if id != text && text.len() < TO_CHANGE_LENGTH_MIN {
+        return Err(Error::Usage(format!(
+            "{text} is too short to be sure that you mean job {id}; give at least \
+             {TO_CHANGE_LENGTH_MIN} characters of the id"
+        )));
+    }
+    Ok(id)
 }
 
 fn ambiguous(text: &str, jobs: &[Value]) -> String {

@@ -224,7 +224,7 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
 }
 
 pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result<(), Error> {
-    let id = &ids::resolve(client, &args.job).await?;
+    let id = &ids::resolve_to_change(client, &args.job).await?;
     client.progress.show(&format!("killing job {id}"));
     let request = Request::new(Method::DELETE, &["jobs", id]);
     let response = client.send(&request).await?;

@@ -30,7 +30,7 @@ pub(super) async fn submit(client: &Client, args: &SubmitArgs, json: bool) -> Re
 }
 
 pub(super) async fn rerun(client: &Client, args: &RerunArgs, json: bool) -> Result<(), Error> {
-    let id = ids::resolve(client, &args.job).await?;
+    let id = ids::resolve_to_change(client, &args.job).await?;
     let request =
         Request::new(Method::POST, &["jobs", &id, "rerun"]).query("context", args.context.as_ref());
     client.progress.show(&format!("submitting job {id} again"));
