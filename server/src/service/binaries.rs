@@ -35,6 +35,10 @@ pub(crate) struct Binary {
     pub(crate) newest: Version,
     /// Newest first.
     pub(crate) earlier: Vec<Version>,
+    /// Whether its owner and grants let the caller run it.
+    pub(crate) may_use: bool,
+    /// Whether they let the caller replace or delete it.
+    pub(crate) may_change: bool,
 }
 
 /// One upload of a binary. A job names it by its checksum.
@@ -47,7 +51,9 @@ pub(crate) struct Version {
 }
 
 impl Binary {
-    fn of(record: &BinaryRecord) -> Option<Self> {
+    /// `None` if the caller may not see it.
+    fn of(record: &BinaryRecord, policy: UploadPolicy, caller: &Caller) -> Option<Self> {
+        let right = policy.right_to(record, caller)?;
         let mut versions = record.uploads().map(|(version, uploader)| Version {
             sha256: version.hash.clone(),
             binary_type: version.binary_type,
@@ -59,6 +65,8 @@ impl Binary {
             owner: record.owner().map(str::to_owned),
             newest: versions.next()?,
             earlier: versions.collect(),
+            may_use: right >= Right::Use,
+            may_change: policy.may_change(record, caller),
         })
     }
 
@@ -99,7 +107,7 @@ pub(crate) async fn list(
     let policy = service.extras.upload_policy;
     let all = service.read_folder(service.layout()?.binaries(), "a binary");
     let shown = |record: BinaryRecord| {
-        let binary = policy.right_to(&record, caller).and(Binary::of(&record))?;
+        let binary = Binary::of(&record, policy, caller)?;
         Some((record.name, binary))
     };
     Ok(all.await?.into_iter().filter_map(shown).collect())
@@ -108,7 +116,8 @@ pub(crate) async fn list(
 pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Binary, Error> {
     caller.require(Permission::BinariesRead)?;
     let record = visible(service, caller, name).await?;
-    Binary::of(&record).ok_or_else(|| Error::NotFound(not_found(name)))
+    Binary::of(&record, service.extras.upload_policy, caller)
+        .ok_or_else(|| Error::NotFound(not_found(name)))
 }
 
 fn not_found(name: &str) -> String {

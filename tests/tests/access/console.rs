@@ -274,6 +274,42 @@ async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() 
 }
 
 #[tokio::test]
+async fn a_grantee_gets_only_the_buttons_that_work() {
+    let tokens = TokenFile::new();
+    let private = "doyen.access.uploads = private";
+    let server = Server::start(&format!("{}\n{private}\n", tokens.settings())).await;
+    let groups = ["contexts", "jobs", "binaries"];
+    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
+    let job_page = format!("/console/jobs/{}", start_private_job(&alice).await);
+    let has = async |api: &Api, path: &str, label: &str| {
+        let reply = api.get(path).await.unwrap();
+        assert_eq!(reply.status, 200, "{path}");
+        reply.text().contains(&format!(">{label}</button>"))
+    };
+    for right in ["see", "use"] {
+        for object in ["/contexts/private", "/binaries/long"] {
+            let path = format!("{object}/grants?user=bob&right={right}");
+            let granted = alice.call(Call::post(path, "")).await;
+            granted.unwrap().expect(&[200]).unwrap();
+        }
+        for (path, label, for_bob) in [
+            ("/console/jobs", "Kill", false),
+            (job_page.as_str(), "Kill", false),
+            ("/console/binaries", "Delete", false),
+            ("/console/binaries", "Run", right == "use"),
+        ] {
+            assert!(has(&alice, path, label).await, "{label} on {path}");
+            assert_eq!(has(&bob, path, label).await, for_bob, "{label} on {path}");
+        }
+    }
+    let config = json!({"seconds": 3_600});
+    let job = bob.start_job("private", "long", "long", &config).await;
+    let page = format!("/console/jobs/{}", job.unwrap());
+    assert!(has(&bob, &page, "Kill").await && has(&alice, &page, "Kill").await);
+    alice.delete_context("private").await.unwrap();
+}
+
+#[tokio::test]
 async fn the_overview_shows_the_callers_quota_and_no_other() {
     let tokens = TokenFile::new();
     let quotas = "doyen.quotas.default { contexts = 1, jobs = 4 }";

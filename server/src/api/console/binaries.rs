@@ -37,7 +37,8 @@ pub(super) async fn list_page(
     let contexts = contexts::live(app, caller).await?;
     let search = Search::new(name);
     let rows = binaries.iter().filter(|(name, _)| search.matches(name));
-    let rows = rows.map(|(name, Binary { owner, newest, .. })| {
+    let rows = rows.map(|(name, binary)| {
+        let Binary { owner, newest, .. } = binary;
         [
             html! { a href=(url("/console/binaries/", name)) { (name) } },
             text(&format!("{:?}", newest.binary_type)),
@@ -48,7 +49,7 @@ pub(super) async fn list_page(
                 (time(newest.uploaded))
                 @if let Some(user) = &newest.uploader { div class="muted" { "by " (user) } }
             },
-            actions(name, caller),
+            actions(name, binary, caller),
         ]
     });
     let columns = ["Name", "Type", "Version", "Size", "Owner", "Uploaded", ""];
@@ -105,12 +106,14 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     })
 }
 
-fn actions(name: &str, caller: &Caller) -> Markup {
+fn actions(name: &str, binary: &Binary, caller: &Caller) -> Markup {
     let question = format!("Delete all versions of the binary {name}?");
     html! {
         div class="actions" {
-            @if caller.has(Permission::JobsStart) { button type="button" data-run=(name) { "Run" } }
-            @if caller.has(Permission::BinariesDelete) {
+            @if binary.may_use && caller.has(Permission::JobsStart) {
+                button type="button" data-run=(name) { "Run" }
+            }
+            @if binary.may_change && caller.has(Permission::BinariesDelete) {
                 (widgets::delete_button("Delete", &url("/binaries/", name), &question))
             }
         }

@@ -165,6 +165,7 @@ async fn named_objects(app: &App, caller: &Caller, context: &str) -> Result<Mark
         return Ok(html! {});
     }
     let list = objects::list(&app.service, caller, context).await?;
+    let may_drop = list.total > 0 && objects::may_delete(&app.service, caller, context).await;
     let rows = list.objects.iter().map(|object| {
         let path = url(&(url("/contexts/", context) + "/objects/"), &object.name);
         let question = format!("Drop the named object {}?", object.name);
@@ -172,7 +173,7 @@ async fn named_objects(app: &App, caller: &Caller, context: &str) -> Result<Mark
         [
             html! { strong { (object.name) } },
             code(&object.kind),
-            html! { @if caller.has(Permission::ObjectsDelete) { div class="actions" { (drop) } } },
+            html! { @if may_drop { div class="actions" { (drop) } } },
         ]
     });
     Ok(html! {

@@ -43,13 +43,14 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     ]);
     let class_path = class_path(app, caller, &job).await?;
     let run_again = run_again(app, caller, &job).await;
+    let kill = kill(app, caller, &job).await;
     let path = url("/jobs/", id);
     Ok(html! {
         div id="job" data-live {
             div class="title" {
                 h1 { (jobs::title(&job)) }
                 (badge(job.status()))
-                div class="actions" { @if is_live { (kill(id, caller)) } (run_again) }
+                div class="actions" { (kill) (run_again) }
             }
             (summary)
             (timeline)

@@ -123,10 +123,11 @@ async fn list(
 ) -> Result<(Markup, Option<String>), Error> {
     let page = jobs::list::list(&app.service, caller, query).await?;
     let progress = jobs::progress(&app.service, &page.jobs).await?;
-    let rows = page
-        .jobs
-        .iter()
-        .map(|job| row(job, progress.get(&job.id), caller));
+    let mut rows = Vec::new();
+    for job in &page.jobs {
+        let kill = kill(app, caller, job).await;
+        rows.push(row(job, progress.get(&job.id), caller, &kill));
+    }
     let columns = [
         "Job",
         "Status",
@@ -139,7 +140,12 @@ async fn list(
     Ok((table(columns, rows, "No jobs."), page.next))
 }
 
-fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup; 7] {
+fn row(
+    job: &JobRecord,
+    progress: Option<&Progress>,
+    caller: &Caller,
+    kill: &Markup,
+) -> [Markup; 7] {
     let (id, is_live) = (
         job.id.as_str(),
         matches!(job.status(), "RUNNING" | "QUEUED"),
@@ -160,7 +166,7 @@ fn row(job: &JobRecord, progress: Option<&Progress>, caller: &Caller) -> [Markup
         text(&job.user),
         widgets::time(job.started),
         duration,
-        html! { @if is_live { div class="actions" { (kill(id, caller)) } } },
+        html! { @if is_live { div class="actions" { (kill) } } },
     ]
 }
 
@@ -172,9 +178,11 @@ pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {
     }
 }
 
-pub(super) fn kill(id: &str, caller: &Caller) -> Markup {
-    if !caller.has(Permission::JobsDelete) {
+/// Nothing if the job has ended, or the caller may not kill it.
+pub(super) async fn kill(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
+    if !jobs::may_kill(&app.service, caller, job).await {
         return html! {};
     }
+    let id = job.id.as_str();
     widgets::delete_button("Kill", &url("/jobs/", id), &format!("Kill the job {id}?"))
 }

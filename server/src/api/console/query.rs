@@ -92,13 +92,14 @@ async fn outcome(
         JobState::Finished => table(app, caller, id, offset).await?,
         _ => Markup::default(),
     };
+    let kill = kill(app, caller, job).await;
     let duration = job.ended.map(|end| end.0.saturating_sub(job.started.0));
     Ok(html! {
         div class="title" {
             (badge(job.status()))
             @if let Some(millis) = duration { span class="muted" { (widgets::duration(millis)) } }
             a href=(url("/console/jobs/", id)) { "Job and log" }
-            @if !job.state.is_final() { div class="actions" { (kill(id, caller)) } }
+            @if !job.state.is_final() { div class="actions" { (kill) } }
         }
         @if let Some(error) = error_of(job) {
             section class="card error" { h2 { "Error" } pre tabindex="0" { (readable(&error.message)) } }

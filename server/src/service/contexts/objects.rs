@@ -42,6 +42,14 @@ pub(crate) async fn list(
         .unwrap_or_default())
 }
 
+/// Whether [`delete`] would accept this caller, so that a page can tell before it offers a button.
+pub(crate) async fn may_delete(service: &Service, caller: &Caller, context: &str) -> bool {
+    caller.has(Permission::ObjectsDelete)
+        && names::resolve(service, caller, context, Usage::Write)
+            .await
+            .is_ok()
+}
+
 pub(crate) async fn delete(
     service: &Service,
     caller: &Caller,

@@ -202,6 +202,13 @@ pub(crate) async fn progress(
         .collect())
 }
 
+/// Whether [`kill`] would accept this caller, so that a page can tell before it offers a button.
+pub(crate) async fn may_kill(service: &Service, caller: &Caller, job: &JobRecord) -> bool {
+    caller.has(Permission::JobsDelete)
+        && !job.state.is_final()
+        && check_right(service, caller, job, Right::Own).await.is_ok()
+}
+
 pub(crate) async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed, Error> {
     caller.require(Permission::JobsDelete)?;
     let job = service.patiently(service.settings.gateway_hold, || {
