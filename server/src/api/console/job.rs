@@ -136,7 +136,15 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
         };
     }
     let question = format!("Run this job again with the same binaries and configuration{place}?");
-    html! { button type="button" data-again=(path) data-confirm=(question) { "Run again" } }
+    let config = match &job.config {
+        Payload::Inline(text) => text.as_str(),
+        Payload::Object(_) => "",
+    };
+    let caution = match rerun::has_uris(&job.main_class, &job.class_path, config) {
+        true => " It has files by URI, which may have changed since it ran.",
+        false => "",
+    };
+    html! { button type="button" data-again=(path) data-confirm={ (question) (caution) } { "Run again" } }
 }
 
 /// Small JSON is shown, and large JSON is linked.

@@ -81,7 +81,7 @@ pub(crate) async fn rerun(
         plan(service, caller, id, options.context)
     });
     let plan = idempotency::unless_known(service, options.key.as_ref(), plan.await).await?;
-    let has_uris = plan.has_uris();
+    let has_uris = has_uris(&plan.main_class, &plan.class_path, &plan.config);
     let job = Checked {
         main_class: &plan.main_class,
         class_path: plan.class_path,
@@ -165,17 +165,14 @@ async fn plan(
     })
 }
 
-impl Plan {
-    fn has_uris(&self) -> bool {
-        let is_stored = |name: &str| {
-            (self.class_path.iter()).any(|entry| entry.name == name && entry.hash.is_some())
-        };
-        let spec =
-            (self.main_class.starts_with(PREFIX)).then(|| Spec::parse(self.config.as_bytes()));
-        match spec {
-            Some(Ok(spec)) => spec.resources().any(|file| !is_stored(&file.from)),
-            _ => self.class_path.iter().any(|entry| entry.hash.is_none()),
-        }
+/// Whether a job has files by URI, whose content may have changed since it ran.
+pub(crate) fn has_uris(main_class: &str, class_path: &[ClassPathEntry], config: &str) -> bool {
+    let is_stored =
+        |name: &str| (class_path.iter()).any(|entry| entry.name == name && entry.hash.is_some());
+    let spec = (main_class.starts_with(PREFIX)).then(|| Spec::parse(config.as_bytes()));
+    match spec {
+        Some(Ok(spec)) => spec.resources().any(|file| !is_stored(&file.from)),
+        _ => class_path.iter().any(|entry| entry.hash.is_none()),
     }
 }
 
