@@ -3,6 +3,9 @@
 
 const POLL_MS = 3000; // Progress and membership have no events.
 const REFRESH_GAP_MS = 700;
+// A page that is slow to make pauses for a multiple of that time. A filter may search the whole history.
+const REFRESH_GAP_FACTOR = 4;
+const REFRESH_GAP_MAX_MS = document.getElementById("filter") && location.search ? 60000 : 5000;
 const RETRY_MS = 2000;
 const LOG_TAIL_BYTES = 65536;
 const LOG_CHARS_MAX = 500000;
@@ -61,6 +64,7 @@ async function refresh() {
   isRefreshing = true;
   while (isOutdated && !isRefused && !document.hidden) {
     isOutdated = false;
+    const begun = performance.now();
     try {
       await load();
       show("outage", "");
@@ -69,7 +73,8 @@ async function refresh() {
       if (!byId("failure")) show("outage", `This page is out of date: ${error.message}`);
       setLive(false);
     }
-    await sleep(REFRESH_GAP_MS);
+    const gap = (performance.now() - begun) * REFRESH_GAP_FACTOR;
+    await sleep(Math.min(Math.max(gap, REFRESH_GAP_MS), REFRESH_GAP_MAX_MS));
   }
   isRefreshing = false;
 }
