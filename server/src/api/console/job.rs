@@ -15,6 +15,7 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
 use doyen_core::records::rows::QUERY_CLASS;
 use maud::{Markup, html};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup, Error> {
     let record = || jobs::record(&app.service, caller, id);
@@ -89,10 +90,15 @@ async fn class_path(app: &App, caller: &Caller, job: &JobRecord) -> Result<Marku
     if job.class_path.is_empty() {
         return Ok(html! {});
     }
-    let known = match caller.has(Permission::BinariesRead) {
-        true => binaries::list(&app.service, caller).await?,
-        false => Default::default(),
-    };
+    let mut known = BTreeMap::new();
+    for entry in &job.class_path {
+        if entry.binary_type != BinaryType::Uri && caller.has(Permission::BinariesRead) {
+            match binaries::get(&app.service, caller, &entry.name).await {
+                Err(Error::NotFound(_) | Error::NotTheOwner(_)) => {}
+                found => drop(known.insert(&entry.name, found?)),
+            }
+        }
+    }
     let rows = job.class_path.iter().map(|entry| {
         let is_used = |version: &&Version| Some(&version.sha256) == entry.hash.as_ref();
         let found = known.get(&entry.name);
