@@ -66,7 +66,8 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
 
 fn filter_form(query: &Params) -> Markup {
     let status = query.get("status").unwrap_or_default();
-    let times = "A date, a time as the console prints it, or a duration before now, such as 2h";
+    let times =
+        "A date or a time in UTC, as the console prints it, or a duration before now, such as 2h";
     html! {
         form id="filter" class="card fields" role="search" method="get" action="/console/jobs" {
             label {
@@ -83,7 +84,7 @@ fn filter_form(query: &Params) -> Markup {
             }
             label { "Context" input name="context" value=[query.get("context")]; }
             label { "User" input name="user" value=[query.get("user")]; }
-            @for (label, name) in [("Since", "since"), ("Until", "until")] {
+            @for (label, name) in [("Since (UTC)", "since"), ("Until (UTC)", "until")] {
                 label { (label) input name=(name) placeholder="2h or 2025-03-05" title=(times) value=[query.get(name)]; }
             }
             button class="primary" { "Filter" }
