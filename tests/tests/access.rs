@@ -10,6 +10,7 @@ mod ldap;
 mod oidc;
 mod owners;
 mod passwords;
+mod quotas;
 mod read_once;
 mod routes;
 mod sessions;

@@ -1,0 +1,408 @@
+//! Quotas on every route, at two servers, and the order of a queue.
+
+use super::support::{TokenFile, doyen};
+use doyen_tests::api::{Api, path};
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{SOON, executable, stop_clean};
+use doyen_tests::http::{Call, Reply};
+use doyen_tests::jvm::JobApi;
+use doyen_tests::livy::Session;
+use doyen_tests::needs::Need;
+use doyen_tests::program::{find_doyen, root};
+use doyen_tests::wait;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+const SHARED: &str = "doyen.engine = process, spark.contexts.shared {}\n\
+    spark.jobserver.max-jobs-per-context = 1, doyen.max-queued-jobs-per-context = 500\n";
+
+struct Site {
+    cluster: Cluster,
+    tokens: TokenFile,
+}
+
+/// A user's clients of both servers.
+struct User {
+    token: String,
+    at: [Api; 2],
+}
+
+impl Site {
+    /// Two servers that know the role `etl`. `admin` has uploaded the binaries `long` and `quick`.
+    async fn start(settings: &str) -> Self {
+        Self::start_with(Options::new(find_doyen(), 2), settings).await
+    }
+
+    async fn start_with(mut options: Options, settings: &str) -> Self {
+        let tokens = TokenFile::new();
+        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
+        let common = "doyen.access.roles.etl = [], doyen.access.protect-metrics = off";
+        options.extra = format!("{}{common}\n{settings}", tokens.settings());
+        let cluster = Cluster::start(options).await.unwrap();
+        for name in ["long", "quick"] {
+            let content = executable(&format!("{name}_job")).unwrap();
+            (cluster.api(0).upload_executable(name, content).await).unwrap();
+        }
+        Self { cluster, tokens }
+    }
+
+    /// A member of `etl`.
+    fn user(&self, name: &str) -> User {
+        let rights = ["binaries", "contexts", "data", "jobs"];
+        let token = self.tokens.add_with_roles(name, &rights, &["etl"]);
+        let at = [0, 1].map(|server| {
+            let client = self.cluster.api(server).client().clone();
+            Api::new(client.authorized(&format!("Bearer {token}")))
+        });
+        User { token, at }
+    }
+
+    async fn wait_for_shared(&self) {
+        let admin = self.cluster.api(0);
+        (admin.wait_context("shared", &["RUNNING"], SOON).await).unwrap();
+    }
+
+    /// Kills each server in turn, and starts it with these further settings.
+    async fn restart_with(&mut self, settings: &str) {
+        for server in 0..2 {
+            let file = self.cluster.path().join(format!("server-{server}.conf"));
+            fs::write(&file, fs::read_to_string(&file).unwrap() + settings + "\n").unwrap();
+            self.cluster.kill(server).await.unwrap();
+            self.cluster.start_server(server).unwrap();
+            self.cluster.wait_up(&[0, 1]).await.unwrap();
+        }
+    }
+
+    async fn stop(self) {
+        let admin = self.cluster.api(0);
+        let names: Vec<String> = serde_json::from_value(get(&admin, "/contexts").await).unwrap();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        stop_clean(self.cluster, &names).await;
+    }
+}
+
+async fn get(api: &Api, path: &str) -> Value {
+    api.get(path).await.unwrap().expect(&[200]).unwrap().json()
+}
+
+async fn send(api: &Api, call: Call) -> Reply {
+    api.call(call).await.unwrap()
+}
+
+fn job(binary: &str, context: Option<&str>) -> Call {
+    let mut query = vec![("cp", binary), ("mainClass", binary)];
+    query.extend(context.map(|name| ("context", name)));
+    Call::post(path("/jobs", &query), r#"{"seconds": 3600}"#)
+}
+
+fn script(name: &str, bytes: usize) -> Call {
+    let head = format!("#!/bin/sh\n# {name}");
+    let content = format!("{head:#<bytes$}");
+    Call::post(format!("/binaries/{name}"), content)
+        .header("content-type", "application/x-executable")
+}
+
+fn id_of(reply: Reply) -> String {
+    let job = reply.expect(&[202]).unwrap().json();
+    job["jobId"].as_str().unwrap().to_owned()
+}
+
+async fn delete(api: &Api, path: String) {
+    send(api, Call::delete(path)).await.expect(&[200]).unwrap();
+}
+
+#[track_caller]
+fn assert_refused(reply: &Reply, reason: &str) {
+    let is_refused = reply.status == 409 && reply.text().contains(reason);
+    assert!(is_refused, "no 409 for `{reason}`: {}", reply.brief());
+}
+
+/// Sends `count` requests at once, of both users to both servers. Returns those that were not refused.
+async fn race(
+    users: [&User; 2],
+    count: usize,
+    call: impl Fn(usize) -> Call,
+    reason: &str,
+) -> Vec<Reply> {
+    let sent = (0..count).map(|n| send(&users[n % 2].at[n / 2 % 2], call(n)));
+    let replies = join_all(sent).await.into_iter();
+    let (taken, refused): (Vec<_>, Vec<_>) = replies.partition(|reply| reply.status < 300);
+    (refused.iter()).for_each(|reply| assert_refused(reply, reason));
+    taken
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
+    let quotas = "doyen.quotas.roles.etl { contexts = 1, jobs = 60, bytes = 1 kB }";
+    let site = Site::start(&format!("{SHARED}{quotas}")).await;
+    let (ann, bob) = (site.user("ann"), site.user("bob"));
+    let (users, admin) = ([&ann, &bob], site.cluster.api(1));
+    site.wait_for_shared().await;
+
+    let create = |n| Call::post(format!("/contexts/c{n}"), "");
+    let full = "role etl uses 1 of a quota of 1 contexts";
+    assert_eq!(race(users, 8, create, full).await.len(), 1);
+    let upload = |n: usize| match n % 3 {
+        0 => script(&format!("b{n}"), 300),
+        1 => Call::post("/data/f", format!("{n:300}")),
+        _ => Call::post("/applications/files/f", format!("{n:300}")),
+    };
+    let full = "role etl uses 900 of a quota of 1000 stored bytes: this upload needs 300";
+    assert_eq!(race(users, 12, upload, full).await.len(), 3);
+    let submit = |_| job("long", Some("shared"));
+    let full = "role etl uses 60 of a quota of 60 running and queued jobs";
+    let mut jobs = race(users, 80, submit, full).await;
+    assert_eq!(jobs.len(), 60);
+
+    // The driver ends the job, and knows nothing of quotas.
+    delete(&admin, format!("/jobs/{}", id_of(jobs.remove(0)))).await;
+    let keyed = || job("long", Some("shared")).header("idempotency-key", "last");
+    let retries = join_all([0, 1, 0, 1].map(|server| send(&ann.at[server], keyed()))).await;
+    let ids: Vec<String> = retries.into_iter().map(id_of).collect();
+    assert_eq!(ids, vec![id_of(send(&ann.at[1], keyed()).await); 4]);
+    assert_refused(&send(&bob.at[0], submit(0)).await, full);
+
+    let role = json!({
+        "kind": "role", "name": "etl", "contexts": {"used": 1, "limit": 1},
+        "jobs": {"used": 60, "limit": 60}, "bytes": {"used": 900, "limit": 1000},
+    });
+    let own = get(&bob.at[0], "/quotas").await;
+    assert_eq!((&own[0]["name"], &own[1]), (&json!("bob"), &role));
+    assert_eq!(own[0]["jobs"]["limit"], Value::Null);
+    let all = get(&admin, "/quotas").await;
+    let names: Vec<&Value> = (all.as_array().unwrap().iter().map(|one| &one["name"])).collect();
+    assert_eq!(
+        json!(names),
+        json!(["admin", "ann", "anonymous", "bob", "etl"])
+    );
+    let metrics = admin.get("/metrics").await.unwrap().text();
+    assert!(metrics.contains("doyen_quota_highest_use_ratio{resource=\"bytes\"} 0.9\n"));
+    assert!(!metrics.contains("doyen_quota_refusals_total{resource=\"contexts\"} 0\n"));
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
+    let mut site = Site::start(SHARED).await;
+    let ann = site.user("ann");
+    let api = &ann.at[1];
+    let mut jobs = Vec::new();
+    for name in ["a", "b"] {
+        api.create_process_context(name).await.unwrap();
+        jobs.push(id_of(send(api, job("long", Some(name))).await));
+    }
+    send(api, script("big.py", 600))
+        .await
+        .expect(&[201])
+        .unwrap();
+    let quotas = "doyen.quotas { default { contexts = 9, jobs = 1, bytes = 500 B }\n\
+        users.ann.contexts = 1, users.admin.bytes = unlimited }";
+    site.restart_with(quotas).await;
+
+    let contexts = "user ann uses 2 of a quota of 1 contexts";
+    let running = "user ann uses 2 of a quota of 1 running and queued jobs";
+    let bytes = "user ann uses 600 of a quota of 500 stored bytes";
+    let shared = r#"{"file": "big.py", "context": "a"}"#;
+    let own = r#"{"file": "big.py"}"#;
+    for (call, reason) in [
+        (Call::post("/contexts/c", ""), contexts),
+        (job("quick", None), contexts),
+        (Call::post("/batches", own), contexts),
+        (Call::post("/sessions", "{}"), contexts),
+        (Call::post("/applications", own), contexts),
+        (job("quick", Some("a")), running),
+        (Call::post("/applications", shared), running),
+        (
+            Call::post("/contexts/a/sql", r#"{"sql": "select 1"}"#),
+            running,
+        ),
+        (Call::post(format!("/jobs/{}/rerun", jobs[0]), ""), running),
+        (script("small", 30), bytes),
+        (Call::post("/data/f", "x"), bytes),
+        (Call::post("/applications/files/f", "x"), bytes),
+    ] {
+        assert_refused(&send(api, call).await, reason);
+    }
+    assert_eq!(api.create_context("a", &[]).await.unwrap().status, 400);
+    assert_refused_before_its_body(&site, &ann);
+    assert_clients_report_it(&site, &ann);
+    for id in &jobs {
+        assert_eq!(api.job(id).await.unwrap()["status"], "RUNNING");
+    }
+
+    delete(api, "/binaries/big.py".to_owned()).await;
+    send(api, script("b", 500)).await.expect(&[201]).unwrap();
+    send(api, script("b", 500)).await.expect(&[201]).unwrap();
+    for name in ["a", "b"] {
+        delete(api, format!("/contexts/{name}")).await;
+    }
+    id_of(send(api, job("long", None)).await);
+    site.stop().await;
+}
+
+fn assert_refused_before_its_body(site: &Site, user: &User) {
+    let address = site.cluster.server(0).http_address();
+    let mut stream = TcpStream::connect(address).unwrap();
+    let head = format!(
+        "POST /data/f HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\
+         Expect: 100-continue\r\nContent-Length: 5000000\r\n\r\n",
+        user.token
+    );
+    stream.write_all(head.as_bytes()).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).unwrap();
+    assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 409");
+}
+
+const PYTHON: &str = "\
+import doyen_client
+client = doyen_client.Client()
+print(client.quotas()[0].contexts)
+try:
+    client.create_context('c')
+except doyen_client.QuotaExceededError as error:
+    print(error.status)";
+
+/// Both clients show the use, and give up at a refusal.
+fn assert_clients_report_it(site: &Site, user: &User) {
+    let token = site.cluster.path().join("token");
+    fs::write(&token, &user.token).unwrap();
+    let urls =
+        [0, 1].map(|server| format!("http://{}", site.cluster.server(server).http_address()));
+    let run = |arguments: &[&str]| {
+        let mut command = Command::new(find_doyen());
+        command.args(arguments).env("DOYEN_URL", urls.join(","));
+        command.arg("--token-file").arg(&token).output().unwrap()
+    };
+    let shown = String::from_utf8(run(&["quotas"]).stdout).unwrap();
+    assert!(
+        shown.contains("2 of 1") && shown.contains("600 B of 500 B"),
+        "{shown}"
+    );
+    let refused = run(&["contexts", "create", "c"]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(1), "{said}");
+    assert!(said.contains("QUOTA EXCEEDED: user ann uses 2"), "{said}");
+    let mut python = Command::new("python3");
+    python
+        .args(["-Bc", PYTHON])
+        .env("DOYEN_URL", urls.join(","));
+    python.env("PYTHONPATH", root().join("server/clients/python"));
+    let ended = python.env("DOYEN_TOKEN", &user.token).output().unwrap();
+    assert_eq!(ended.stdout, b"Usage(used=2, limit=1)\n409\n", "{ended:?}");
+}
+
+#[tokio::test]
+async fn the_users_of_a_context_take_turns_without_any_quota() {
+    let site = Site::start(SHARED).await;
+    let (ann, bob) = (site.user("ann"), site.user("bob"));
+    site.wait_for_shared().await;
+    let mut ids = Vec::new();
+    for user in [&ann, &ann, &ann, &bob, &bob] {
+        ids.push(id_of(send(&user.at[0], job("long", Some("shared"))).await));
+    }
+    let admin = site.cluster.api(0);
+    for next in [0, 3, 1, 4, 2] {
+        let running = wait::until("a job runs", SOON, async || {
+            let jobs = get(&admin, "/jobs?status=RUNNING").await;
+            jobs[0]["jobId"]
+                .as_str()
+                .map(str::to_owned)
+                .ok_or_else(|| "none".to_owned())
+        });
+        assert_eq!(running.await.unwrap(), ids[next], "{ids:?}");
+        delete(&admin, format!("/jobs/{}", ids[next])).await;
+    }
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_statements_count_as_jobs() {
+    needs!(Heavy, Spark);
+    let mut options = Options::new(find_doyen(), 2);
+    options.python = Some(Need::Spark.python());
+    JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
+    let site = Site::start_with(options, "doyen.quotas.default { jobs = 2, contexts = 1 }").await;
+    let ann = site.user("ann");
+    let request = json!({"kind": "pyspark"});
+    let session = Session::create(&ann.at[0], &request).await.unwrap();
+    let sleep = "import time; time.sleep(3600)";
+    session.post("pyspark", sleep).await.unwrap();
+    let waiting = session.post("pyspark", "1").await.unwrap();
+    let full = r#"{"msg":"user ann uses 2 of a quota of 2 running and queued jobs"#;
+    for (route, body) in [
+        ("statements", r#"{"code": "a"}"#),
+        ("completion", r#"{"code": "a", "cursor": 1}"#),
+    ] {
+        let post = Call::post(format!("/sessions/0/{route}"), body);
+        assert_refused(&send(&ann.at[1], post).await, full);
+    }
+    let second = send(&ann.at[1], Call::post("/sessions", "{}")).await;
+    assert_refused(&second, "1 of a quota of 1 contexts");
+    session.cancel(waiting).await.unwrap();
+    session.post("pyspark", "2").await.unwrap();
+    session.delete().await.unwrap();
+    site.stop().await;
+}
+
+#[test]
+fn a_wrong_quota_is_an_error_that_says_what_is_expected() {
+    let tokens = TokenFile::new();
+    let login = tokens.settings() + "doyen.access.roles.etl = []\n";
+    let login = login.as_str();
+    for (login, quota, expected) in [
+        ("", "default.jobs = 1", "quotas need authentication"),
+        (
+            login,
+            "roles.ETL.jobs = 1",
+            "no role ETL; did you mean etl?",
+        ),
+        (
+            login,
+            "default.bytes = 1000",
+            "found `1000`, expected a size with a unit",
+        ),
+        (
+            login,
+            "default.bytes = -5 GiB",
+            "found `-5 GiB`, expected a size",
+        ),
+        (
+            login,
+            "users.ann.jobs = -1",
+            "ann: jobs: found `-1`, expected a whole number",
+        ),
+        (
+            login,
+            "users.ann.lee.jobs = 1",
+            "quote a name that has dots",
+        ),
+        (login, "users.anonymous.jobs = 1", "is reserved"),
+        (login, "users.ann = 3", "expected an object"),
+        (
+            login,
+            "user.ann.jobs = 1",
+            "unknown key: expected doyen.quotas.default",
+        ),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, format!("{login}doyen.quotas.{quota}")).unwrap();
+        let checked = doyen(&[
+            "config",
+            "check",
+            "--json",
+            "--config",
+            file.path().to_str().unwrap(),
+        ]);
+        let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+        assert!(
+            !checked.status.success() && said.contains(expected),
+            "{quota}: {said}"
+        );
+    }
+}
