@@ -48,7 +48,10 @@ impl Site {
                     Reply::Read(ReadOutcome::Snapshot(self.store.read(&query, self.now)))
                 }
                 Step::Commit(all) => Reply::Committed(self.store.commit(&all, self.now).0),
-                Step::Done(Ok(changed)) => return Ok(drop(changed.unwrap())),
+                Step::Done(Ok(changed)) => {
+                    changed.unwrap();
+                    return Ok(());
+                }
                 Step::Done(Err(refusal)) => return Err(refusal.exceeded.used),
                 Step::Wait(_) => Reply::Resumed,
             };
