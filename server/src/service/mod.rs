@@ -27,6 +27,7 @@ mod reads;
 mod rounds;
 pub(crate) mod selection;
 mod settings;
+pub(crate) mod sharing;
 pub(crate) mod suggestions;
 mod turns;
 mod upload;

@@ -5,7 +5,8 @@ use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::Error;
-use crate::service::grants::{self, Kind};
+use crate::service::grants::Kind;
+use crate::service::sharing;
 use doyen_core::records::grants::Grantee;
 use maud::{Markup, html};
 
@@ -16,7 +17,7 @@ pub(super) async fn card(
     (kind, name): (Kind, &str),
     path: &str,
 ) -> Result<Markup, Error> {
-    let found = match grants::list(&app.service, caller, kind, name).await {
+    let found = match sharing::list(&app.service, caller, kind, name).await {
         Err(Error::NotFound(_)) => return Ok(html! {}),
         found => found?,
     };

@@ -6,7 +6,8 @@ use crate::api::description::{Description, schema};
 use crate::api::http::reply::{self, Failure, Outcome};
 use crate::api::http::request::{ApiRequest, Params};
 use crate::auth::audit::Detail;
-use crate::service::grants::{self, Kind};
+use crate::service::grants::Kind;
+use crate::service::sharing;
 use axum::http::StatusCode;
 use axum::response::Response;
 use doyen_core::records::grants::{Grantee, Right};
@@ -49,7 +50,7 @@ fn object(request: &ApiRequest) -> (Kind, &str) {
 
 pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let (kind, name) = object(request);
-    let found = grants::list(&app.service, &request.caller, kind, name).await?;
+    let found = sharing::list(&app.service, &request.caller, kind, name).await?;
     let grants = found.grants.into_iter().map(|(grantee, right)| {
         let (user, role) = match grantee {
             Grantee::User(user) => (Some(user), None),
@@ -97,7 +98,7 @@ fn grantee(query: &Params) -> Result<Grantee, Failure> {
 }
 
 async fn set(app: &App, request: &ApiRequest, grantee: &Grantee, right: Option<Right>) -> Response {
-    let changed = grants::set(
+    let changed = sharing::set(
         &app.service,
         &request.caller,
         object(request),

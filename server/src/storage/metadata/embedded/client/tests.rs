@@ -1,3 +1,5 @@
+//! Tests of the embedded store's client against its server.
+
 use super::*;
 use crate::storage::metadata::embedded::serve;
 use doyen_core::store::key::Key;

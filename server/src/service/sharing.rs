@@ -1,12 +1,8 @@
 //! Sharing: an owner gives users and roles the right to see or to use an object.
 
-mod contexts;
-
-pub(crate) use contexts::GrantWatch;
-pub(super) use contexts::{CHECK_INTERVAL, SharedContexts, check_still_usable, right_in};
-
 use super::catalog::{FailedChange, change};
 use super::contexts::names::{self, Usage};
+use super::grants::Kind;
 use super::{Error, NAME_BYTES_MAX, Service, binaries, data};
 use crate::auth::caller::Caller;
 use crate::auth::{ANONYMOUS, Permission};
@@ -15,52 +11,6 @@ use doyen_core::jobs::catalog::{ChangeError, Edit, GrantChange, Shareable};
 use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee, Grants, Right};
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
-
-/// The kinds of objects that can be shared.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Context,
-    Binary,
-    DataFile,
-}
-
-impl Kind {
-    pub(crate) const fn noun(self) -> &'static str {
-        match self {
-            Self::Context => "context",
-            Self::Binary => "binary",
-            Self::DataFile => "data file",
-        }
-    }
-
-    const fn permission_to_read(self) -> Permission {
-        match self {
-            Self::Context => Permission::ContextsRead,
-            Self::Binary => Permission::BinariesRead,
-            Self::DataFile => Permission::DataRead,
-        }
-    }
-
-    /// Whoever may create such an object may share it.
-    pub(crate) const fn permission_to_share(self) -> Permission {
-        match self {
-            Self::Context => Permission::ContextsStart,
-            Self::Binary => Permission::BinariesUpload,
-            Self::DataFile => Permission::DataUpload,
-        }
-    }
-
-    /// The error for a caller who sees an object, and lacks the right that a request needs.
-    pub(super) fn refusal(self, name: &str, owner: &str, needed: Right) -> Error {
-        let what = format!("{} {name} belongs to {owner}", self.noun());
-        Error::NotAllowed(match needed {
-            Right::Own => format!("{what}: only its owner or a user with all-users may do this"),
-            Right::See | Right::Use => {
-                format!("{what}, and you may only see it: ask {owner} for the right to use it")
-            }
-        })
-    }
-}
 
 /// The owner of an object, and its grants: all for the owner, and for others those that apply to them.
 pub(crate) struct GrantList {

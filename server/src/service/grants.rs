@@ -1,4 +1,4 @@
-//! The rights that callers have to shared contexts, and so to the jobs in them.
+//! The rights that callers have to shared objects: to contexts, and so to the jobs in them.
 
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -16,18 +16,64 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How often a stream checks the grants that it relies on.
-pub(in crate::service) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A stream ends when its grant could not be read for this long.
 const UNCHECKED_MAX: Duration = Duration::from_secs(30);
 const RECORDS_PER_READ: usize = 500;
 
+/// The kinds of objects that can be shared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Context,
+    Binary,
+    DataFile,
+}
+
+impl Kind {
+    pub(crate) const fn noun(self) -> &'static str {
+        match self {
+            Self::Context => "context",
+            Self::Binary => "binary",
+            Self::DataFile => "data file",
+        }
+    }
+
+    pub(super) const fn permission_to_read(self) -> Permission {
+        match self {
+            Self::Context => Permission::ContextsRead,
+            Self::Binary => Permission::BinariesRead,
+            Self::DataFile => Permission::DataRead,
+        }
+    }
+
+    /// Whoever may create such an object may share it.
+    pub(crate) const fn permission_to_share(self) -> Permission {
+        match self {
+            Self::Context => Permission::ContextsStart,
+            Self::Binary => Permission::BinariesUpload,
+            Self::DataFile => Permission::DataUpload,
+        }
+    }
+
+    /// The error for a caller who sees an object, and lacks the right that a request needs.
+    pub(super) fn refusal(self, name: &str, owner: &str, needed: Right) -> Error {
+        let what = format!("{} {name} belongs to {owner}", self.noun());
+        Error::NotAllowed(match needed {
+            Right::Own => format!("{what}: only its owner or a user with all-users may do this"),
+            Right::See | Right::Use => {
+                format!("{what}, and you may only see it: ask {owner} for the right to use it")
+            }
+        })
+    }
+}
+
 /// The shared contexts that a caller owns or has a grant for. The caller sees all jobs in them.
 #[derive(Default)]
-pub(in crate::service) struct SharedContexts(BTreeSet<ContextId>);
+pub(super) struct SharedContexts(BTreeSet<ContextId>);
 
 impl SharedContexts {
     /// Those that have not ended; none for a caller who sees everything anyway.
-    pub(in crate::service) async fn of(service: &Service, caller: &Caller) -> Result<Self, Error> {
+    pub(super) async fn of(service: &Service, caller: &Caller) -> Result<Self, Error> {
         if caller.has(Permission::AllUsers) {
             return Ok(Self::default());
         }
@@ -43,13 +89,13 @@ impl SharedContexts {
         Ok(Self(live))
     }
 
-    pub(in crate::service) fn contains(&self, context: &ContextId) -> bool {
+    pub(super) fn contains(&self, context: &ContextId) -> bool {
         self.0.contains(context)
     }
 
     /// Adds those that were shared since, and returns whether the caller still has a right to the
     /// others. One that has ended stays, so that a stream can report its end.
-    pub(in crate::service) async fn renew(
+    pub(super) async fn renew(
         &mut self,
         service: &Service,
         caller: &Caller,
@@ -88,7 +134,7 @@ async fn all_rights(
 }
 
 /// The caller's right to a context that is shared and has not ended.
-pub(in crate::service) async fn right_in(
+pub(super) async fn right_in(
     service: &Service,
     caller: &Caller,
     context: &ContextId,
@@ -102,7 +148,7 @@ pub(in crate::service) async fn right_in(
 
 /// Refuses more code in a context that the caller has reached earlier, and may no longer use. This
 /// goes by the id, since with proxy users a name may mean another context to the caller.
-pub(in crate::service) async fn check_still_usable(
+pub(super) async fn check_still_usable(
     service: &Service,
     caller: &Caller,
     context: &ContextRecord,
@@ -120,9 +166,9 @@ pub(in crate::service) async fn check_still_usable(
 
 /// The right to a shared context that an open stream relies on.
 pub(crate) struct GrantWatch {
-    pub(in crate::service) caller: Caller,
-    pub(in crate::service) context: ContextId,
-    pub(in crate::service) needed: Right,
+    pub(super) caller: Caller,
+    pub(super) context: ContextId,
+    pub(super) needed: Right,
 }
 
 impl GrantWatch {
@@ -152,7 +198,7 @@ impl GrantWatch {
     }
 
     /// The same content, which ends with an error once the right is gone.
-    pub(in crate::service) fn guard<T: Send + 'static>(
+    pub(super) fn guard<T: Send + 'static>(
         self,
         service: Arc<Service>,
         content: BoxStream<'static, Result<T, Error>>,
