@@ -7,7 +7,7 @@
 //! | --- | --- | --- |
 //! | a text | its size, raw and as a JSON string | the limits of transactions and settings (W6, C6) |
 //! | a request's digest | which digests are equal | idempotency keys (C5) |
-//! | a user's name | which names are equal | quotas (Q3) |
+//! | a user's name | its sizes, and which names are equal | quotas (Q3) |
 //! | a context's settings | its size, and [`DECISIVE_SETTINGS`] | placement and restarts (E10, E12) |
 
 use crate::records::cluster::Secret;
@@ -54,6 +54,9 @@ pub(super) enum Shape {
     /// An object: its plain fields, and those of other shapes. A variant without fields counts as a
     /// plain field.
     Object(&'static [&'static str], &'static [(&'static str, Self)]),
+    /// A field that only informs people. It is no part of a decision's digest, so the recordings of
+    /// releases without it still replay.
+    Note(&'static Self),
 }
 
 /// What takes the place of data that is not recorded.
@@ -79,6 +82,7 @@ impl Redaction<'_> {
 
     fn value(self, shape: Shape, value: &Value) -> Value {
         match (shape, value) {
+            (Shape::Note(shape), _) => self.value(*shape, value),
             (_, Value::Null) => Value::Null,
             (_, Value::Array(all)) => all.iter().map(|each| self.value(shape, each)).collect(),
             (Shape::Object(plain, others), Value::Object(fields)) => {
@@ -100,10 +104,12 @@ impl Redaction<'_> {
         for (name, value) in all {
             let other = others.iter().find(|(listed, _)| listed == name);
             let plain = plain.contains(&name.as_str()).then_some(Shape::Plain);
-            if let Some(shape) = plain.or(other.map(|(_, shape)| *shape)) {
-                kept.insert(name.clone(), self.value(shape, value));
-            } else {
-                unlisted_bytes += name.len() + r#""":,"#.len() + value.to_string().len();
+            match (self, plain.or(other.map(|(_, shape)| *shape))) {
+                (Self::Erase, Some(Shape::Note(_))) => {}
+                (_, Some(shape)) => drop(kept.insert(name.clone(), self.value(shape, value))),
+                (_, None) => {
+                    unlisted_bytes += name.len() + r#""":,"#.len() + value.to_string().len();
+                }
             }
         }
         if unlisted_bytes > 0 && matches!(self, Self::Placeholders(_)) {
@@ -116,12 +122,7 @@ impl Redaction<'_> {
     fn text(self, shape: Shape, text: &str) -> String {
         match (self, shape) {
             (Self::Erase, _) => String::new(),
-            (Self::Placeholders(secret), Shape::Digest) => {
-                let hash = Sha256::new().chain_update(&secret.0).chain_update(text);
-                let hash = hash.finalize();
-                let digits: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-                format!("{digits:*<0$}", text.len().min(u16::MAX.into()))
-            }
+            (Self::Placeholders(secret), Shape::Digest) => digest(secret, text),
             (Self::Placeholders(_), Shape::Settings) => self.settings(text),
             (Self::Placeholders(_), _) => placeholder(text),
         }
@@ -147,6 +148,19 @@ impl Redaction<'_> {
         kept.extend(repeat_n(' ', spaces).chain(repeat_n('\n', newlines)));
         kept
     }
+}
+
+/// A placeholder that begins with as much of a keyed hash as fits: six bits for each character.
+fn digest(secret: &Secret, text: &str) -> String {
+    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let hash = Sha256::new().chain_update(&secret.0).chain_update(text);
+    let hash = hash.finalize().into_iter().take(16);
+    let mut digits = hash.map(|byte| char::from(DIGITS[usize::from(byte % 64)]));
+    let fill = |filler| match filler {
+        '*' => digits.next().unwrap_or(filler),
+        _ => filler,
+    };
+    placeholder(text).chars().map(fill).collect()
 }
 
 /// A text of the same size, also as a JSON string.

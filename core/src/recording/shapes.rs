@@ -3,7 +3,7 @@
 //! A field that is missing here is not recorded. If a server decides from it, the simulator's test of
 //! recordings diverges; list it as plain only if it can never hold a secret or users' data.
 
-use super::redact::Shape::{self, Digest, Object, Settings, Text};
+use super::redact::Shape::{self, Digest, Note, Object, Plain, Settings, Text};
 use crate::store::key::Key;
 
 const IDENTITY: Shape = Object(&["address", "incarnation"], &[]);
@@ -60,9 +60,11 @@ const INTENT: Shape = Object(
     &[("kind", Object(&["intent"], &[("launcher", IDENTITY)]))],
 );
 const RESTARTS: Shape = Object(&["total", "consecutive", "ready"], &[("cause", Text)]);
+const STOP: Shape = Object(&["cause"], &[("user", Text)]);
+const PAST_ATTEMPT: Shape = Object(&["attempt", "ended"], &[("cause", Text)]);
 pub(super) const CONTEXT: Shape = Object(
     &[
-        "id", "name", "adhoc", "state", "ending", "started", "ended", "key", "server", "previous",
+        "id", "name", "adhoc", "state", "ending", "started", "ended", "key", "server",
     ],
     &[
         ("settings", Settings),
@@ -73,11 +75,9 @@ pub(super) const CONTEXT: Shape = Object(
         ("application_id", Text),
         ("url", Text),
         ("restarts", RESTARTS),
-        ("stop", Object(&["cause"], &[("user", Text)])),
-        (
-            "past_attempts",
-            Object(&["attempt", "ended"], &[("cause", Text)]),
-        ),
+        ("previous", Note(&Plain)),
+        ("stop", Note(&STOP)),
+        ("past_attempts", Note(&PAST_ATTEMPT)),
         ("spare", Object(&["pool"], &[("fit", Digest)])),
         ("hand_out", Object(&["pool", "call"], &[])),
     ],
