@@ -87,6 +87,10 @@ async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they
     let reason = "no warm spare was used: the setting memory-per-node differs from pool p";
     assert!(warnings.contains(reason), "{warnings}");
     assert_eq!(other["coldStart"], reason);
+    let mut show = Command::new(find_doyen());
+    show.args(["contexts", "show", "other", "--url", &api.client().url("")]);
+    let shown = running::run(&mut show).unwrap();
+    assert!(shown.contains(reason), "{shown}");
     let (_, warnings) = create(&api, "proxied", &[("spark.proxy.user", "ann")]).await;
     assert!(warnings.contains("runs as a proxy user"), "{warnings}");
     let config = get(&api, "/contexts/other/config").await.to_string();

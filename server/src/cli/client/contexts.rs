@@ -66,6 +66,8 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
         ("owner", cell(&context["user"])),
         ("waiting for", cell(&context["waitingFor"])),
         ("server", cell(&context["server"])),
+        ("spare of pool", cell(&context["sparePool"])),
+        ("cold start", cell(&context["coldStart"])),
         ("attempt", cell(&context["attempt"])),
         ("restarted after", cell(&context["restartCause"])),
         ("started", time(&context["startTime"])),

@@ -3,13 +3,14 @@
 //!
 //! These are there to be read. They are not stored, and Spark does not get them.
 
+use crate::config::context_settings::spare::OWN_PREFIX;
 use crate::engine::settings::Settings;
 use doyen_core::records::context::ContextRecord;
 use serde_json::{Map, Value, json};
 
 /// As JSON text.
 pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
-    let mut config: Map<_, _> = serde_json::from_str(&context.settings).unwrap_or_default();
+    let mut config = visible(&context.settings);
     let factory = "spark.jobserver.context.DefaultSparkContextFactory";
     for (path, default) in [
         ("context.name", json!(context.name)),
@@ -39,6 +40,14 @@ pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
     Value::Object(config).to_string()
 }
 
+/// The stored settings without the server's notes about spares. One of those says that no spare was
+/// used, and is stored before that is known.
+fn visible(settings: &str) -> Map<String, Value> {
+    let mut config: Map<_, _> = serde_json::from_str(settings).unwrap_or_default();
+    config.retain(|name, _| !name.starts_with(OWN_PREFIX));
+    config
+}
+
 /// Sets a dotted path, unless it or a part of it has a value.
 fn add(map: &mut Map<String, Value>, path: &str, value: Value) {
     match path.split_once('.') {
@@ -50,5 +59,16 @@ fn add(map: &mut Map<String, Value>, path: &str, value: Value) {
                 add(inner, rest, value);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jobs_do_not_see_the_notes_about_spares() {
+        let stored = json!({"a": 1, "doyen.spare-fit": "0f", "doyen.spare-miss": "none ready"});
+        assert_eq!(Value::Object(visible(&stored.to_string())), json!({"a": 1}));
     }
 }

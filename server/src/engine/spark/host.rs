@@ -393,6 +393,18 @@ fn out_of_memory(exit: &Exit) -> Option<String> {
     ))
 }
 
+/// The JVM's report of its own crash has `#` before each line, and the cause in the second paragraph.
+fn crash_at_start(exit: &Exit) -> Option<String> {
+    let (_, report) = (exit.last_output)
+        .split_once("A fatal error has been detected by the Java Runtime Environment:")?;
+    let mut lines = report.lines().map(|line| line.trim_matches(['#', ' ']));
+    let cause = lines.find(|line| !line.is_empty())?;
+    Some(format!(
+        "the JVM crashed ({cause}). If that repeats, run `doyen jvm install`, which replaces a \
+         damaged class data archive"
+    ))
+}
+
 /// `spark-submit` or Java gave up before the host could say why; their output does.
 fn ended_early(exit: Exit) -> JobError {
     let is_cause = |line: &&str| {
@@ -401,10 +413,28 @@ fn ended_early(exit: Exit) -> JobError {
     };
     let mut lines = exit.last_output.lines();
     let line = lines.clone().find(is_cause).or_else(|| lines.next_back());
-    let cause = out_of_memory(&exit).or(line.map(str::to_owned));
+    let cause = out_of_memory(&exit).or_else(|| crash_at_start(&exit));
+    let cause = cause.or(line.map(str::to_owned));
     let cause = cause.unwrap_or_else(|| format!("spark-submit {}", exit.in_words()));
     JobError {
         stack: exit.last_output,
         ..super::failed(format!("Spark did not start: {cause}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_of_a_starting_jvm_is_named() {
+        let report = "#\n# A fatal error has been detected by the Java Runtime Environment:\n#\n\
+                      #  SIGSEGV (0xb) at pc=0x7f, pid=2, tid=3\n#\n# JRE version: 17\n#\n";
+        let error = ended_early(Exit {
+            last_output: report.to_owned(),
+            ..Exit::default()
+        });
+        let expected = "Spark did not start: the JVM crashed (SIGSEGV (0xb) at pc=0x7f, pid=2,";
+        assert!(error.message.starts_with(expected), "{}", error.message);
     }
 }

@@ -69,8 +69,9 @@ impl Sharing {
             own.get(key)
                 .or(site.properties.get(key).map(String::as_str))
         };
+        let has_heap_size = setting("spark.driver.memory").is_some();
         let conflict = conflict_of_settings(&setting)
-            .or_else(|| conflict_of_scripts(&folder, &origin))
+            .or_else(|| conflict_of_scripts(&folder, &origin, has_heap_size))
             .or_else(|| conflict_of_folder(&folder));
         if let Some(conflict) = conflict {
             return Err(Unusable::Conflict(conflict));
@@ -139,7 +140,8 @@ fn conflicting_option(options: &str) -> Option<&'static str> {
 }
 
 /// `spark-env.sh` is not run here, so it is a conflict if it might choose other folders.
-fn conflict_of_scripts(conf: &Path, origin: &Origin) -> Option<String> {
+/// Its `SPARK_DRIVER_MEMORY` counts unless a setting has the size of the heap.
+fn conflict_of_scripts(conf: &Path, origin: &Origin, has_heap_size: bool) -> Option<String> {
     let folders = [
         ("JAVA_HOME=", origin.java_home.as_path()),
         ("SPARK_HOME=", &origin.spark_home),
@@ -155,6 +157,11 @@ fn conflict_of_scripts(conf: &Path, origin: &Origin) -> Option<String> {
         if let Some((name, _)) = folders.iter().find(chooses_another) {
             let name = name.trim_end_matches('=');
             return Some(format!("sets {name} to another value than the server has"));
+        }
+        let mut sizes =
+            (line.split_whitespace()).filter_map(|word| word.strip_prefix("SPARK_DRIVER_MEMORY="));
+        if !has_heap_size && sizes.any(|size| is_large_heap(size.trim_matches(['"', '\'']))) {
+            return Some("sets SPARK_DRIVER_MEMORY to 32g or more".to_owned());
         }
         let mut words = line.split_whitespace();
         if words.any(|word| matches!(word, "." | "source")) {
@@ -239,6 +246,12 @@ mod tests {
             ("spark-env.sh", "JAVA_HOME=ROOT", Some("sets JAVA_HOME")),
             ("spark-env.sh", "SPARK_CONF_DIR=$X", Some("SPARK_CONF_DIR")),
             ("spark-env.sh", "[ -f a ] && . a", Some("another script")),
+            ("spark-env.sh", "SPARK_DRIVER_MEMORY=8g", None),
+            (
+                "spark-env.sh",
+                "export SPARK_DRIVER_MEMORY='40G'",
+                Some("32g"),
+            ),
             ("java-opts", "-XX:+UseZGC", Some("+UseZGC")),
             (
                 "spark-defaults.conf",

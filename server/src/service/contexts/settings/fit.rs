@@ -3,11 +3,12 @@
 //! Its *fit* is a digest of all that is fixed when a context starts. The singleton holder compares only
 //! fits, so servers with different templates never hand out a wrong spare (rule P2).
 
-use super::{Layer, PROXY_USER, bounded};
+use super::{Layer, PROXY_USER, bounded, class_path};
 use crate::config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
 use crate::config::features::spares::PoolSettings;
 use crate::config::spark_settings::{DEFAULTED, spark_key};
 use crate::service::Service;
+use crate::service::class_path::texts;
 use crate::support::hex::hex;
 use crate::support::lock::lock;
 use crate::support::text::cut;
@@ -75,6 +76,8 @@ impl Fixed {
                 _ if path == DEFAULTED || is_applied_at_hand_out(path) => continue,
                 Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
                 Value::Null | Value::Object(_) => continue,
+                // A file has a list where a query has commas.
+                _ if class_path::KEYS.contains(&path.as_str()) => texts(Some(value)).join(","),
                 Value::String(text) => text.clone(),
                 other => other.to_string(),
             };
@@ -116,7 +119,12 @@ impl Fixed {
             let named = ours.or(theirs).filter(|_| !is_same)?;
             Some(named.spelling.as_str())
         });
-        differing.collect()
+        let mut differing: Vec<_> = differing.collect();
+        // The server derives the resolved class path from these.
+        if class_path::KEYS.iter().any(|key| differing.contains(key)) {
+            differing.retain(|name| *name != class_path::RESOLVED);
+        }
+        differing
     }
 }
 
@@ -157,16 +165,22 @@ fn explain(service: &Service, fixed: &Fixed) -> (String, bool) {
     let Some((count, pool, differences)) = compared.min() else {
         return ("no pool had one ready".to_owned(), false);
     };
+    (reason(pool, &differences), count > 0)
+}
+
+fn reason(pool: &str, differences: &[&str]) -> String {
     let names = differences.iter().take(NAMED_MAX);
     let names = names.map(|name| cut(name, 100)).collect::<Vec<_>>();
     let names = names.join(", ");
-    let reason = match count {
+    match differences.len() {
         0 => format!("pool {pool} had none ready"),
+        1 if names == class_path::RESOLVED => {
+            format!("the jars of the class path, or their versions, differ from pool {pool}")
+        }
         1 => format!("the setting {names} differs from pool {pool}"),
         2..=NAMED_MAX => format!("the settings {names} differ from pool {pool}"),
         _ => format!("the settings {names} and others differ from pool {pool}"),
-    };
-    (reason, count > 0)
+    }
 }
 
 /// The reason to show if a context of these resolved settings got no spare.
@@ -181,4 +195,26 @@ pub(in crate::service) fn miss_of(settings: &str) -> Option<String> {
 /// Why a context was started without a spare, on a site with pools.
 pub(crate) fn cold_start(context: &ContextRecord) -> Option<String> {
     miss_of(&context.settings).filter(|_| context.hand_out().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_class_path_fits_spares_as_a_list_or_with_commas() {
+        let fixed = |cp: Value, hash: &str| {
+            let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
+            Fixed::of(&Layer::of_configured(&settings))
+        };
+        let template = fixed(json!(["a", "b"]), "1");
+        for (cp, hash, expected) in [
+            ("a,b", "1", "pool p had none ready"),
+            ("b,a", "2", "the setting cp differs from pool p"),
+            ("a,b", "2", "the jars of the class path, or their versions"),
+        ] {
+            let found = reason("p", &fixed(json!(cp), hash).differences(&template));
+            assert!(found.starts_with(expected), "{cp}: {found}");
+        }
+    }
 }
