@@ -267,6 +267,9 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
     visitor.wait_for_rows(1).await;
     visitor.delete().await;
     visitor.sees("#jobs", "No jobs").await;
+    visitor.open(&job_page).await;
+    visitor.sees("#outcome", "killed: it ended when").await;
+    assert!(!api.get(&job_page).await.unwrap().text().contains("rung:"));
     visitor.open("/console/jobs?since=yesterday").await;
     visitor
         .sees("#bad-filter", "'yesterday' is not a time")

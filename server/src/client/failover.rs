@@ -37,16 +37,20 @@ impl Failure {
         let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
         let is_tls = has_cause(error, |_: &rustls::Error| true);
         let is_not_http = has_cause(error, hyper::Error::is_parse);
-        let is_untrusted = has_cause(error, |cause: &rustls::Error| {
-            matches!(
-                cause,
-                rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)
-            )
+        // The signature is bad if a trusted authority has the same name, such as `localhost`.
+        let untrusted = [
+            rustls::CertificateError::UnknownIssuer,
+            rustls::CertificateError::BadSignature,
+        ];
+        let untrusted = untrusted.into_iter().find(|kind| {
+            has_cause(error, |cause: &rustls::Error| {
+                matches!(cause, rustls::Error::InvalidCertificate(found) if found == kind)
+            })
         });
-        let reason = if is_untrusted {
+        let reason = if let Some(kind) = untrusted {
             format!(
                 "TLS to {server} failed: its certificate is from an authority that is not trusted \
-                 (UnknownIssuer); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
+                 ({kind:?}); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
             )
         } else if is_tls {
             format!("TLS to {server} failed: {cause}; check https://, --ca-file and --cert-file")

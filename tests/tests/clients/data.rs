@@ -41,6 +41,11 @@ async fn data_files_are_uploaded_listed_downloaded_and_deleted() {
     assert!(std::fs::read(user.path("copy")).unwrap() == content());
     let into_folder = user.run(&format!("data download {name} -o .")).await;
     into_folder.fails(2, "regular file");
+    // Both streams are redirected to files, which must not be replaced.
+    let printed = user.run_with("data download -o /dev/stdout", &[&odd]).await;
+    assert_eq!(printed.ok(), "");
+    let into_stream = user.run_with("data download -o /dev/stderr", &[&odd]).await;
+    into_stream.fails(2, "regular file");
     let with_slash = user.run("data upload empty --prefix a/b").await;
     with_slash.fails(1, "must not contain");
 

@@ -139,6 +139,9 @@ class Calls(unittest.TestCase):
         self.assertRaises(NotFoundError, client.download_data, "none", "copy")
         self.assertEqual(Path("copy").read_bytes(), content)
         self.assertRaises(ValueError, client.download_data, name, ".")
+        with open("copy", "ab") as redirected:
+            descriptor = f"/dev/fd/{redirected.fileno()}"
+            self.assertRaises(ValueError, client.download_data, name, descriptor)
         for each in (name, odd):
             client.delete_data(each)
         self.assertRaises(NotFoundError, client.delete_data, name)

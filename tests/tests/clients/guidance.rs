@@ -13,6 +13,12 @@ async fn following_shows_the_log_then_the_outcome_and_ctrl_c_leaves_the_job() {
     let failed = user.run("submit echo fail --context work -f").await;
     failed.fails(3, "job fail\n");
     assert_eq!(failed.stdout, "");
+    let colourful = "#!/bin/sh\nprintf '1%%\\r\\033[31mred\\033[m\\r\\nend' >&2\nexit 1\n";
+    user.write("colourful.sh", colourful);
+    user.run("upload colourful.sh").await.ok();
+    let failed = user.run("submit colourful m --context work -f").await;
+    failed.fails(3, "end\ndoyen: job ");
+    failed.fails(3, "exit code 1\nred\nend\n");
 
     let submit = user.start(&format!(
         "submit gated {} --context work -f",
@@ -122,6 +128,9 @@ async fn statuses_and_times_are_taken_as_people_type_them() {
     user.run("jobs --since 26.12.2026")
         .await
         .fails(2, "is not a time like");
+    user.run("jobs --status faild")
+        .await
+        .fails(2, "a similar value exists: 'failed'");
     user.run("jobs show x --status failed")
         .await
         .fails(2, "filters are for the list");

@@ -95,6 +95,11 @@ async fn certificates_are_verified_in_both_directions() {
         (&[certificate], Some((2, "--key-file", "ann.crt"))),
     ];
     check(&user, &url, cases).await;
+    let namesake = User::new(&[]);
+    Authority::new(Path::new(&namesake.path("")), "ca").unwrap();
+    let line = format!("jobs --url {url} --ca-file ca.crt");
+    let refused = namesake.run(&line).await;
+    refused.fails(69, "not trusted (BadSignature)");
     user.run(&format!("leave {flags}")).await.ok();
     let status = cluster.reap(0, doyen_tests::cluster::STOP_WITHIN).await;
     assert_eq!(status.unwrap().code(), Some(0));

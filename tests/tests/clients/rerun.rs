@@ -68,7 +68,8 @@ async fn a_job_runs_again_with_its_version_and_context_or_not_at_all() {
     refused(
         &rerun(&api, &job, "").await,
         404,
-        "its context work has ended",
+        "its context work has ended; to use a running one, also of that name, give it as \
+         `context`, or with `doyen rerun --context`",
     );
     refused(
         &rerun(&api, &job, "context=wrok").await,

@@ -174,6 +174,7 @@ async fn count_and_find_jobs(visitor: &Visitor, started: &str) {
     for (filter, rows) in [
         ([("name", "COLOUR"), ("since", started)], 2),
         ([("name", "dail"), ("since", "2h")], 1),
+        ([("name", "report Daily"), ("since", "2h")], 1),
         ([("name", "etl"), ("until", "2h")], 0),
     ] {
         visitor.open(&path("/console/jobs", &filter)).await;

@@ -74,10 +74,11 @@ def chunks(transport: Transport, name: str) -> Iterator[bytes]:
 
 
 def save(transport: Transport, name: str, path: Path) -> None:
-    path = path.resolve()
-    # A rename would replace a device or a pipe.
-    if path.exists() and not path.is_file():
+    # A rename would replace a device, a pipe, or the file to which a descriptor was redirected.
+    is_descriptor = f"{path}/".startswith(("/dev/stdout/", "/dev/stderr/", "/dev/fd/", "/proc/"))
+    if is_descriptor or (path.exists() and not path.is_file()):
         raise ValueError(f"{path}: expected the name of a regular file")
+    path = path.resolve()
     partial = path.with_name(f".doyen-download-{uuid.uuid4().hex}")
     try:
         with partial.open("xb") as file:

@@ -10,8 +10,8 @@ use crate::auth::{ANONYMOUS, Permission};
 use crate::service::binaries::{self, Version};
 use crate::service::jobs::{self, rerun};
 use crate::service::{Error, contexts};
-use crate::storage::records::error_of;
-use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
+use crate::storage::records::{error_of, how_killed};
+use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, Payload};
 use doyen_core::records::rows::QUERY_CLASS;
 use maud::{Markup, html};
 use serde_json::Value;
@@ -57,7 +57,7 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
             (timeline)
         }
         div id="outcome" data-live {
-            @if let Some(error) = error_of(&job) { (widgets::error("Error", &error)) }
+            @if let Some(error) = shown_error(&job) { (widgets::error("Error", &error)) }
             @if let Some(result) = &job.result {
                 @if job.main_class == QUERY_CLASS && caller.has(Permission::JobsStart) {
                     (card("Result", &html! { p { a href=(url("/console/sql?job=", id)) { "Show the rows" } } }))
@@ -161,4 +161,13 @@ fn json(payload: &Payload, path: &str) -> Markup {
     // Parsing a `Value` limits the depth, which `indented` does not.
     let pretty = serde_json::from_str::<Value>(raw).and_then(|_| indented(raw));
     html! { pre tabindex="0" { (pretty.as_deref().unwrap_or(raw.as_str())) } }
+}
+
+/// Without the `stack` of a kill, which the message says in plain words.
+fn shown_error(job: &JobRecord) -> Option<JobError> {
+    let mut error = error_of(job)?;
+    if how_killed(&error.stack).is_some() {
+        error.stack.clear();
+    }
+    Some(error)
 }

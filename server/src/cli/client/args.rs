@@ -544,13 +544,15 @@ pub(super) enum JobsVerb {
     },
 }
 
-fn statuses() -> [PossibleValue; 6] {
+fn statuses() -> [PossibleValue; 7] {
     [
         PossibleValue::new("queued"),
         PossibleValue::new("running"),
         PossibleValue::new("restarting"),
         PossibleValue::new("finished").alias("succeeded"),
-        PossibleValue::new("error").alias("failed"),
+        PossibleValue::new("error"),
+        // Not an alias, so that a typo of it is not taken for `killed`.
+        PossibleValue::new("failed"),
         PossibleValue::new("killed").aliases(["cancelled", "canceled"]),
     ]
 }

@@ -70,7 +70,7 @@ pub(super) async fn run(client: &Client, args: &DataArgs, json: bool) -> Result<
         DataVerb::List => list(client, json).await,
         DataVerb::Upload { file, prefix } => upload(client, file, prefix.as_deref(), json).await,
         DataVerb::Download { name, output } => match output {
-            Some(path) if path != Path::new("-") => save(client, name, path, json).await,
+            Some(path) if !is_standard_output(path) => save(client, name, path, json).await,
             _ => download(client, name, output::bytes).await.map(drop),
         },
         DataVerb::Delete { name } => delete(client, name, json).await,
@@ -135,10 +135,16 @@ async fn upload(
     Ok(())
 }
 
+fn is_standard_output(path: &Path) -> bool {
+    path == Path::new("-") || path == Path::new("/dev/stdout")
+}
+
 async fn save(client: &Client, name: &str, path: &Path, json: bool) -> Result<(), Error> {
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", path.display());
-    // A rename would replace a device or a pipe.
-    if std::fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+    // A rename would replace a device, a pipe, or the file to which a descriptor was redirected.
+    let descriptors = ["/dev/stderr", "/dev/fd", "/proc"];
+    let is_descriptor = descriptors.iter().any(|start| path.starts_with(start));
+    if is_descriptor || std::fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         let text = format!("{}: expected the name of a regular file", path.display());
         return Err(Error::Usage(text));
     }

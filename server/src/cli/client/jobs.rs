@@ -187,6 +187,15 @@ fn duration(job: &Value) -> String {
     seconds.map_or_else(String::new, |seconds| format!("{seconds} s"))
 }
 
+/// Its status, and the last failure of one that is not delivered.
+fn callback(callback: &Value) -> String {
+    let status = cell(&callback["status"]);
+    match callback["lastError"].as_str() {
+        Some(error) if status != "DELIVERED" => format!("{status}: {error}"),
+        _ => status,
+    }
+}
+
 async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
     let response = client.call(&Request::get(&["jobs", id])).await?;
     let job: Job = response.json()?;
@@ -217,7 +226,7 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         ("user", cell(&fields["user"])),
         ("started", time(&fields["startTime"])),
         ("duration", duration(&fields)),
-        ("callback", cell(&fields["callback"]["status"])),
+        ("callback", callback(&fields["callback"])),
         outcome,
     ]);
     Ok(())
@@ -246,4 +255,17 @@ pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result
     }
     text::line(&format!("Killed job {id}"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_callback_shows_its_cause() {
+        let shown = |status| callback(&json!({"status": status, "lastError": "status 503"}));
+        assert_eq!(shown("RETRYING"), "RETRYING: status 503");
+        assert_eq!(shown("DELIVERED"), "DELIVERED");
+        assert_eq!(callback(&Value::Null), "");
+    }
 }

@@ -23,7 +23,7 @@ enum Stream {
 }
 
 /// Where a log goes. Returns whether somebody still reads it.
-type Sink = fn(&[u8]) -> Result<bool, Error>;
+type Sink<'a> = &'a dyn Fn(&[u8]) -> Result<bool, Error>;
 
 pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error> {
     let request = match (&args.job, &args.context) {
@@ -33,12 +33,12 @@ pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error>
         }
         (None, name) => Request::get(&["contexts", name.as_deref().unwrap_or_default(), "log"]),
     };
-    read(client, request, args.follow, output::bytes).await
+    read(client, request, args.follow, &output::bytes).await
 }
 
 /// Follows the log of a job whose outcome is awaited, which counts even for a user who may not read
 /// logs.
-pub(super) async fn accompany(client: &Client, id: &str, sink: Sink) -> Result<(), Error> {
+pub(super) async fn accompany(client: &Client, id: &str, sink: Sink<'_>) -> Result<(), Error> {
     client.progress.clear();
     match read(client, Request::get(&["jobs", id, "log"]), true, sink).await {
         Ok(()) => {}
@@ -52,7 +52,12 @@ pub(super) async fn accompany(client: &Client, id: &str, sink: Sink) -> Result<(
     Ok(())
 }
 
-async fn read(client: &Client, request: Request, follow: bool, sink: Sink) -> Result<(), Error> {
+async fn read(
+    client: &Client,
+    request: Request,
+    follow: bool,
+    sink: Sink<'_>,
+) -> Result<(), Error> {
     let request = request.query("follow", follow.then_some(true));
     let mut retries = Retries::new(client);
     let mut offset = 0;
@@ -99,7 +104,7 @@ async fn copy(
     mut response: reqwest::Response,
     offset: &mut u64,
     follow: bool,
-    sink: Sink,
+    sink: Sink<'_>,
 ) -> Result<Stream, Error> {
     let header = |name: &str| response.headers().get(name)?.to_str().ok();
     let number = |name: &str| header(name)?.parse::<u64>().ok();

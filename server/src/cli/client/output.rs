@@ -1,6 +1,7 @@
 //! Standard output: tables for people, unchanged bytes for programs.
 
 use crate::client::error::Error;
+use crate::support::terminal::readable;
 use crate::support::text;
 use comfy_table::ColumnConstraint;
 use serde_json::Value;
@@ -20,9 +21,7 @@ pub(super) fn error_bytes(bytes: &[u8]) -> Result<bool, Error> {
 
 fn write(mut out: impl Write + IsTerminal, bytes: &[u8]) -> Result<bool, Error> {
     let written = if out.is_terminal() {
-        let is_command = |byte: u8| byte.is_ascii_control() && !b"\n\r\t".contains(&byte);
-        let safe = bytes.iter().map(|&b| if is_command(b) { b'?' } else { b });
-        out.write_all(&safe.collect::<Vec<u8>>())
+        out.write_all(&for_terminal(bytes))
     } else {
         out.write_all(bytes)
     };
@@ -31,6 +30,24 @@ fn write(mut out: impl Write + IsTerminal, bytes: &[u8]) -> Result<bool, Error> 
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Error::Failed(format!("cannot write the output: {error}"))),
     }
+}
+
+/// Drops the sequences that set a colour or erase a line. Other commands of a terminal become `?`.
+fn for_terminal(mut bytes: &[u8]) -> Vec<u8> {
+    let mut safe = Vec::with_capacity(bytes.len());
+    while let Some((&byte, rest)) = bytes.split_first() {
+        if let Some(sequence) = bytes.strip_prefix(b"\x1b[")
+            && let Some(last) = sequence.iter().position(|b| !(b'0'..=b';').contains(b))
+            && b"mK".contains(&sequence[last])
+        {
+            bytes = &sequence[last + 1..];
+            continue;
+        }
+        let is_command = byte.is_ascii_control() && !b"\n\r\t".contains(&byte);
+        safe.push(if is_command { b'?' } else { byte });
+        bytes = rest;
+    }
+    safe
 }
 
 /// Writes JSON as a server sent it, so that its numbers keep their digits.
@@ -114,14 +131,27 @@ pub(super) fn time(value: &Value) -> String {
 
 /// An error object as text: its class and message, then its stack.
 pub(super) fn error_object(error: &Value) -> String {
-    let part = |name: &str| error[name].as_str().unwrap_or_default().trim_end();
-    let head = match (part("errorClass"), part("message")) {
+    let parts = ["errorClass", "message", "stack"];
+    let parts = parts.map(|name| readable(error[name].as_str().unwrap_or_default()));
+    let [class, message, stack] = parts.each_ref().map(|part| part.trim_end());
+    let head = match (class, message) {
         ("", message) => message.to_owned(),
         (class, message) => format!("{class}: {message}"),
     };
-    match part("stack") {
+    match stack {
         "" => head,
         stack if stack.starts_with(&head) => stack.to_owned(),
         stack => format!("{head}\n{stack}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_neither_colour_codes_nor_commands() {
+        let written = b"\x1b[1;31mred\x1b[m\r\x1b[K\x1b[2J\x07\n\x1b[3";
+        assert_eq!(for_terminal(written), b"red\r?[2J?\n?[3");
     }
 }

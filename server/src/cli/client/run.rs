@@ -88,7 +88,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
 
 /// Prints the job's log to its end, and returns the application's exit code.
 async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
-    logs::accompany(client, id, output::bytes).await?;
+    logs::accompany(client, id, &output::bytes).await?;
     loop {
         let response = client.call(&Request::get(&["jobs", id])).await?;
         let job: Job = response.json()?;

@@ -9,6 +9,7 @@ use crate::client::http::Client;
 use crate::client::message::{Request, Response};
 use crate::support::text;
 use reqwest::Method;
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -123,18 +124,29 @@ async fn follow(
     mut interrupts: Interrupts,
     json: bool,
 ) -> Result<(), Error> {
+    let is_within_line = Cell::new(false);
+    let show = |bytes: &[u8]| {
+        if let Some(&last) = bytes.last() {
+            is_within_line.set(last != b'\n');
+        }
+        output::error_bytes(bytes)
+    };
+    let end_line = || {
+        if is_within_line.take() {
+            text::error("");
+        }
+    };
     let followed = async {
-        let (log, start) = (
-            logs::accompany(client, id, output::error_bytes),
-            Instant::now(),
-        );
+        let (log, start) = (logs::accompany(client, id, &show), Instant::now());
         let shown = tokio::time::timeout(timeout, log).await;
+        end_line();
         shown.map_err(|_| not_ended(id))??;
         finish(client, id, timeout.saturating_sub(start.elapsed()), json).await
     };
     if let Some(outcome) = interrupts.race(followed).await {
         return outcome;
     }
+    end_line();
     let request = Request::get(&["jobs", id]);
     let last_look = tokio::time::timeout(LAST_LOOK_TIMEOUT, client.call(&request));
     let job = match interrupts.race(last_look).await {

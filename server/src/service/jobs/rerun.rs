@@ -228,7 +228,7 @@ async fn same_place(
             let name = &job.context_name;
             let reason = format!(
                 "its context {name} has ended; to use a running one, also of that name, give it \
-                 as `context`"
+                 as `context`, or with `doyen rerun --context`"
             );
             Err(gone(job, &reason))
         }

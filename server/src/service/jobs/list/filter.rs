@@ -50,7 +50,10 @@ impl JobClass {
     }
 
     fn matches(&self, search: &Search) -> bool {
+        // Lists call an executable's job by the program and its argument.
+        let title = |entry: &EntryName| format!("{} {}", entry.name, self.main_class);
         search.matches(&self.main_class)
+            || (self.class_path.first()).is_some_and(|entry| search.matches(&title(entry)))
             || search.matches(&self.context_name)
             || self
                 .class_path
