@@ -56,6 +56,10 @@ impl KnownNames {
         }
         Err(match in_another_case(&self.roles, role) {
             Some(known) => format!("there is no role {role}; did you mean {known}?"),
+            None if self.users.contains(role) => format!(
+                "there is no role {role}; did you mean the user of that name? Otherwise an \
+                 administrator can define the role in doyen.access.roles"
+            ),
             None => format!(
                 "there is no role {role}: an administrator can define it in doyen.access.roles, \
                  with [] if it has no permission"
@@ -73,6 +77,9 @@ impl KnownNames {
         match in_another_case(&self.users, user) {
             Some(known) => Err(format!("there is no user {user}; did you mean {known}?")),
             None if self.has_other_users => Ok(()),
+            None if self.roles.contains(user) => Err(format!(
+                "there is no user {user}; did you mean the role of that name?"
+            )),
             None => Err(format!(
                 "there is no user {user}: no token and no line of shiro.ini has this name"
             )),

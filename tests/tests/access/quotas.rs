@@ -151,7 +151,8 @@ async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
         1 => Call::post("/data/f", format!("{n:300}")),
         _ => Call::post("/applications/files/f", format!("{n:300}")),
     };
-    let full = "role etl uses 900 of a quota of 1000 stored bytes: this upload needs 300";
+    let full = "role etl uses 900 B of a quota of 1000 B for uploads, and this one needs at least \
+        300 B: delete binaries or data files";
     assert_eq!(race(users, 12, upload, full).await.len(), 3);
     let submit = |_| job("long", Some("shared"));
     let full = "role etl uses 60 of a quota of 60 running and queued jobs";
@@ -205,7 +206,8 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
 
     let contexts = "user ann uses 2 of a quota of 1 contexts";
     let running = "user ann uses 2 of a quota of 1 running and queued jobs";
-    let bytes = "user ann uses 600 of a quota of 500 stored bytes";
+    let bytes = "user ann uses 600 B of a quota of 500 B for uploads";
+    let never = "at least 2.00 KiB: ask an administrator for a higher limit";
     let shared = r#"{"file": "big.py", "context": "a"}"#;
     let own = r#"{"file": "big.py"}"#;
     for (call, reason) in [
@@ -223,6 +225,7 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
         (Call::post(format!("/jobs/{}/rerun", jobs[0]), ""), running),
         (script("small", 30), bytes),
         (Call::post("/data/f", "x"), bytes),
+        (Call::post("/data/f", "x".repeat(2_048)), never),
         (Call::post("/applications/files/f", "x"), bytes),
     ] {
         assert_refused(&send(api, call).await, reason);
@@ -350,6 +353,33 @@ async fn waiting_statements_count_as_jobs() {
     site.stop().await;
 }
 
+/// Whether `doyen config check` accepts these settings, and its output.
+fn check_config(settings: &str) -> (bool, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, settings).unwrap();
+    let path = file.path().to_str().unwrap();
+    let checked = doyen(&["config", "check", "--json", "--config", path]);
+    let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+    (checked.status.success(), said)
+}
+
+#[test]
+fn a_quota_that_would_limit_nobody_is_reported() {
+    let tokens = TokenFile::new();
+    tokens.add("ann", &["jobs"]);
+    let check = |quota| check_config(&format!("{}doyen.{quota}.jobs = 1", tokens.settings()));
+    for (quota, is_valid, expected) in [
+        ("quotas.users.Ann", true, "no user Ann; did you mean ann?"),
+        ("quotas.users.anne", true, "a quota applies to nobody"),
+        ("quota.default", false, "expected doyen.quotas.default"),
+    ] {
+        let (passes, said) = check(quota);
+        assert!(passes == is_valid && said.contains(expected), "{said}");
+    }
+    let (passes, said) = check("quotas.users.ann");
+    assert!(passes && !said.contains("applies to nobody"), "{said}");
+}
+
 #[test]
 fn a_wrong_quota_is_an_error_that_says_what_is_expected() {
     let tokens = TokenFile::new();
@@ -390,19 +420,7 @@ fn a_wrong_quota_is_an_error_that_says_what_is_expected() {
             "unknown key: expected doyen.quotas.default",
         ),
     ] {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&file, format!("{login}doyen.quotas.{quota}")).unwrap();
-        let checked = doyen(&[
-            "config",
-            "check",
-            "--json",
-            "--config",
-            file.path().to_str().unwrap(),
-        ]);
-        let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
-        assert!(
-            !checked.status.success() && said.contains(expected),
-            "{quota}: {said}"
-        );
+        let (passes, said) = check_config(&format!("{login}doyen.quotas.{quota}"));
+        assert!(!passes && said.contains(expected), "{quota}: {said}");
     }
 }

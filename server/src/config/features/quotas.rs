@@ -67,9 +67,9 @@ impl QuotaSettings {
         limited(all)
     }
 
-    /// A misspelt role would limit nobody.
+    /// A misspelt name would limit nobody. An unknown user is only a warning, because tokens come and go.
     pub(super) fn verify(&self, access: &AccessSettings, context: &mut Context<'_>) {
-        if self.roles.is_empty() || !context.report.errors.is_empty() {
+        if (self.roles.is_empty() && self.users.is_empty()) || !context.report.errors.is_empty() {
             return;
         }
         // The check of the logins has reported a file that cannot be used.
@@ -80,6 +80,11 @@ impl QuotaSettings {
         for role in self.roles.keys() {
             if let Err(why) = names.check_role(role) {
                 context.refuse(ROLES, why);
+            }
+        }
+        for user in self.users.keys() {
+            if let Err(why) = names.check_user(user) {
+                context.note(USERS, &format!("a quota applies to nobody: {why}"));
             }
         }
     }
@@ -114,7 +119,8 @@ pub(super) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaS
         context.refuse(key, why);
     }
     let report = &mut *context.report;
-    for unknown in (report.unknown).extract_if(.., |unknown| is_within(&unknown.key, BLOCK)) {
+    let is_quota = |key: &str| is_within(key, BLOCK) || is_within(key, "doyen.quota");
+    for unknown in (report.unknown).extract_if(.., |unknown| is_quota(&unknown.key)) {
         report.errors.push(Problem {
             place: Some(unknown.place),
             key: Some(unknown.key),

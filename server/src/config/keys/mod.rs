@@ -48,6 +48,12 @@ const DISTANCE_MAX: usize = 3;
 /// The known key that an unknown one was most likely meant to be.
 #[must_use]
 pub fn nearest(path: &str) -> Option<&'static str> {
+    // A limit in a wrong block; `contexts` alone would suggest `spark.contexts`.
+    if matches!(path.rsplit('.').next(), Some("contexts" | "jobs" | "bytes"))
+        && path.split('.').any(|part| part.starts_with("quota"))
+    {
+        return Some("doyen.quotas");
+    }
     let longest = all().map(|row| row.key.len()).max().unwrap_or_default();
     if path.len() > longest + DISTANCE_MAX {
         return None;
@@ -94,6 +100,7 @@ mod tests {
                 Some("spark.jobserver.ha.masters"),
             ),
             ("doyen.data_dir", Some("doyen.data-dir")),
+            ("doyen.access.quotas.default.contexts", Some("doyen.quotas")),
             (
                 "doyen.times.pulze",
                 Some("doyen.times.store-heartbeat-interval"),

@@ -136,7 +136,12 @@ impl DataFiles {
     }
 
     async fn copy(&self, name: &str) -> Response {
-        let unknown = || format!("Unknown file: {name}; GET /data lists the names");
+        // One text for a missing file and a forbidden one, so that a job cannot tell them apart.
+        let hint = match self.checked {
+            Some(_) => ". Uploads are private: name another user's file in the job's configuration",
+            None => "",
+        };
+        let unknown = || format!("Unknown file: {name}; GET /data lists the names{hint}");
         let key = self.layout.data_file(name).ok_or_else(unknown)?;
         let file = self.record(&key).await?.filter(|file| file.name == name);
         let file = file.ok_or_else(unknown)?;

@@ -284,8 +284,8 @@ async fn check_right(
     match grants::right_in(service, caller, &job.context).await? {
         Some(right) if right >= needed => Ok(()),
         Some(_) => Err(Error::NotAllowed(format!(
-            "job {} belongs to {}: only that user, the owner of context {} or a user with \
-             all-users may do this",
+            "job {} belongs to {}: only its owner may run it again, and only its owner, the owner \
+             of context {} or a user with all-users may kill it",
             job.id, job.user, job.context_name
         ))),
         None => Err(not_found(job.id.as_str()).of_other_user()),

@@ -12,6 +12,7 @@ use crate::support::task_runner::run_task;
 use doyen_core::jobs::quota::{Charged, RoomCheck};
 use doyen_core::jobs::task::Task;
 use doyen_core::records::quota::{Account, Exceeded, Quota, Resource};
+use indicatif::HumanBytes;
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -139,19 +140,29 @@ pub(crate) fn refusals(service: &Service, resource: Resource) -> u64 {
 
 fn describe(exceeded: &Exceeded) -> String {
     let (subject, limit, used) = (&exceeded.subject, exceeded.limit, exceeded.used);
-    let (what, remedy) = match exceeded.resource {
-        Resource::Contexts => ("contexts", "delete one, or wait until one has ended".into()),
-        Resource::Jobs => (
-            "running and queued jobs",
-            "kill one, or wait until one has ended".into(),
+    let (state, remedy) = match exceeded.resource {
+        Resource::Contexts => (
+            format!("{used} of a quota of {limit} contexts"),
+            "delete one, or wait until one has ended",
         ),
+        Resource::Jobs => (
+            format!("{used} of a quota of {limit} running and queued jobs"),
+            "kill one, or wait until one has ended",
+        ),
+        // An upload without a `Content-Length` may be refused before all of it has arrived.
         Resource::Bytes => (
-            "stored bytes",
             format!(
-                "this upload needs {}, so delete binaries or data files",
-                exceeded.requested
+                "{} of a quota of {} for uploads, and this one needs at least {}",
+                HumanBytes(used),
+                HumanBytes(limit),
+                HumanBytes(exceeded.requested)
             ),
+            "delete binaries or data files; the files of applications count for a day",
         ),
     };
-    format!("{subject} uses {used} of a quota of {limit} {what}: {remedy}")
+    let remedy = match exceeded.requested > limit {
+        true => "ask an administrator for a higher limit in doyen.quotas",
+        false => remedy,
+    };
+    format!("{subject} uses {state}: {remedy}")
 }

@@ -128,6 +128,16 @@ async fn assert_every_route_has_a_row(api: &Api) {
     assert_eq!(without_row, [DELETE_BINARY, creations[0], creations[1]]);
 }
 
+/// `api` may use the data file only through a role.
+async fn assert_a_job_is_told_to_name_the_file(site: &Site, api: &Api) {
+    let script = "#!/bin/sh\nexec \"$DOYEN_PROGRAM\" data-file \"$1\"\n";
+    api.upload_executable("fails", script).await.unwrap();
+    let file = encode(&site.file);
+    let request = format!("POST /jobs?cp=fails&mainClass={file}&context=common&sync=true");
+    let said = expect(api, &request, 200).await.text();
+    assert!(said.contains("in the job's configuration"), "{said}");
+}
+
 #[tokio::test]
 async fn each_right_holds_on_every_door() {
     let site = Site::start(&format!("{PRIVATE}spark.contexts.common {{}}")).await;
@@ -185,6 +195,7 @@ async fn each_right_holds_on_every_door() {
             assert_eq!(read(spilled).await, true, "{user}");
         }
     }
+    assert_a_job_is_told_to_name_the_file(&site, &users[1].1).await;
 
     wrong.extend(check_column(&site, "alice", &site.alice, 0).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

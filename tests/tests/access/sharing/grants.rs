@@ -27,6 +27,8 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
         (alice, "role=Analysts&right=use", "did you mean analysts?"),
         (alice, "user=Bob&right=use", "did you mean bob?"),
         (alice, "user=carol&right=use", "there is no user carol"),
+        (alice, "user=analysts&right=use", "the role of that name"),
+        (alice, "role=bob&right=use", "the user of that name"),
         (alice, "user=anonymous&right=use", "reserved"),
         (alice, "user=&right=use", "1 to 128 bytes"),
         (alice, "user=alice&right=use", "alice is the owner"),
@@ -134,6 +136,9 @@ async fn a_revocation_ends_streams_and_leaves_the_grantees_job_to_both() {
         .run_job("team", "team", "hers", &json!({"seconds": 0}))
         .await
         .unwrap();
+
+    let again = expect(&bob, &format!("POST /jobs/{}/rerun", site.job), 403).await;
+    assert!(again.text().contains("only its owner may run it again"));
 
     expect(alice, "DELETE /contexts/team/grants?user=bob", 200).await;
     assert_eq!(site.server.last_audited()["right"], "none");
