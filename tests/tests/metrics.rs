@@ -1,8 +1,9 @@
 //! `/metrics`, and the alert rules, the dashboard and the manual's table that are made for it.
 
+use crate::access::support::TokenFile;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, cluster, cluster_with, drivers, executable, stop_clean};
+use doyen_tests::fixtures::{SOON, cluster, drivers, executable, stop_clean};
 use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::debian;
@@ -93,7 +94,12 @@ fn check_against_the_shipped_files(scrape: &str) {
 async fn a_scrape_shows_jobs_and_restarts_and_has_all_that_the_shipped_files_name() {
     needs!(Promtool);
     let limits = "spark.jobserver.max-jobs-per-context = 1\ndoyen.max-queued-jobs-per-context = 4";
-    let cluster = cluster_with(1, limits).await;
+    let quota = "doyen.quotas.default.jobs = 4, doyen.access.protect-metrics = off";
+    let tokens = TokenFile::new();
+    let mut options = Options::new(find_doyen(), 1);
+    options.authorization = Some(format!("Bearer {}", tokens.add("secret", &["*"])));
+    options.extra = format!("{}{limits}\n{quota}", tokens.settings());
+    let cluster = Cluster::start(options).await.unwrap();
     let api = cluster.api(0);
     let long = executable("long_job").unwrap();
     api.upload_executable("secret", long).await.unwrap();
@@ -119,6 +125,7 @@ async fn a_scrape_shows_jobs_and_restarts_and_has_all_that_the_shipped_files_nam
     let expected = [
         (r#"doyen_jobs{state="RUNNING"}"#, 1.0),
         (r#"doyen_jobs{state="QUEUED"}"#, 2.0),
+        (r#"doyen_quota_highest_use_ratio{resource="jobs"}"#, 0.75),
         (
             r#"doyen_http_requests_total{operation="get-job",code="404"}"#,
             3.0,
