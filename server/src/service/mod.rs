@@ -96,6 +96,7 @@ pub(crate) struct Service {
     piece_memory: jobs::rows::PieceMemory,
     transitions: events::Transitions,
     workload: workload::WorkloadCache,
+    recent_contexts: suggestions::RecentContexts,
     started: Instant,
     /// Whether a request has found this server to be a member of its cluster.
     has_joined: AtomicBool,
@@ -127,6 +128,7 @@ impl Service {
             piece_memory: jobs::rows::PieceMemory::default(),
             transitions: events::Transitions::default(),
             workload: workload::WorkloadCache::default(),
+            recent_contexts: suggestions::RecentContexts::default(),
             started: Instant::now(),
             has_joined: AtomicBool::new(false),
         });

@@ -2,8 +2,25 @@
 //!
 //! Only names that the caller could list are compared, so a suggestion reveals nothing.
 
-use super::{Service, binaries, contexts};
+use super::contexts::names::{self, Usage};
+use super::grants::SharedContexts;
+use super::{Error, Service, binaries, contexts};
+use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::support::lock::lock;
+use doyen_core::records::context::ContextRecord;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A longer list of contexts is reused, so that a client that polls for a missing context does not
+/// make the store send all the others each time.
+const CONTEXTS_READ_EACH_TIME_MAX: usize = 16;
+const REUSED_FOR: Duration = Duration::from_secs(10);
+
+/// The live contexts of a large site, and when they were read.
+#[derive(Default)]
+pub(super) struct RecentContexts(Mutex<Option<(Instant, Arc<[ContextRecord]>)>>);
 
 /// The names in a request.
 #[derive(Default)]
@@ -39,10 +56,42 @@ pub(crate) async fn unknown(
         }
     }
     let name = names.context.as_ref().filter(is_named)?;
-    let known = contexts::list(service, caller).await.ok()?;
-    let exists = (known.iter()).any(|live| live.name == *name || live.record.name == *name);
-    let known = known.into_iter().map(|live| live.name);
-    (!exists).then(|| Unknown::Context(nearest(name, known)))
+    unknown_context(service, caller, name).await
+}
+
+async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+    caller.require(Permission::ContextsRead).ok()?;
+    let read = tokio::try_join!(candidates(service), SharedContexts::of(service, caller));
+    let ((all, is_current), shared) = read.ok()?;
+    let known = all
+        .iter()
+        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)));
+    let (same, others): (Vec<_>, Vec<_>) =
+        known.partition(|(listed, stored)| *listed == name || *stored == name);
+    let exists = match is_current {
+        true => !same.is_empty(),
+        false => match names::find(service, caller, name, Usage::Read).await {
+            Ok((last, _)) => !last.state.is_final(),
+            Err(Error::NotFound(_) | Error::NotTheOwner(_)) => false,
+            Err(_) => return None,
+        },
+    };
+    let others = others.into_iter().map(|(listed, _)| listed.to_owned());
+    (!exists).then(|| Unknown::Context(nearest(name, others)))
+}
+
+/// The live contexts, and whether they were read just now.
+async fn candidates(service: &Service) -> Result<(Arc<[ContextRecord]>, bool), Error> {
+    let recent = &service.recent_contexts.0;
+    if let Some((at, all)) = &*lock(recent)
+        && at.elapsed() < REUSED_FOR
+    {
+        return Ok((Arc::clone(all), false));
+    }
+    let all: Arc<[ContextRecord]> = contexts::all_live(service).await?.into();
+    let is_large = all.len() > CONTEXTS_READ_EACH_TIME_MAX;
+    *lock(recent) = is_large.then(|| (Instant::now(), Arc::clone(&all)));
+    Ok((all, true))
 }
 
 /// The name that differs least, by case, a slip or two, or the extension of its file.

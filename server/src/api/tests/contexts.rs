@@ -411,3 +411,28 @@ async fn a_context_that_becomes_final_between_the_reads_is_found() {
     world.put(world.layout.context_name("etl"), name.into());
     assert_eq!(world.get("/contexts/etl").await.json()["state"], "FINISHED");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_site_reuses_its_list_for_suggestions_but_not_to_call_a_context_unknown() {
+    let world = World::new();
+    for number in 0..20 {
+        world.put_context(&context(&format!("site-{number}"), ContextState::Running));
+    }
+    let missing = |name: &str| format!("can't find context with name {name}");
+    let meant = |name: &str, known: &str| format!("{}; did you mean {known}?", missing(name));
+    let seen = world.get("/contexts/sitte-7").await;
+    seen.is("first", 404, &plain(&meant("sitte-7", "site-7")));
+
+    world.put_context(&context("fresh", ContextState::Running));
+    let seen = world.get("/contexts/frsh").await;
+    seen.is("reused", 404, &plain(&missing("frsh")));
+    assert_eq!(seen.header("doyen-error"), Some("unknown-context"));
+    let line = "DELETE /contexts/fresh/objects/table";
+    let seen = world.send(line, &[], "").await;
+    assert!(seen.body.contains("context fresh has no"), "{}", seen.body);
+    assert_ne!(seen.header("doyen-error"), Some("unknown-context"));
+
+    tokio::time::advance(std::time::Duration::from_secs(10)).await;
+    let seen = world.get("/contexts/frsh").await;
+    seen.is("read again", 404, &plain(&meant("frsh", "fresh")));
+}

@@ -71,12 +71,20 @@ pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Li
         tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
     all.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
     let listed = |record: ContextRecord| {
-        let granted = shared.contains(&record.id).then_some(record.name.as_str());
-        let own = caller.visible_name(&record.name, &record.user);
-        let name = own.or(granted)?.to_owned();
+        let name = listed_name(&record, caller, &shared)?.to_owned();
         Some(Listed { name, record })
     };
     Ok(all.into_iter().filter_map(listed).collect())
+}
+
+/// The name under which the caller sees a context, if they may.
+pub(super) fn listed_name<'a>(
+    record: &'a ContextRecord,
+    caller: &Caller,
+    shared: &SharedContexts,
+) -> Option<&'a str> {
+    let granted = shared.contains(&record.id).then_some(record.name.as_str());
+    caller.visible_name(&record.name, &record.user).or(granted)
 }
 
 /// The contexts of all users that have not ended.
