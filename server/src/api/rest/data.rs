@@ -147,16 +147,18 @@ pub(super) fn describe_get() -> Description {
 pub(super) fn describe_upload() -> Description {
     let prefix = json!({"type": "string", "minLength": 1, "maxLength": 200});
     let text = "The prefix of the file's name, without `..`, slashes or control characters.";
+    let others = [
+        "getData",
+        "deleteData",
+        "listDataGrants",
+        "shareData",
+        "unshareData",
+    ];
     Description::new("data", "Upload a data file for jobs")
         .path("name", &prefix, text)
         .body(&[(BYTES, binary())], false, "The content, of any type.")
         .json(200, &schema("StoredData"), "It is stored.")
-        .links(
-            200,
-            &["getData", "deleteData"],
-            "name",
-            "$response.body#/result/filename",
-        )
+        .links(200, &others, "name", "$response.body#/result/filename")
         .error(400, "The prefix is not allowed.")
         .error(507, "There are too many data files.")
 }
