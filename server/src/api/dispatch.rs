@@ -122,6 +122,9 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
     };
     let outcome = Box::pin(route(app, &mut request, body, &connection)).await;
     let response = outcome.unwrap_or_else(Failure::into_response);
+    if let Some(cause) = response.extensions().get() {
+        app.extras.meters.count_overload(*cause);
+    }
     let access = &app.extras.access;
     let mut response = access.audit(&request, &connection, response).await;
     if head {

@@ -1,5 +1,6 @@
 //! Why an operation was not carried out. Each door words these in its own protocol.
 
+use super::Overload;
 use crate::auth::Permission;
 use crate::auth::caller::Forbidden;
 use doyen_core::records::job::JobError;
@@ -64,6 +65,9 @@ pub(crate) enum Error {
     /// Try again after so many seconds, at any server. A write may have been carried out.
     #[error("{reason}")]
     Unavailable { reason: String, retry_after: u32 },
+    /// Nothing was written, so the request is safe to repeat, after so many seconds.
+    #[error("{cause}")]
+    Overloaded { cause: Overload, retry_after: u32 },
     #[error("the store is out of reach: {0}")]
     StoreUnavailable(String),
     /// An upload could not be stored, or it is unknown whether it was.
@@ -104,7 +108,10 @@ impl Error {
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::InProgress(_) | Self::Unavailable { .. } | Self::StoreUnavailable(_)
+            Self::InProgress(_)
+                | Self::Overloaded { .. }
+                | Self::Unavailable { .. }
+                | Self::StoreUnavailable(_)
         )
     }
 }

@@ -1,6 +1,6 @@
 //! Limits the clients that follow logs and events, which must leave connections for other requests.
 
-use super::Error;
+use super::{Error, Overload};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -23,13 +23,7 @@ impl Followers {
 
     pub(super) fn admit(&self) -> Result<Follower, Error> {
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-            let text = "too many clients follow logs and events at this server; try another one, \
-                        or raise doyen.max-followers";
-            let (reason, retry_after) = (text.to_owned(), FULL_RETRY);
-            return Err(Error::Unavailable {
-                reason,
-                retry_after,
-            });
+            return Err(Overload::Followers.retry_after(FULL_RETRY));
         };
         Ok(Follower {
             _slot: slot,

@@ -34,9 +34,9 @@ pub(super) async fn unless_known<T: Default>(
     key: Option<&RequestKey>,
     checked: Result<T, Error>,
 ) -> Result<T, Error> {
-    let is_refused = checked
-        .as_ref()
-        .is_err_and(|error| !matches!(error, Error::StoreUnavailable(_)));
+    let is_refused = checked.as_ref().is_err_and(|error| {
+        !matches!(error, Error::StoreUnavailable(_) | Error::Overloaded { .. })
+    });
     let Some(key) = key.filter(|_| is_refused) else {
         return checked;
     };

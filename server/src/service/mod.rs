@@ -20,6 +20,7 @@ pub(crate) mod idempotency;
 pub(crate) mod jobs;
 pub(crate) mod livy;
 pub(crate) mod logs;
+mod overload;
 mod payload;
 mod private_uploads;
 pub(crate) mod quotas;
@@ -36,6 +37,7 @@ pub(crate) mod workload;
 pub(crate) use error::{Error, IN_PROGRESS_RETRY};
 pub(crate) use followers::Followers;
 pub use gateway::Gateway;
+pub(crate) use overload::Overload;
 pub(crate) use settings::Settings;
 
 use crate::auth::Logins;

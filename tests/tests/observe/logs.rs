@@ -79,6 +79,9 @@ async fn a_follower_outlasts_the_request_timeout_and_resumes_elsewhere_when_its_
     let mut events = Follower::open(&cluster.api(1), "/events").await.unwrap();
     let refused = cluster.api(1).get(path(0)).await.unwrap();
     assert!(refused.status == 503 && refused.text().contains("doyen.max-followers"));
+    assert_eq!(header(&refused, "doyen-error"), "overloaded");
+    let metrics = get(&cluster.api(1), "/metrics").await.text();
+    assert!(metrics.contains("doyen_overload_refusals_total{cause=\"followers\"} 1\n"));
     log.read_until("one\n").await.unwrap();
     assert_eq!(log.headers["doyen-log-state"], "open");
     tokio::time::sleep(Duration::from_secs(6)).await;

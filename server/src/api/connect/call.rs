@@ -5,13 +5,14 @@ use super::client::{Client, Link};
 use super::counters::CountedCall;
 use super::grpc::{Code, MEDIA_TYPE, Method, Status, code_in};
 use super::streams::Exchange;
+use crate::api::http::error_code::ErrorCode;
 use crate::auth::Permission;
 use crate::auth::Rejection;
 use crate::auth::audit::{Entry, Outcome};
 use crate::auth::caller::Caller;
-use crate::service::Error;
+use crate::service::{Error, Overload};
 use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, TE};
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, TE};
 use axum::http::request::Parts;
 use axum::http::{self, Request, Response};
 use hyper::body::Incoming;
@@ -32,6 +33,8 @@ struct Refusal {
     status: Status,
     /// For the audit log, if the caller may not make the call. The caller is not told.
     reason: Option<String>,
+    /// With the seconds after which to try again.
+    overload: Option<(Overload, u32)>,
 }
 
 pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Body> {
@@ -54,6 +57,15 @@ pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> R
         }
         Err(refusal) => {
             audit(&client, &head, &caller, Some(&refusal)).await;
+            if let Some((cause, retry_after)) = refusal.overload {
+                client.app.extras.meters.count_overload(cause);
+                call.end(refusal.status.code as u8);
+                let mut response = ErrorCode::Overloaded.mark(refusal.status.response());
+                response
+                    .headers_mut()
+                    .insert(RETRY_AFTER, retry_after.into());
+                return response;
+            }
             refusal.status
         }
     };
@@ -181,8 +193,11 @@ const fn http_status(code: Code) -> u16 {
 
 impl From<Status> for Refusal {
     fn from(status: Status) -> Self {
-        let reason = None;
-        Self { status, reason }
+        Self {
+            status,
+            reason: None,
+            overload: None,
+        }
     }
 }
 
@@ -195,6 +210,7 @@ impl From<Error> for Refusal {
             Error::NotTheOwner(_) => (Code::NotFound, Some(NOT_THE_OWNER.to_owned())),
             Error::NotFound(_) => (Code::NotFound, None),
             Error::Invalid(_) => (Code::FailedPrecondition, None),
+            Error::Overloaded { .. } => (Code::Unavailable, None),
             _ if error.is_transient() => {
                 // Clients retry for minutes without a word.
                 tracing::warn!(%error, "a Spark Connect client is told to try again");
@@ -203,7 +219,15 @@ impl From<Error> for Refusal {
             _ => (Code::Internal, None),
         };
         let status = code.because(error.to_string());
-        Self { status, reason }
+        let overload = match error {
+            Error::Overloaded { cause, retry_after } => Some((cause, retry_after)),
+            _ => None,
+        };
+        Self {
+            status,
+            reason,
+            overload,
+        }
     }
 }
 
@@ -232,6 +256,10 @@ impl From<Rejection> for Refusal {
             }
         };
         let reason = Some(reason);
-        Self { status, reason }
+        Self {
+            status,
+            reason,
+            overload: None,
+        }
     }
 }

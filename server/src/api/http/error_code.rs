@@ -12,6 +12,7 @@ pub(crate) enum ErrorCode {
     /// The wait for a job or its kill has ended, and that goes on.
     WaitTimeout,
     RequestTimeout,
+    Overloaded,
     InUse,
     QuotaExceeded,
     MissingPermission,
@@ -28,6 +29,7 @@ impl ErrorCode {
         match error {
             Error::InProgress(_) => Self::InProgress,
             Error::TimedOut(_) => Self::WaitTimeout,
+            Error::Overloaded { .. } => Self::Overloaded,
             Error::InUse(_) => Self::InUse,
             Error::QuotaExceeded(_) => Self::QuotaExceeded,
             Error::Forbidden(_) => Self::MissingPermission,
@@ -47,6 +49,7 @@ impl ErrorCode {
             Self::InProgress => "in-progress",
             Self::WaitTimeout => "wait-timeout",
             Self::RequestTimeout => "request-timeout",
+            Self::Overloaded => "overloaded",
             Self::InUse => "in-use",
             Self::QuotaExceeded => "quota-exceeded",
             Self::MissingPermission => "missing-permission",

@@ -4,7 +4,7 @@
 use super::find_visible;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::service::{Error, Service};
+use crate::service::{Error, Overload, Service};
 use crate::storage::rows::encoder::{CHUNK_BYTES, Encoder, Format};
 use crate::storage::rows::{IndexEntry, PIECE_BYTES_MAX, QueryResult, Storage, piece, values};
 use arrow_array::RecordBatch;
@@ -277,8 +277,7 @@ impl Pieces {
         let share = entry.bytes + u32::try_from(CHUNK_BYTES).unwrap_or(0);
         let memory = Arc::clone(&self.memory.0).acquire_many_owned(share);
         let Ok(memory) = tokio::time::timeout(patience, memory).await else {
-            let text = "too many clients read rows at this server; try again, or try another one";
-            return Err(Error::unavailable(text));
+            return Err(Overload::Memory.retry_after(1));
         };
         let bytes = read(&*self.binaries, job, &name, entry.bytes as usize).await?;
         let decode = move || match IndexEntry::of(&bytes, entry.rows) == entry {

@@ -6,6 +6,7 @@ use super::reply::{self, Failure};
 use super::settings::HttpSettings;
 use crate::api::App;
 use crate::config::{BODY_MAX, Hidden, body_to_json, hidden_in_body};
+use crate::service::Overload;
 use crate::support::encoding::Encoding;
 use axum::body::{Body, Bytes};
 use axum::http::header::{
@@ -181,8 +182,7 @@ pub(crate) async fn text(app: &App, headers: &HeaderMap, body: Body) -> Result<T
         let missing = bytes.len().div_ceil(1024).saturating_sub(held);
         let missing = u32::try_from(missing).unwrap_or(u32::MAX);
         let Ok(more) = app.body_budget.clone().try_acquire_many_owned(missing) else {
-            let text = "too many large bodies at once; try again";
-            return Err(reply::unavailable("ERROR", text, 1).into());
+            return Err(Overload::Memory.retry_after(1).into());
         };
         match &mut permit {
             Some(held) => held.merge(more),

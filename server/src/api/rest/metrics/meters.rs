@@ -5,6 +5,7 @@ use super::store::{MeteredStore, StoreMeters};
 use super::timer::Timer;
 use crate::api::App;
 use crate::api::http::operation::{OPERATIONS, Operation};
+use crate::service::Overload;
 use crate::support::lock::lock;
 use axum::http::StatusCode;
 use doyen_core::identity::Role;
@@ -29,6 +30,8 @@ pub(crate) struct Requests {
     pub(crate) durations: BTreeMap<Operation, Histogram>,
     /// Responses by their status code.
     pub(crate) statuses: BTreeMap<(Operation, u16), u64>,
+    /// Refusals at all doors.
+    pub(crate) overloads: BTreeMap<Overload, u64>,
 }
 
 /// One metric as it stands.
@@ -74,6 +77,10 @@ impl Meters {
             .record(took);
         let count = requests.statuses.entry((operation, status.as_u16()));
         *count.or_default() += 1;
+    }
+
+    pub(crate) fn count_overload(&self, cause: Overload) {
+        *self.requests().overloads.entry(cause).or_default() += 1;
     }
 
     pub(crate) fn requests(&self) -> MutexGuard<'_, Requests> {

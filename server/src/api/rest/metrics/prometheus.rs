@@ -3,6 +3,7 @@
 use super::exposition::Exposition;
 use super::meters::{Meters, name_of};
 use crate::api::App;
+use crate::service::Overload;
 use crate::service::cluster::health;
 use crate::service::quotas::refusals;
 use crate::service::workload::{self, Workload};
@@ -19,6 +20,7 @@ pub(crate) async fn get(app: &App) -> Response {
     let mut out = Exposition::default();
     cluster(&mut out, app);
     requests(&mut out, meters);
+    overload(&mut out, app);
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
     quotas(&mut out, app, workload.as_ref());
@@ -71,6 +73,15 @@ fn requests(out: &mut Exposition, meters: &Meters) {
     out.histogram("doyen_http_request_duration_seconds", help);
     for (operation, histogram) in durations {
         out.durations(("operation", &name_of(operation)), &histogram);
+    }
+}
+
+fn overload(out: &mut Exposition, app: &App) {
+    let counts = app.extras.meters.requests().overloads.clone();
+    let help = "Requests that this server refused as overloaded, by what had run out.";
+    out.counter("doyen_overload_refusals_total", help);
+    for cause in Overload::ALL {
+        out.sample(&[("cause", cause.name())], counts.get(cause).unwrap_or(&0));
     }
 }
 

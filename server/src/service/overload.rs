@@ -1,0 +1,37 @@
+//! Why a server refuses a request that it could serve at another time.
+
+use super::Error;
+
+/// What has run out. Its text is the message for the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(crate) enum Overload {
+    #[error(
+        "too many clients follow logs and events at this server; try another one, or raise \
+         doyen.max-followers"
+    )]
+    Followers,
+    #[error(
+        "too many clients send or read large bodies at this server; try again, or try another one"
+    )]
+    Memory,
+}
+
+impl Overload {
+    pub(crate) const ALL: &[Self] = &[Self::Followers, Self::Memory];
+
+    /// The label `cause` in metrics.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Followers => "followers",
+            Self::Memory => "memory",
+        }
+    }
+
+    /// The refusal of a request that may be repeated after so many seconds.
+    pub(crate) const fn retry_after(self, seconds: u32) -> Error {
+        Error::Overloaded {
+            cause: self,
+            retry_after: seconds,
+        }
+    }
+}
