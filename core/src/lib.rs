@@ -123,6 +123,8 @@ pub mod identity;
 pub mod input;
 #[doc(hidden)]
 pub mod jobs;
+#[doc(hidden)]
+pub mod load;
 mod once;
 #[doc(hidden)]
 pub mod outbox;

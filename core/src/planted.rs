@@ -474,6 +474,14 @@ mod catalogue {
         SparesOutliveTheirPool "spares-outlive-their-pool" ["kept_pools"],
         /// A spare that has failed is replaced at once, however often (P1).
         SparesWithoutBackOff "spares-without-back-off" ["kept_pools"],
+
+        // Overload
+        /// A server works on every request at once (A2).
+        AdmitsEverything "admits-everything" ["sustained_goodput", "goodput_recovery", "fair_goodput"],
+        /// The requests of all users wait in one queue (A3).
+        AdmitsInArrivalOrder "admits-in-arrival-order" ["fair_goodput"],
+        /// Requests that wait for an unavailable store are refused as if it were overloaded (A5).
+        OutageIsOverload "outage-is-overload" ["fair_goodput"],
     }
 
     thread_local! {

@@ -32,6 +32,7 @@ mod service;
 mod singleton;
 mod state;
 mod status;
+mod store_queue;
 
 #[doc(inline)]
 pub use crate::records::cluster::Secret;

@@ -4,11 +4,12 @@
 use super::follower::Changes;
 use super::join::Founding;
 use super::leave::Departure;
-use super::pending::{Operations, Pending};
+use super::pending::Pending;
 use super::protocol::Protocol;
 use super::service::{Handle, Service};
 use super::state::Purpose;
 use super::status;
+use super::store_queue::StoreQueue;
 use crate::config::ValidConfig;
 use crate::identity::Identity;
 use crate::input::{Command, Input, LinkEvent, Ticket};
@@ -32,7 +33,7 @@ pub struct Node<S: Service> {
     protocol: Protocol,
     service: S,
     /// The service's store operations.
-    operations: Operations<S::Tag>,
+    operations: StoreQueue<S::Tag>,
     /// Whether the service is between `acquired` and `released`.
     in_tenure: bool,
     /// The earliest deadline, as of the last input.
@@ -54,7 +55,7 @@ impl<S: Service> Node<S> {
         let mut node = Self {
             protocol: Protocol::new(config, identity, founding, now),
             service,
-            operations: Operations::new(),
+            operations: StoreQueue::new(S::store_priority),
             in_tenure: false,
             due: None,
             stopped: false,
@@ -192,9 +193,10 @@ impl<S: Service> Node<S> {
             ..
         } = &mut self.protocol;
         let Some(pending) = state.operations.take(ticket) else {
-            if let Some(pending) = self.operations.take(ticket) {
+            if let Some(pending) = self.operations.take(state, ticket) {
                 state.update_health(|health, now| health.was_read(now, pending.sent, outcome));
                 self.with_service(|service, node| service.was_read(node, &pending, outcome));
+                self.advance_operations();
             }
             return false;
         };
@@ -223,10 +225,23 @@ impl<S: Service> Node<S> {
             let (now, window) = (state.now, state.times().detection);
             state.store.wrote(now, window, outcome);
             self.cluster_committed(&pending, outcome);
-        } else if let Some(pending) = self.operations.take(ticket) {
+        } else if let Some(pending) = self.operations.take(state, ticket) {
             state.update_health(|health, now| health.committed(now, pending.sent, outcome));
             self.with_service(|service, node| service.committed(node, &pending, outcome));
+            self.advance_operations();
         }
+    }
+
+    /// Sends or fails the service's waiting operations. Such a failure says nothing about the store.
+    fn advance_operations(&mut self) {
+        for pending in self.operations.take_unsendable(&self.protocol.state) {
+            let reason = "it was dropped while it waited for the store".to_owned();
+            self.with_service(|service, node| match pending.transaction {
+                Some(_) => service.committed(node, &pending, &CommitOutcome::NotSent { reason }),
+                None => service.was_read(node, &pending, &ReadOutcome::Failed { reason }),
+            });
+        }
+        self.operations.send_waiting(&mut self.protocol.state);
     }
 
     fn cluster_committed(&mut self, pending: &Pending<Purpose>, outcome: &CommitOutcome) {

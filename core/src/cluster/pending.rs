@@ -81,7 +81,7 @@ impl<T> Operations<T> {
         self.0.remove(&ticket)
     }
 
-    fn insert(&mut self, ticket: Ticket, pending: Pending<T>) {
+    pub(super) fn insert(&mut self, ticket: Ticket, pending: Pending<T>) {
         let replaced = self.0.insert(ticket, Box::new(pending));
         assert!(replaced.is_none(), "a ticket names one operation");
     }

@@ -1,12 +1,14 @@
 //! The interface between a node and the application that runs on it.
 
-use super::pending::{Operations, Pending};
+use super::pending::Pending;
 use super::protocol::Protocol;
 use super::singleton::candidates::is_alive;
+use super::store_queue::StoreQueue;
 use crate::config::{Limits, Times};
 use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::input::Input;
+use crate::load::Priority;
 use crate::output::{ClusterEvent, Output};
 use crate::planted::planted;
 use crate::records::cluster::Generation;
@@ -31,6 +33,15 @@ use std::fmt::Debug;
 pub trait Service {
     /// The service's note on each of its store operations; it comes back with the outcome.
     type Tag: Clone + Debug;
+
+    /// The turn of an operation when the store is slow. By default none waits.
+    #[doc(hidden)]
+    fn store_priority(tag: &Self::Tag) -> Priority
+    where
+        Self: Sized,
+    {
+        Priority::Immediate
+    }
 
     /// This node has become the holder of the singleton.
     fn acquired(&mut self, node: &mut Handle<'_, Self::Tag>) {}
@@ -130,7 +141,7 @@ impl Fence {
 /// What a [`Service`] can see and do of its node.
 pub struct Handle<'a, T> {
     pub(super) protocol: &'a mut Protocol,
-    pub(super) operations: &'a mut Operations<T>,
+    pub(super) operations: &'a mut StoreQueue<T>,
 }
 
 impl<T> Handle<'_, T> {
@@ -204,16 +215,12 @@ impl<T> Handle<'_, T> {
 
     /// Commits a transaction; [`Service::committed`] gets the outcome.
     pub fn commit(&mut self, transaction: Transaction, tag: T) {
-        let (now, epoch) = (self.now(), self.epoch());
-        let outbox = &mut self.protocol.state.outbox;
-        self.operations.commit(outbox, now, epoch, transaction, tag);
+        (self.operations).push(&mut self.protocol.state, Some(transaction), None, tag);
     }
 
     /// Reads; [`Service::was_read`] gets the outcome.
     pub fn read(&mut self, query: Query, tag: T) {
-        let (now, epoch) = (self.now(), self.epoch());
-        let outbox = &mut self.protocol.state.outbox;
-        self.operations.read(outbox, now, epoch, query, tag);
+        (self.operations).push(&mut self.protocol.state, None, Some(query), tag);
     }
 
     /// Decodes one record of a snapshot. A damaged one is reported as a warning that calls it `what`,

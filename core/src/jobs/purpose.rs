@@ -3,6 +3,7 @@
 use crate::cluster::Handle;
 use crate::identity::{CallId, ContextId};
 use crate::input::RequestId;
+use crate::load::Priority;
 use crate::records::singleton::Epoch;
 
 /// The node, as gateway and supervisor see it.
@@ -12,7 +13,27 @@ pub(crate) type NodeHandle<'a> = Handle<'a, Purpose>;
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     Gateway(GatewayOp),
+    /// A read of the records that these requests watch.
+    SharedRead(Vec<RequestId>),
+    /// A read or the write of a kill.
+    Kill(RequestId),
     Supervisor(SupervisorOp),
+}
+
+impl Purpose {
+    /// Rule A6. The clean-up has one operation at a time, and takes turns with new work.
+    pub(crate) const fn priority(&self) -> Priority {
+        match self {
+            Self::Kill(_) => Priority::Stop,
+            Self::Gateway(GatewayOp::Write(_) | GatewayOp::Admit(_))
+            | Self::Supervisor(SupervisorOp::CleanupRead(_) | SupervisorOp::CleanupDelete(_)) => {
+                Priority::New
+            }
+            Self::Gateway(GatewayOp::Withdraw(_)) | Self::SharedRead(_) | Self::Supervisor(_) => {
+                Priority::Finish
+            }
+        }
+    }
 }
 
 /// A store operation of the gateway.
@@ -20,8 +41,6 @@ pub(crate) enum Purpose {
 pub(crate) enum GatewayOp {
     /// The request's own transaction.
     Write(RequestId),
-    /// A read of its records.
-    Look(RequestId),
     /// The removal of its record.
     Withdraw(RequestId),
     /// A read for its quotas.
@@ -30,7 +49,7 @@ pub(crate) enum GatewayOp {
 
 impl GatewayOp {
     pub(crate) const fn request(&self) -> &RequestId {
-        let (Self::Write(id) | Self::Look(id) | Self::Withdraw(id) | Self::Admit(id)) = self;
+        let (Self::Write(id) | Self::Withdraw(id) | Self::Admit(id)) = self;
         id
     }
 }

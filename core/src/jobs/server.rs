@@ -3,12 +3,13 @@
 use super::agent::Agent;
 use super::contacts::{Contacts, Heartbeat};
 use super::gateway::Gateway;
-use super::purpose::{NodeHandle, Purpose};
+use super::purpose::{GatewayOp, NodeHandle, Purpose};
 use super::supervisor::Supervisor;
 use crate::cluster::{Founding, Node, Pending, Service};
 use crate::config::ValidConfig;
 use crate::identity::Identity;
 use crate::input::{Command, Input};
+use crate::load::Priority;
 use crate::output::{Answer, Output};
 use crate::store::transaction::{Change, CommitOutcome, ReadOutcome};
 use crate::time::Time;
@@ -123,6 +124,10 @@ impl JobService {
 impl Service for JobService {
     type Tag = Purpose;
 
+    fn store_priority(tag: &Purpose) -> Priority {
+        tag.priority()
+    }
+
     fn acquired(&mut self, node: &mut NodeHandle<'_>) {
         self.supervisor.take_over(node);
     }
@@ -143,6 +148,12 @@ impl Service for JobService {
                 self.gateway
                     .committed(node, &self.drivers, op, transaction, outcome);
             }
+            Purpose::Kill(request) => {
+                let write = GatewayOp::Write(*request);
+                self.gateway
+                    .committed(node, &self.drivers, &write, None, outcome);
+            }
+            Purpose::SharedRead(_) => {}
             Purpose::Supervisor(op) => {
                 self.supervisor.committed(node, op, pending, outcome);
                 if matches!(outcome, CommitOutcome::Refused { operation: 0 }) {
@@ -160,7 +171,11 @@ impl Service for JobService {
         outcome: &ReadOutcome,
     ) {
         match &pending.tag {
-            Purpose::Gateway(op) => self.gateway.was_read(node, op, outcome),
+            Purpose::Gateway(op) => self
+                .gateway
+                .admission_was_read(node, *op.request(), outcome),
+            Purpose::SharedRead(readers) => self.gateway.shared_was_read(node, readers, outcome),
+            Purpose::Kill(request) => self.gateway.was_read(node, *request, outcome),
             Purpose::Supervisor(op) => self.supervisor.was_read(node, op, pending, outcome),
         }
     }

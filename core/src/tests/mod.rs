@@ -18,6 +18,7 @@ mod known_contexts;
 mod large_clusters;
 mod laws;
 mod leave;
+mod load;
 mod overdue;
 mod overtaken;
 mod propagation;

@@ -12,6 +12,7 @@ const LAYERS: [&[&str]; 9] = [
     &["gossip"],
     &["view", "wire"],
     &["input", "outbox", "output"],
+    &["load"],
     &["cluster"],
     &["jobs"],
     &["compat", "process", "recording"],

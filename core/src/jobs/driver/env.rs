@@ -5,6 +5,7 @@ use super::listing::Listing;
 use super::reader::Reader;
 use crate::config::ValidConfig;
 use crate::identity::{ContextId, JobId};
+use crate::load::Window;
 use crate::once::Once;
 use crate::outbox::Outbox;
 use crate::output::ClusterEvent;
@@ -36,6 +37,8 @@ pub(super) struct Env {
     /// When this process last resumed after a pause.
     pub(super) woke: Option<Time>,
     pub(super) store: StoreLink,
+    /// The commits about jobs without a slot.
+    pub(super) window: Window,
     /// Reads of the context, its owner, the driver status and the cluster.
     pub(super) records: Reader,
     /// Reads of the context's jobs.
@@ -99,6 +102,7 @@ impl Env {
             now,
             woke: None,
             store: StoreLink::default(),
+            window: Window::default(),
             records: Reader::default(),
             listing: Listing::default(),
             servers: 1,

@@ -4,6 +4,7 @@ use super::env::Env;
 use super::slots::{Job, JobWrite, Jobs, Outcome, Stage, Step};
 use crate::identity::JobId;
 use crate::input::Ticket;
+use crate::load::Access;
 use crate::planted::planted;
 use crate::records::job::{JobError, JobRecord, JobState, Payload};
 use crate::records::long_lived::create_final;
@@ -15,13 +16,17 @@ use crate::store::transaction::{CommitOutcome, Transaction, Version};
 const INDEX_OPERATION: usize = 2;
 
 impl Jobs {
-    /// Sends the commit that each job is waiting for.
+    /// Sends the commit that each job is waiting for. Jobs with a slot do not wait for the
+    /// window, because the slots bound their number (A6).
     pub(super) fn write(&mut self, fence: Version, env: &mut Env) {
         for (id, job) in &mut self.table {
             if !env.store.is_open() {
                 return;
             }
             let Some(step) = job.step() else { continue };
+            if job.slot_taken.is_none() && !env.window.has_room() {
+                continue;
+            }
             let transaction = match step {
                 Step::Queue => {
                     let mut queued = job.clone();
@@ -37,8 +42,12 @@ impl Jobs {
                 Step::Refuse => refuse(job, fence, env),
                 Step::End => end(id, job, fence, env),
             };
+            let ticket = env.outbox.commit(transaction);
+            if job.slot_taken.is_none() {
+                env.window.sent(env.now, ticket, Access::Commit);
+            }
             job.write = Some(JobWrite {
-                ticket: env.outbox.commit(transaction),
+                ticket,
                 step,
                 version: job.version,
             });

@@ -66,6 +66,10 @@ impl CallRequest {
         }
     }
 
+    pub(super) fn user(&self) -> &str {
+        &self.call.user
+    }
+
     /// Whether the store has, or had, this very call: its id is used up.
     pub(super) fn is_used(&self) -> bool {
         self.stage != Stage::Writing && self.is_own()

@@ -66,6 +66,8 @@ pub(super) struct JobRequest {
     not_ready: Option<Answer>,
     /// False once it is known that the job is acknowledged, or that its context has no restart policy.
     may_await_restart: bool,
+    /// Its record was seen queued or running.
+    is_acknowledged: bool,
     overdue: Overdue,
     /// The job was in neither of its places when we looked last.
     missed: bool,
@@ -87,6 +89,7 @@ impl JobRequest {
             creation: adhoc.map(|adhoc| Creation::new(&job, adhoc, deadline)),
             then_waits: adhoc.map(|_| job.wait),
             may_await_restart: adhoc.is_none(),
+            is_acknowledged: false,
             overdue: Overdue::No,
             job,
             pin,
@@ -98,6 +101,19 @@ impl JobRequest {
             not_ready: None,
             missed: false,
         }
+    }
+
+    pub(super) fn user(&self) -> &str {
+        &self.job.user
+    }
+
+    /// The name of its context, unless it has one of its own.
+    pub(super) fn shared_context(&self) -> Option<&str> {
+        self.creation.is_none().then_some(&self.job.context_name)
+    }
+
+    pub(super) const fn is_acknowledged(&self) -> bool {
+        self.is_acknowledged
     }
 
     /// Until when its client waits.
@@ -517,6 +533,7 @@ impl JobRequest {
             };
         };
         self.missed = false;
+        self.is_acknowledged |= live.value.is_listed();
         self.may_await_restart &= !live.value.is_listed();
         match live.value.state.clone() {
             JobState::Submitted | JobState::Running if !self.job.sync && live.value.is_listed() => {

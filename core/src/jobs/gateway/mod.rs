@@ -13,13 +13,16 @@
 //! | overdue (a job that no driver has acknowledged) | it is withdrawn or queued, see `overdue` |
 
 mod adhoc;
+mod busy_contexts;
 mod calls;
 mod job_writes;
 mod jobs;
 mod kills;
 mod known_contexts;
+mod limits;
 mod overdue;
 mod quotas;
+mod shared_reads;
 
 pub(crate) use calls::settle;
 
@@ -36,11 +39,13 @@ use crate::store::key::Key;
 use crate::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use crate::time::Time;
 use adhoc::Creation;
+use busy_contexts::BusyContexts;
 use calls::CallRequest;
 use jobs::JobRequest;
 use kills::KillRequest;
 use known_contexts::KnownContexts;
 use quotas::{Charge, Charges};
+use shared_reads::SharedReads;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -48,9 +53,6 @@ use std::time::Duration;
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The settings of contexts in all held requests together: the holder reads the calls of all gateways in
-/// one answer of the store.
-const HELD_SETTINGS_MIB_MAX: usize = 1;
 
 #[derive(Clone, Debug)]
 enum Request {
@@ -84,6 +86,8 @@ struct HeldRequest {
     /// Of the context that it asks for, if any.
     settings_bytes: usize,
     deadline: Time,
+    /// When it arrived, while it is a job that its driver has neither acknowledged nor refused.
+    unacknowledged_since: Option<Time>,
     /// What it looks at when something changes.
     watches: Query,
     busy: bool,
@@ -101,7 +105,9 @@ struct HeldRequest {
 pub(crate) struct Gateway {
     held: BTreeMap<RequestId, HeldRequest>,
     contexts: KnownContexts,
+    busy_contexts: BusyContexts,
     charges: Charges,
+    reads: SharedReads,
 }
 
 impl Gateway {
@@ -152,11 +158,8 @@ impl Gateway {
                 return self.take(node, *command, pin);
             }
         };
-        if let Some(limit) = self.limit_against(node, settings_bytes) {
-            answer(node, request, Answer::TooMany { limit });
-            return;
-        }
         let held = HeldRequest {
+            unacknowledged_since: asked.shared_context().map(|_| node.now()),
             asked,
             settings_bytes,
             deadline: node.now().after(wait),
@@ -168,29 +171,11 @@ impl Gateway {
             look_at: node.now(),
             pause: RETRY_FIRST,
         };
+        if let Some(limit) = self.limit_against(node, &held) {
+            return answer(node, request, Answer::TooMany { limit });
+        }
         self.held.insert(request, held);
         self.go_on(node, request);
-    }
-
-    /// The limit that one more request with so many bytes of settings would pass, in words.
-    fn limit_against(&self, node: &NodeHandle<'_>, settings_bytes: usize) -> Option<String> {
-        let max = node.limits().held_max;
-        // Abandoned creations keep out only further creations.
-        let count = if settings_bytes > 0 {
-            self.held.len()
-        } else {
-            self.len()
-        };
-        let is_full = count >= max;
-        planted!(OneHeldTooMany => let is_full = count > max);
-        planted!(FullTooSoon => let is_full = count.saturating_add(1) >= max);
-        if is_full {
-            return Some(format!("{max} requests held by this server"));
-        }
-        let all = self.held.values().map(|held| held.settings_bytes);
-        let max = HELD_SETTINGS_MIB_MAX;
-        (settings_bytes > 0 && all.sum::<usize>().saturating_add(settings_bytes) > max << 20)
-            .then(|| format!("{max} MiB of contexts' settings in requests held by this server"))
     }
 
     /// The client is gone. A call with settings that may be in the store stays held, and counts against the
@@ -317,14 +302,10 @@ impl Gateway {
     pub(crate) fn was_read(
         &mut self,
         node: &mut NodeHandle<'_>,
-        op: &GatewayOp,
+        request: RequestId,
         outcome: &ReadOutcome,
     ) {
-        let request = op.request();
-        if matches!(op, GatewayOp::Admit(_)) {
-            return self.admission_was_read(node, *request, outcome);
-        }
-        let Some(mut held) = self.held.remove(request) else {
+        let Some(mut held) = self.held.remove(&request) else {
             return;
         };
         held.busy = false;
@@ -341,7 +322,7 @@ impl Gateway {
                 Request::Kill(one) => one.looked(node, found),
             },
         };
-        self.carry_out(node, *request, held, next);
+        self.carry_out(node, request, held, next);
     }
 
     fn look(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
@@ -351,9 +332,7 @@ impl Gateway {
         if held.busy {
             held.dirty = true;
         } else if !held.watches.keys.is_empty() {
-            let query = held.watches.clone();
-            held.busy = true;
-            node.read(query, Purpose::Gateway(GatewayOp::Look(request)));
+            self.read_for(node, request);
         }
     }
 
@@ -399,6 +378,8 @@ impl Gateway {
         {
             held.deadline = deadline;
         }
+        self.note_pickup(node, &mut held, &next);
+        let mut reads = false;
         match next {
             Next::Answer(_) | Next::Write(_) if held.abandoned => return,
             Next::Answer(given) => {
@@ -406,27 +387,27 @@ impl Gateway {
                 return;
             }
             Next::Watch(query) => {
-                let again = held.dirty || held.watches != query;
+                reads = held.dirty || held.watches != query;
                 held.dirty = false;
                 held.watches = query;
-                if again {
-                    held.busy = true;
-                    let look = Purpose::Gateway(GatewayOp::Look(request));
-                    node.read(held.watches.clone(), look);
-                }
             }
             Next::Look(query) => {
-                held.watches = query.clone();
-                held.busy = true;
+                reads = true;
                 held.dirty = false;
-                node.read(query, Purpose::Gateway(GatewayOp::Look(request)));
+                held.watches = query;
             }
             Next::Write(transaction) if self.holds_back(node, request, &transaction) => {
                 held.busy = true;
             }
             Next::Write(transaction) => {
                 (held.busy, held.wrote) = (true, true);
-                node.commit(transaction, Purpose::Gateway(GatewayOp::Write(request)));
+                let purpose = match held.asked {
+                    Request::Kill(_) => Purpose::Kill(request),
+                    Request::Call(_) | Request::Job(_) => {
+                        Purpose::Gateway(GatewayOp::Write(request))
+                    }
+                };
+                node.commit(transaction, purpose);
             }
             Next::Withdraw(transaction) => {
                 held.busy = true;
@@ -444,6 +425,9 @@ impl Gateway {
             }
         }
         self.held.insert(request, held);
+        if reads {
+            self.read_for(node, request);
+        }
     }
 }
 

@@ -80,7 +80,7 @@ impl Gateway {
         }
     }
 
-    pub(super) fn admission_was_read(
+    pub(crate) fn admission_was_read(
         &mut self,
         node: &mut NodeHandle<'_>,
         request: RequestId,

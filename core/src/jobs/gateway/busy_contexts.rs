@@ -1,0 +1,127 @@
+//! Limits the jobs that are written for a driver that does not keep up (rule A8).
+//!
+//! A job that its driver refuses costs the store as much as one that runs. Without a limit, such jobs
+//! slow the store down, each slot is held for longer, and ever fewer jobs run.
+
+use crate::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A limit ends when it has kept no job out for so long.
+const FORGET_AFTER: Duration = Duration::from_secs(2);
+/// A smaller limit would save the store little.
+const LIMIT_MIN: usize = 8;
+
+/// The contexts that this gateway has lately had jobs for, by name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct BusyContexts {
+    contexts: BTreeMap<String, Context>,
+    pruned: Time,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Context {
+    /// The unacknowledged jobs that each user may have here, and when that last mattered.
+    limit: Option<(usize, Time)>,
+    /// The start of the current measurement, and the jobs that were acknowledged in it.
+    round: (Time, usize),
+    last_acknowledged: Time,
+}
+
+impl BusyContexts {
+    pub(super) fn entry(&mut self, now: Time, name: &str) -> &mut Context {
+        if now.since(self.pruned) >= FORGET_AFTER {
+            self.pruned = now;
+            self.contexts.retain(|_, context| {
+                context.limit(now).is_some() || now.since(context.last_acknowledged) < FORGET_AFTER
+            });
+        }
+        self.contexts.entry(name.to_owned()).or_default()
+    }
+}
+
+impl Context {
+    /// The driver has refused a job for lack of slots, or is behind.
+    pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
+        self.limit = Some((slots.max(LIMIT_MIN), now));
+    }
+
+    /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that arrived
+    /// before a time.
+    pub(super) fn acknowledged(
+        &mut self,
+        now: Time,
+        round: Duration,
+        slots: usize,
+        waiting_since: impl FnOnce(Time) -> usize,
+    ) {
+        // A driver that was silent had a fault or nothing to do, which says nothing about its rate.
+        if now.since(std::mem::replace(&mut self.last_acknowledged, now)) >= round {
+            self.round = (now, 0);
+        }
+        self.round.1 += 1;
+        if now.since(self.round.0) < round {
+            return;
+        }
+        let (began, acknowledged) = std::mem::replace(&mut self.round, (now, 0));
+        let left = waiting_since(began);
+        if left > slots.max(2 * acknowledged) {
+            self.mark_busy(now, slots);
+        } else if let Some((limit, _)) = self.limit.as_mut().filter(|_| left == 0) {
+            *limit = limit.saturating_add(*limit / 4);
+        }
+    }
+
+    /// The limit that keeps out one more job of a user who has `unacknowledged` ones.
+    pub(super) fn refuse(
+        &mut self,
+        now: Time,
+        unacknowledged: impl FnOnce() -> usize,
+    ) -> Option<usize> {
+        let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
+        self.limit = Some((limit, now));
+        Some(limit)
+    }
+
+    fn limit(&self, now: Time) -> Option<usize> {
+        let (limit, mattered) = self.limit?;
+        (now.since(mattered) < FORGET_AFTER).then_some(limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(millis: u64) -> Time {
+        Time::from_millis(millis)
+    }
+
+    /// One job every 100 ms in this range, while so many older ones wait.
+    fn acknowledge(context: &mut Context, from: u64, until: u64, left: usize) {
+        for at in (from..=until).step_by(100) {
+            context.acknowledged(ms(at), Duration::from_millis(800), 12, |_| left);
+        }
+    }
+
+    #[test]
+    fn a_full_context_is_limited_until_its_driver_keeps_up_or_the_load_ends() {
+        let mut context = Context::default();
+        context.mark_busy(ms(0), 12);
+        assert_eq!(context.refuse(ms(1), || 11), None);
+        assert_eq!(context.refuse(ms(1_500), || 12), Some(12));
+        acknowledge(&mut context, 2_000, 3_000, 0);
+        assert_eq!(context.refuse(ms(3_000), || 500), Some(15));
+        assert_eq!(context.refuse(ms(5_000), || 500), None);
+    }
+
+    #[test]
+    fn a_backlog_limits_a_context_only_if_its_working_driver_is_too_slow_for_it() {
+        let mut context = Context::default();
+        acknowledge(&mut context, 1_000, 3_000, 16);
+        acknowledge(&mut context, 4_000, 4_700, 100);
+        assert_eq!(context.refuse(ms(4_700), || 500), None);
+        acknowledge(&mut context, 4_800, 4_800, 100);
+        assert_eq!(context.refuse(ms(4_800), || 500), Some(12));
+    }
+}

@@ -1,0 +1,114 @@
+//! How many requests a gateway holds (rules C6, A8). Beyond each limit lies a reserve for users who hold
+//! little, so that one user's requests never keep out another's, or a kill.
+
+use super::{Gateway, HeldRequest, Next, Request};
+use crate::jobs::purpose::NodeHandle;
+use crate::output::Answer;
+use crate::planted::planted;
+use crate::records::job::JobRefusal;
+
+/// The settings of contexts in all held requests together: the holder keeps the operations of all
+/// gateways in memory.
+const HELD_SETTINGS_MIB_MAX: usize = 1;
+/// The reserve, as a divisor of its limit.
+const RESERVE_DIVISOR: usize = 4;
+/// What a user who takes of the reserve may hold, as a divisor of the limit.
+const SHARE_DIVISOR: usize = 20;
+
+impl Gateway {
+    /// The limit that one more request would pass, in words.
+    pub(super) fn limit_against(
+        &mut self,
+        node: &NodeHandle<'_>,
+        new: &HeldRequest,
+    ) -> Option<String> {
+        let max = node.limits().held_max;
+        let limit = max;
+        planted!(OneHeldTooMany => let limit = max.saturating_add(1));
+        planted!(FullTooSoon => let limit = max.saturating_sub(1));
+        let creates = new.settings_bytes > 0;
+        // Abandoned creations keep out only further creations.
+        if !self.fits(new, limit, |held| usize::from(creates || !held.abandoned)) {
+            return Some(format!("{max} requests held by this server"));
+        }
+        if let Some(name) = new.asked.shared_context() {
+            let competes = |held: &&HeldRequest| {
+                held.unacknowledged_since.is_some()
+                    && held.asked.shared_context() == Some(name)
+                    && held.asked.user() == new.asked.user()
+            };
+            let count = || self.held.values().filter(competes).count();
+            let context = self.busy_contexts.entry(node.now(), name);
+            let limit = context.refuse(node.now(), count)?;
+            return Some(format!(
+                "{limit} of your jobs wait for a slot in this context"
+            ));
+        }
+        let max = HELD_SETTINGS_MIB_MAX;
+        (creates && !self.fits(new, max << 20, |held| held.settings_bytes))
+            .then(|| format!("{max} MiB of contexts' settings in requests held by this server"))
+    }
+
+    /// Notes that a driver has acknowledged or refused this request's job, once that is known.
+    pub(super) fn note_pickup(
+        &mut self,
+        node: &NodeHandle<'_>,
+        held: &mut HeldRequest,
+        next: &Next,
+    ) {
+        let (Some(_), Request::Job(job)) = (held.unacknowledged_since, &held.asked) else {
+            return;
+        };
+        let is_taken = job.is_acknowledged()
+            || matches!(
+                next,
+                Next::Answer(Answer::JobAccepted(_) | Answer::JobDone(_))
+            );
+        let has_no_slot = matches!(
+            next,
+            Next::Answer(Answer::JobRefused(JobRefusal::NoSlots { .. }))
+        );
+        let Some(name) = job.shared_context().filter(|_| is_taken || has_no_slot) else {
+            return;
+        };
+        held.unacknowledged_since = None;
+        let slots = node.limits().jobs_per_context as usize;
+        let context = self.busy_contexts.entry(node.now(), name);
+        if has_no_slot {
+            return context.mark_busy(node.now(), slots);
+        }
+        context.acknowledged(node.now(), node.times().store_call, slots, |time| {
+            let others =
+                (self.held.values()).filter(|other| other.asked.shared_context() == Some(name));
+            let arrivals = others.filter_map(|other| other.unacknowledged_since);
+            arrivals.filter(|arrived| *arrived < time).count()
+        });
+    }
+
+    fn fits(&self, new: &HeldRequest, limit: usize, size: impl Fn(&HeldRequest) -> usize) -> bool {
+        let all = self.held.values().chain([new]);
+        let total: usize = all.clone().map(&size).sum();
+        let own = all.filter(|held| held.asked.user() == new.asked.user());
+        total <= limit
+            || (total - limit <= limit / RESERVE_DIVISOR
+                && own.map(&size).sum::<usize>() <= limit / SHARE_DIVISOR)
+    }
+}
+
+impl Request {
+    pub(super) fn shared_context(&self) -> Option<&str> {
+        match self {
+            Self::Job(job) => job.shared_context(),
+            Self::Call(_) | Self::Kill(_) => None,
+        }
+    }
+
+    /// Kills count as one user of their own.
+    fn user(&self) -> Option<&str> {
+        match self {
+            Self::Call(call) => Some(call.user()),
+            Self::Job(job) => Some(job.user()),
+            Self::Kill(_) => None,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Held requests share their reads, so that many of them cost the store little more than a few
+//! (rule A7). A request joins only a read that is sent after it asked, which keeps rule B2.
+
+use super::{Gateway, Request};
+use crate::input::RequestId;
+use crate::jobs::purpose::{NodeHandle, Purpose};
+use crate::store::key::Key;
+use crate::store::transaction::{Query, ReadOutcome, Snapshot};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// While so many reads are in flight, further requests wait to share one.
+const READS_MAX: usize = 2;
+/// The same for reads that are full.
+const FULL_READS_MAX: usize = 8;
+/// The requests of one read. Each has a few records, of which one may be large.
+const READERS_MAX: usize = 32;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedReads {
+    /// Held requests, each at most once.
+    waiting: VecDeque<RequestId>,
+    in_flight: usize,
+}
+
+impl SharedReads {
+    fn may_send(&self) -> bool {
+        match self.waiting.len() {
+            0 => false,
+            READERS_MAX.. => self.in_flight < FULL_READS_MAX,
+            _ => self.in_flight < READS_MAX,
+        }
+    }
+}
+
+impl Gateway {
+    /// Reads the records that a request watches.
+    pub(super) fn read_for(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
+        let Some(held) = self.held.get_mut(&request) else {
+            return;
+        };
+        held.busy = true;
+        if matches!(held.asked, Request::Kill(_)) {
+            return node.read(held.watches.clone(), Purpose::Kill(request));
+        }
+        self.reads.waiting.push_back(request);
+        self.send_reads(node);
+    }
+
+    pub(crate) fn shared_was_read(
+        &mut self,
+        node: &mut NodeHandle<'_>,
+        readers: &[RequestId],
+        outcome: &ReadOutcome,
+    ) {
+        let mut readers = readers.to_vec();
+        if node.store_reachable_since().is_none() {
+            // The waiting ones would fail too, one read after another, and miss their deadlines.
+            readers.extend(self.reads.waiting.drain(..));
+        }
+        for request in readers {
+            if let Some(held) = self.held.get(&request) {
+                self.was_read(node, request, &part_of(outcome, &held.watches));
+            }
+        }
+        // Only now, so that the readers that read again share the next read.
+        self.reads.in_flight -= 1;
+        self.send_reads(node);
+    }
+
+    fn send_reads(&mut self, node: &mut NodeHandle<'_>) {
+        while self.reads.may_send() {
+            let mut query = Query::default();
+            let mut readers = Vec::new();
+            while readers.len() < READERS_MAX
+                && let Some(request) = self.reads.waiting.pop_front()
+            {
+                if let Some(held) = self.held.get_mut(&request) {
+                    held.dirty = false;
+                    query.add_keys(held.watches.keys.iter().cloned());
+                    readers.push(request);
+                }
+            }
+            if !readers.is_empty() {
+                self.reads.in_flight += 1;
+                node.read(query, Purpose::SharedRead(readers));
+            }
+        }
+    }
+}
+
+/// The outcome that this query would have had alone.
+fn part_of(outcome: &ReadOutcome, query: &Query) -> ReadOutcome {
+    let ReadOutcome::Snapshot(found) = outcome else {
+        return outcome.clone();
+    };
+    let record = |key: &Key| Some((key.clone(), Arc::clone(found.records.get(key)?)));
+    ReadOutcome::Snapshot(Snapshot {
+        records: Arc::new(query.keys.iter().filter_map(record).collect()),
+        stamp: found.stamp,
+        ..Snapshot::default()
+    })
+}

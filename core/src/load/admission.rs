@@ -1,0 +1,381 @@
+//! Decides which requests a server works on, before anything is read or written (rules A2 to A5).
+//!
+//! | a request is | until |
+//! | --- | --- |
+//! | waiting, in the flow of its user and class | it gets a seat, is refused, or its client leaves |
+//! | seated | it is answered, or has had time for [`SEAT_ROUND_TRIPS`] store operations |
+//!
+//! A request that outlasts its seat waits for a job or a context, which costs the store little.
+
+use super::flow::{Class, EntryId, Flow};
+use super::limit::{Access, Limit};
+use super::response_time::ResponseTime;
+use crate::config::Times;
+use crate::planted::planted;
+use crate::time::Time;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A short synchronous job needs about as many store operations in sequence.
+const SEAT_ROUND_TRIPS: u32 = 8;
+/// A request needs some time to reach the store, however fast that is.
+const SEAT_TIME_MIN: Duration = Duration::from_millis(10);
+/// Seats beyond the limit, for flows that hold less than an equal share. Those that stop work may
+/// take twice as many. So nobody waits for the seats that a flood took before the limit fell.
+const RESERVE_SEATS: usize = 4;
+/// Waiting requests of all users together.
+pub(super) const WAITING_MAX: usize = 1_024;
+/// How often the timeouts of waiting requests are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// A server counts as overloaded for so long after a refusal.
+const OVERLOADED_FOR: Duration = Duration::from_secs(10);
+
+/// What becomes of a request.
+pub type Decision = Result<(), Refusal>;
+
+/// Why a request is not served. Nothing was read or written for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// Its user sends more than their share of what the store can carry.
+    Delay,
+    /// The queue is full, and its user has the most requests in it.
+    QueueFull,
+    /// The store does not respond.
+    StoreUnavailable,
+}
+
+/// The state of a server's admission, for operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// How many requests may use the store at once.
+    pub limit: usize,
+    /// The requests that wait.
+    pub waiting: usize,
+    /// How long the oldest of them has waited, unless through an outage.
+    pub delay: Duration,
+    /// The moving average of the store's response time.
+    pub response_time: Duration,
+    /// A request was refused for load within the last ten seconds.
+    pub is_overloaded: bool,
+}
+
+type FlowKey = (Class, Arc<str>);
+
+/// The admission of one server, as a state machine without I/O.
+///
+/// Report every store operation of the process to it. After each call, drain
+/// [`poll_decision`](Self::poll_decision), and call [`step`](Self::step) at
+/// [`deadline`](Self::deadline).
+#[derive(Clone, Debug)]
+pub struct Admission {
+    store_timeout: Duration,
+    outage_timeout: Duration,
+    limit: Limit,
+    store: ResponseTime,
+    /// Those with a seat or a waiting request.
+    flows: BTreeMap<FlowKey, Flow>,
+    waiting: BTreeMap<EntryId, FlowKey>,
+    /// Oldest first.
+    seats: VecDeque<Seat>,
+    /// How many of them are of the reserve.
+    reserve_taken: usize,
+    decisions: VecDeque<(EntryId, Decision)>,
+    /// Counts arrivals and admissions.
+    sequence: u64,
+    checked: Time,
+    refused: Option<Time>,
+}
+
+#[derive(Clone, Debug)]
+struct Seat {
+    id: EntryId,
+    flow: FlowKey,
+    taken: Time,
+    is_reserve: bool,
+}
+
+impl Admission {
+    /// The admission of an idle server.
+    #[must_use]
+    pub fn new(times: &Times) -> Self {
+        Self {
+            store_timeout: times.store_call,
+            outage_timeout: times.gateway_hold,
+            limit: Limit::default(),
+            store: ResponseTime::default(),
+            flows: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            seats: VecDeque::new(),
+            decisions: VecDeque::new(),
+            reserve_taken: 0,
+            sequence: 0,
+            checked: Time::ZERO,
+            refused: None,
+        }
+    }
+
+    /// Takes a request. It gets one decision, unless it leaves before that.
+    pub fn arrive(&mut self, now: Time, user: &str, class: Class) -> EntryId {
+        planted!(AdmitsInArrivalOrder => let user = "");
+        self.step(now);
+        self.sequence += 1;
+        let id = EntryId(self.sequence);
+        let key = (class, Arc::from(user));
+        let held = self.flows.get(&key).map_or(0, |flow| flow.seats);
+        let has_seat = self.has_seat_for(class, held);
+        planted!(AdmitsEverything => let has_seat = true);
+        if has_seat {
+            self.seat(now, id, key);
+        } else if let Some(refusal) = self.refusal_on_arrival(now, &key) {
+            self.refuse(now, id, refusal);
+        } else {
+            self.enqueue(now, id, key);
+        }
+        id
+    }
+
+    /// A request was answered, or its client has gone.
+    pub fn leave(&mut self, now: Time, id: EntryId) {
+        if let Some(key) = self.waiting.remove(&id) {
+            self.change_flow(&key, |flow| flow.remove(id));
+        } else if let Some(index) = self.seats.iter().position(|seat| seat.id == id) {
+            self.free_seat(index);
+        }
+        self.step(now);
+    }
+
+    /// The process has sent a store operation.
+    pub fn store_called(&mut self, now: Time) {
+        self.store.sent(now);
+    }
+
+    /// The store has responded to an operation that was `sent` then.
+    pub fn store_responded(&mut self, now: Time, access: Access, sent: Time) {
+        // The outage ends here, also for requests that have arrived since the last check.
+        if self.is_outage(now) {
+            self.flows.values_mut().for_each(Flow::defer);
+        }
+        self.store.succeeded(now, now.since(sent));
+        self.measure(now, access, sent);
+    }
+
+    /// An operation has failed, or has timed out.
+    pub fn store_failed(&mut self, now: Time, access: Access, sent: Time) {
+        self.store.ended();
+        // A quick failure is no sign of spare capacity.
+        if now.since(sent) > self.target() {
+            self.measure(now, access, sent);
+        }
+    }
+
+    /// Frees the seats whose time is over, and decides about waiting requests.
+    pub fn step(&mut self, now: Time) {
+        while self.next_free_seat(now).is_some_and(|at| at <= now) {
+            self.free_seat(0);
+        }
+        if self.waiting.is_empty() {
+            return;
+        }
+        self.limit.reached();
+        if now.since(self.checked) >= CHECK_INTERVAL {
+            self.checked = now;
+            self.check_timeouts(now);
+        }
+        while let Some(key) = self.next_flow().filter(|_| !self.is_outage(now)) {
+            let id = self.flows.get_mut(&key).and_then(Flow::pop_next);
+            let id = id.expect("the next flow has a waiting request");
+            self.waiting.remove(&id);
+            self.seat(now, id, key);
+        }
+    }
+
+    /// The next request that is admitted or refused.
+    pub fn poll_decision(&mut self) -> Option<(EntryId, Decision)> {
+        self.decisions.pop_front()
+    }
+
+    /// When [`Self::step`] is due; `None` while no request waits.
+    #[must_use]
+    pub fn deadline(&self, now: Time) -> Option<Time> {
+        let check = now.after(CHECK_INTERVAL);
+        let seat = self.next_free_seat(now).unwrap_or(check);
+        (!self.waiting.is_empty()).then(|| seat.clamp(now.after(SEAT_TIME_MIN / 10), check))
+    }
+
+    /// The figures for operators.
+    #[must_use]
+    pub fn status(&self, now: Time) -> Status {
+        let delays = self.flows.values().map(|flow| flow.delay(now));
+        Status {
+            limit: self.limit.get(),
+            waiting: self.waiting.len(),
+            delay: delays.max().unwrap_or_default(),
+            response_time: self.store.smoothed(),
+            is_overloaded: (self.refused).is_some_and(|at| now.since(at) < OVERLOADED_FOR),
+        }
+    }
+
+    /// The response time of the store above which fewer requests are admitted.
+    fn target(&self) -> Duration {
+        self.store_timeout / 5
+    }
+
+    /// A request is refused at once if it would wait for longer, and after twice this time anyway.
+    fn wait_max(&self) -> Duration {
+        self.store_timeout * 5 / 2
+    }
+
+    /// An overloaded store responds to some operations; an unavailable one to none.
+    fn is_outage(&self, now: Time) -> bool {
+        planted!(OutageIsOverload => return false);
+        self.store.silence(now) >= self.store_timeout
+    }
+
+    fn measure(&mut self, now: Time, access: Access, sent: Time) {
+        self.limit.measure(access, now.since(sent));
+        self.limit
+            .adjust(now, self.target(), self.seats.len() - self.reserve_taken);
+        self.step(now);
+    }
+
+    fn next_free_seat(&self, now: Time) -> Option<Time> {
+        let seat_time = self.store.expected(now).saturating_mul(SEAT_ROUND_TRIPS);
+        let oldest = self.seats.front()?;
+        Some(oldest.taken.after(seat_time.max(SEAT_TIME_MIN)))
+    }
+
+    fn is_full(&self) -> bool {
+        self.seats.len() - self.reserve_taken >= self.limit.get()
+    }
+
+    /// Whether a flow that holds so many seats gets one more.
+    fn has_seat_for(&self, class: Class, held: usize) -> bool {
+        let reserve = match class {
+            Class::Stop => 2 * RESERVE_SEATS,
+            Class::Read | Class::PatientRead | Class::Write => RESERVE_SEATS,
+        };
+        let share = self.limit.get().div_ceil(self.flows.len().max(1));
+        !self.is_full() || (held < share && self.reserve_taken < reserve)
+    }
+
+    /// The flow with the fewest seats goes next, so that costly requests gain a user nothing.
+    fn next_flow(&self) -> Option<FlowKey> {
+        let ready = self.flows.iter().filter(|((class, _), flow)| {
+            flow.waiting() > 0 && self.has_seat_for(*class, flow.seats)
+        });
+        let next = ready.min_by_key(|(_, flow)| (flow.seats, flow.turn));
+        next.map(|(key, _)| key.clone())
+    }
+
+    fn refusal_on_arrival(&mut self, now: Time, key: &FlowKey) -> Option<Refusal> {
+        if self.is_outage(now) {
+            return (key.0 == Class::Read).then_some(Refusal::StoreUnavailable);
+        }
+        let wait_max = self.wait_max();
+        // Only the time in which the store responded counts: its silence may become an outage.
+        let now = self.store.silent_since().unwrap_or(now);
+        let flow = self.flows.get_mut(key)?;
+        let allowed = if flow.refused.is_some_and(|at| now.since(at) < wait_max / 2) {
+            // A long queue would serve no more requests, and impatient clients would leave it.
+            wait_max / 5
+        } else if flow.delay(now) >= wait_max / 2 {
+            wait_max
+        } else {
+            // A shorter delay may be a burst, and says little about the rate.
+            return None;
+        };
+        if flow.expected_wait(now) <= allowed {
+            return None;
+        }
+        flow.refused = Some(now);
+        Some(Refusal::Delay)
+    }
+
+    fn enqueue(&mut self, now: Time, id: EntryId, key: FlowKey) {
+        let flow = self.flows.entry(key.clone()).or_default();
+        if flow.waiting() == 0 {
+            flow.turn = self.sequence;
+        }
+        flow.push(id, now);
+        self.waiting.insert(id, key);
+        if self.waiting.len() <= WAITING_MAX {
+            return;
+        }
+        let longest = (self.flows.iter()).max_by_key(|(_, flow)| (flow.waiting(), flow.turn));
+        if let Some(key) = longest.map(|(key, _)| key.clone())
+            && let Some(evicted) = self.change_flow(&key, Flow::pop_newest)
+        {
+            self.refuse(now, evicted, Refusal::QueueFull);
+        }
+    }
+
+    fn check_timeouts(&mut self, now: Time) {
+        let is_outage = self.is_outage(now);
+        let timeout = (self.wait_max() * 2).min(self.outage_timeout);
+        let mut expired = Vec::new();
+        for ((class, _), flow) in &mut self.flows {
+            if is_outage {
+                flow.defer();
+            }
+            let deferred_timeout = match class {
+                Class::Read if is_outage => Duration::ZERO,
+                _ => self.outage_timeout,
+            };
+            let next = || flow.pop_expired(now, timeout, deferred_timeout);
+            expired.extend(std::iter::from_fn(next));
+        }
+        self.flows.retain(|_, flow| flow.seats + flow.waiting() > 0);
+        let refusal = match is_outage {
+            true => Refusal::StoreUnavailable,
+            false => Refusal::Delay,
+        };
+        for id in expired {
+            self.refuse(now, id, refusal);
+        }
+    }
+
+    fn seat(&mut self, now: Time, id: EntryId, key: FlowKey) {
+        self.sequence += 1;
+        let flow = self.flows.entry(key.clone()).or_default();
+        flow.seats += 1;
+        flow.turn = self.sequence;
+        let is_reserve = self.is_full();
+        self.reserve_taken += usize::from(is_reserve);
+        self.seats.push_back(Seat {
+            id,
+            flow: key,
+            taken: now,
+            is_reserve,
+        });
+        self.decisions.push_back((id, Ok(())));
+    }
+
+    fn free_seat(&mut self, index: usize) {
+        if let Some(seat) = self.seats.remove(index) {
+            self.reserve_taken -= usize::from(seat.is_reserve);
+            self.change_flow(&seat.flow, |flow| flow.seats -= 1);
+        }
+    }
+
+    fn refuse(&mut self, now: Time, id: EntryId, refusal: Refusal) {
+        self.waiting.remove(&id);
+        if refusal != Refusal::StoreUnavailable {
+            self.refused = Some(now);
+        }
+        self.decisions.push_back((id, Err(refusal)));
+    }
+
+    /// Changes a flow, and forgets it once it has nothing left.
+    fn change_flow<R>(&mut self, key: &FlowKey, change: impl FnOnce(&mut Flow) -> R) -> R {
+        let flow = self.flows.get_mut(key);
+        let flow = flow.expect("a seat or a waiting request keeps its flow");
+        let result = change(flow);
+        if flow.seats + flow.waiting() == 0 {
+            self.flows.remove(key);
+        }
+        result
+    }
+}

@@ -1,0 +1,116 @@
+//! The requests of one user and class that wait for admission.
+
+use crate::time::Time;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A request behind so few others of its flow is never refused on arrival.
+const SHORT_QUEUE: usize = 4;
+
+/// Names a request from its arrival until it has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId(pub(super) u64);
+
+/// What a request does. A user's requests of one class do not delay those of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Class {
+    /// It ends work, as the kill of a job does.
+    Stop,
+    /// It reads, and does not wait for a store that is unavailable.
+    Read,
+    /// It reads, and waits for a store that is unavailable.
+    PatientRead,
+    /// It starts or changes something.
+    Write,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Waiter {
+    id: EntryId,
+    arrived: Time,
+    /// [`Flow::admitted`] at its arrival.
+    admitted_before: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Flow {
+    pub(super) seats: usize,
+    /// When it last got a seat or was created, counted in the arrivals and admissions of all flows.
+    pub(super) turn: u64,
+    /// When a request of it was last refused on arrival.
+    pub(super) refused: Option<Time>,
+    queue: VecDeque<Waiter>,
+    /// Those that have waited through an outage. They get the capacity that `queue` leaves, so that
+    /// new requests are served as soon as the store is back.
+    deferred: VecDeque<Waiter>,
+    admitted: u64,
+}
+
+impl Flow {
+    pub(super) fn push(&mut self, id: EntryId, now: Time) {
+        self.queue.push_back(Waiter {
+            id,
+            arrived: now,
+            admitted_before: self.admitted,
+        });
+    }
+
+    /// Takes the request to admit next.
+    pub(super) fn pop_next(&mut self) -> Option<EntryId> {
+        let next = (self.queue.pop_front()).or_else(|| self.deferred.pop_front())?;
+        self.admitted += 1;
+        Some(next.id)
+    }
+
+    pub(super) fn pop_newest(&mut self) -> Option<EntryId> {
+        let newest = self.queue.pop_back().or_else(|| self.deferred.pop_back());
+        newest.map(|waiter| waiter.id)
+    }
+
+    /// Takes a request that has waited for `timeout`, or for `deferred_timeout` through an outage.
+    pub(super) fn pop_expired(
+        &mut self,
+        now: Time,
+        timeout: Duration,
+        deferred_timeout: Duration,
+    ) -> Option<EntryId> {
+        let older = |limit| move |waiter: &mut Waiter| now.since(waiter.arrived) >= limit;
+        let expired = (self.queue.pop_front_if(older(timeout)))
+            .or_else(|| self.deferred.pop_front_if(older(deferred_timeout)));
+        expired.map(|waiter| waiter.id)
+    }
+
+    pub(super) fn remove(&mut self, id: EntryId) {
+        for queue in [&mut self.queue, &mut self.deferred] {
+            if let Ok(index) = queue.binary_search_by_key(&id, |waiter| waiter.id) {
+                queue.remove(index);
+            }
+        }
+    }
+
+    pub(super) fn defer(&mut self) {
+        self.deferred.append(&mut self.queue);
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.queue.len() + self.deferred.len()
+    }
+
+    /// How long its oldest request has waited, unless through an outage.
+    pub(super) fn delay(&self, now: Time) -> Duration {
+        let oldest = self.queue.front();
+        oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.arrived))
+    }
+
+    /// How long a new request would wait, at the rate at which the oldest one has advanced.
+    pub(super) fn expected_wait(&self, now: Time) -> Duration {
+        if self.queue.len() <= SHORT_QUEUE {
+            return Duration::ZERO;
+        }
+        let oldest = self.queue.front();
+        let advanced = oldest.map_or(0, |oldest| self.admitted - oldest.admitted_before);
+        let per_place = self.delay(now) / u32::try_from(advanced + 1).unwrap_or(u32::MAX);
+        per_place.saturating_mul(u32::try_from(self.queue.len()).unwrap_or(u32::MAX))
+    }
+}

@@ -1,0 +1,20 @@
+//! Overload control: how much work reaches the store, and whose (rules A).
+//!
+//! All processes share the store's queue, so its response time is a signal that all of them see.
+//! [`Admission`] holds new requests back at a short response time. The window of each process holds
+//! its store operations back only at a longer one. So new work at one server yields to admitted work
+//! in every other process, without a message between them.
+
+mod admission;
+mod flow;
+mod limit;
+mod response_time;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub use admission::{Admission, Decision, Refusal, Status};
+pub use flow::{Class, EntryId};
+pub use limit::Access;
+pub use window::Priority;
+pub(crate) use window::Window;

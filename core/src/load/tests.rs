@@ -1,0 +1,191 @@
+//! Tests of the admission and of the limit. The simulator's suite `overload` tests them in a cluster.
+
+use super::admission::WAITING_MAX;
+use super::limit::{INITIAL, Limit, MAX, MIN};
+use super::*;
+use crate::config::Times;
+use crate::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A server whose store always has one read in flight.
+struct Server {
+    admission: Admission,
+    now: Time,
+    decided: BTreeMap<EntryId, Decision>,
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(150);
+
+impl Server {
+    /// With every seat taken by the user `flood`.
+    fn full() -> (Self, Vec<EntryId>) {
+        let mut server = Self {
+            admission: Admission::new(&Times::default()),
+            now: Time::ZERO,
+            decided: BTreeMap::new(),
+        };
+        server.admission.store_called(Time::ZERO);
+        server.run(50);
+        let seated = server.send(INITIAL, "flood", Class::Write);
+        assert_eq!(server.count(&seated, Some(Ok(()))), INITIAL);
+        (server, seated)
+    }
+
+    fn send(&mut self, count: usize, user: &str, class: Class) -> Vec<EntryId> {
+        let arrive = |_| self.admission.arrive(self.now, user, class);
+        (0..count).map(arrive).collect()
+    }
+
+    fn run(&mut self, round_trips: u32) {
+        for _ in 0..round_trips {
+            let sent = self.now;
+            self.now = sent.after(ROUND_TRIP);
+            self.admission.store_responded(self.now, Access::Read, sent);
+            self.admission.store_called(self.now);
+        }
+    }
+
+    fn pause_store(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            self.now = self.now.after(Duration::from_millis(100));
+            self.admission.step(self.now);
+        }
+    }
+
+    fn count(&mut self, ids: &[EntryId], decision: Option<Decision>) -> usize {
+        while let Some((id, decision)) = self.admission.poll_decision() {
+            assert_eq!(self.decided.insert(id, decision), None, "decided twice");
+        }
+        let has = |id: &&EntryId| self.decided.get(id).copied() == decision;
+        ids.iter().filter(has).count()
+    }
+}
+
+#[test]
+fn a_burst_waits_and_is_served_although_its_requests_last_long() {
+    let (mut server, _) = Server::full();
+    let burst = server.send(70, "flood", Class::Write);
+    assert_eq!(server.count(&burst, None), 70);
+    server.run(20);
+    assert_eq!(server.count(&burst, Some(Ok(()))), 70);
+    assert!(!server.admission.status(server.now).is_overloaded);
+    assert_eq!(server.admission.deadline(server.now), None);
+}
+
+#[test]
+fn a_standing_queue_refuses_its_own_user_and_class_only() {
+    let (mut server, _) = Server::full();
+    let flood = server.send(500, "flood", Class::Write);
+    server.run(10);
+    let late = server.send(1, "flood", Class::Write);
+    assert_eq!(server.count(&late, Some(Err(Refusal::Delay))), 1);
+    assert!(server.admission.status(server.now).is_overloaded);
+    for (user, class) in [
+        ("other", Class::Write),
+        ("flood", Class::Read),
+        ("flood", Class::Stop),
+    ] {
+        let other = server.send(1, user, class);
+        assert_eq!(server.count(&other, Some(Ok(()))), 1, "{user} {class:?}");
+    }
+    server.run(20);
+    assert_eq!(server.count(&flood, None), 0, "none waits for ever");
+    server.run(80);
+    assert!(!server.admission.status(server.now).is_overloaded);
+}
+
+#[test]
+fn a_free_seat_goes_to_the_user_with_the_fewest_and_kills_need_none() {
+    let (mut server, seated) = Server::full();
+    let flood = server.send(100, "flood", Class::Write);
+    let other = server.send(10, "other", Class::Write);
+    let kill = server.send(1, "third", Class::Stop);
+    assert_eq!(server.count(&kill, Some(Ok(()))), 1);
+    assert_eq!(server.count(&other, None), 6);
+    for id in &seated[..6] {
+        server.admission.leave(server.now, *id);
+    }
+    assert_eq!(server.count(&other, Some(Ok(()))), 10);
+    assert_eq!(server.count(&flood, None), 100);
+}
+
+#[test]
+fn a_request_whose_client_has_gone_is_never_admitted() {
+    let (mut server, _) = Server::full();
+    let waiting = server.send(2, "flood", Class::Write);
+    server.admission.leave(server.now, waiting[0]);
+    server.run(20);
+    assert_eq!(server.count(&waiting[..1], None), 1);
+    assert_eq!(server.count(&waiting[1..], Some(Ok(()))), 1);
+}
+
+#[test]
+fn a_full_queue_drops_the_requests_of_the_user_who_has_the_most() {
+    let (mut server, _) = Server::full();
+    let flood = server.send(WAITING_MAX + 1, "flood", Class::Write);
+    let full = Some(Err(Refusal::QueueFull));
+    assert_eq!(server.count(&flood, full), 1);
+    let other = server.send(14, "other", Class::Write);
+    assert_eq!(server.count(&other, full), 0);
+    assert_eq!(server.count(&flood, full), 11);
+    assert_eq!(server.admission.status(server.now).waiting, WAITING_MAX);
+}
+
+#[test]
+fn writes_wait_through_an_outage_and_then_yield_to_new_ones() {
+    let (mut server, _) = Server::full();
+    let mut old = server.send(100, "flood", Class::Write);
+    server.pause_store(10);
+    old.extend(server.send(100, "flood", Class::Write));
+    let reads = server.send(10, "flood", Class::Read);
+    let unavailable = Some(Err(Refusal::StoreUnavailable));
+    assert_eq!(server.count(&reads, unavailable), 6);
+    assert_eq!(server.count(&old, None), 200);
+    server.run(1);
+    let new = server.send(1, "flood", Class::Write);
+    server.run(9);
+    assert_eq!(server.count(&new, Some(Ok(()))), 1);
+    assert!(server.count(&old, None) > 100);
+    server.run(60);
+    assert_eq!(server.count(&old, Some(Ok(()))), 200);
+}
+
+#[test]
+fn the_wait_for_an_unavailable_store_ends_with_the_operation_timeout() {
+    let (mut server, _) = Server::full();
+    let waiting = server.send(3, "flood", Class::Write);
+    server.pause_store(29);
+    assert_eq!(server.count(&waiting, None), 3);
+    server.pause_store(2);
+    assert_eq!(
+        server.count(&waiting, Some(Err(Refusal::StoreUnavailable))),
+        3
+    );
+    assert!(!server.admission.status(server.now).is_overloaded);
+}
+
+#[test]
+fn the_limit_follows_the_slower_kind_of_operation_while_it_is_in_use() {
+    let millis = Duration::from_millis;
+    let mut limit = Limit::default();
+    let mut now = Time::ZERO;
+    for (commit_ms, demand, expected) in [
+        (1, 1_000, MAX),
+        (1, 2, INITIAL),
+        (500, 2, INITIAL),
+        (500, 1_000, MIN),
+        (1, 2, INITIAL),
+    ] {
+        for _ in 0..50 {
+            now = now.after(millis(100));
+            (0..20).for_each(|_| limit.measure(Access::Read, millis(1)));
+            limit.measure(Access::Commit, millis(commit_ms));
+            if demand > limit.get() {
+                limit.reached();
+            }
+            limit.adjust(now, millis(100), demand.min(limit.get()));
+        }
+        assert_eq!(limit.get(), expected, "{commit_ms} ms, {demand} at once");
+    }
+}

@@ -1,0 +1,51 @@
+//! Bounds the store operations that one process has in flight (rule A6).
+
+use super::limit::{Access, Limit};
+use crate::input::Ticket;
+use crate::time::Time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The order in which store operations are sent when the window is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Priority {
+    /// It is sent at once, and takes no place in the window. Its sender bounds their number.
+    Immediate,
+    /// It stops work.
+    Stop,
+    /// It completes work that was accepted.
+    Finish,
+    /// It adds work.
+    New,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Window {
+    limit: Limit,
+    in_flight: BTreeMap<Ticket, (Access, Time)>,
+}
+
+impl Window {
+    /// Asks whether one more operation may be sent. A refusal counts as demand.
+    pub(crate) fn has_room(&mut self) -> bool {
+        let has_room = self.in_flight.len() < self.limit.get();
+        if !has_room {
+            self.limit.reached();
+        }
+        has_room
+    }
+
+    pub(crate) fn sent(&mut self, now: Time, ticket: Ticket, access: Access) {
+        self.in_flight.insert(ticket, (access, now));
+    }
+
+    /// An operation has its outcome, whatever that is.
+    pub(crate) fn ended(&mut self, now: Time, ticket: Ticket, store_timeout: Duration) {
+        let in_use = self.in_flight.len();
+        if let Some((access, sent)) = self.in_flight.remove(&ticket) {
+            self.limit.measure(access, now.since(sent));
+            self.limit.adjust(now, store_timeout / 2, in_use);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! A gateway with many requests (rules A6 to A8, C6).
+
+use super::fixtures::{call_id, deletion, gateway, job_key, new_job};
+use super::jobs::kill;
+use super::world::{Say, World, config, layout, secs};
+use crate::input::{Input, NewJob};
+use crate::output::Answer;
+use crate::records::job::{JobRefusal, JobState};
+use crate::store::transaction::Change;
+
+fn is_refused(world: &World, request: u64) -> bool {
+    matches!(world.answer_to(request), Some(Answer::TooMany { .. }))
+}
+
+fn submit_as(world: &mut World, n: u64, user: &str) {
+    let user = user.to_owned();
+    world.submits_job(
+        n,
+        NewJob {
+            user,
+            ..new_job(n, true)
+        },
+    );
+}
+
+fn answer_oldest_commit(world: &mut World, say: Say) {
+    let (ticket, transaction) = world.held.pop_front().unwrap();
+    world.answer_commit(ticket, &transaction, say);
+    world.run();
+}
+
+#[test]
+fn a6_heartbeats_and_kills_do_not_wait_behind_new_work() {
+    let mut world = World::with_context();
+    world.puts_job(1, JobState::Running);
+    for n in 10..110 {
+        world.hold(job_key(n));
+        world.submits(n, true);
+    }
+    assert_eq!(world.held.len(), 32);
+    kill(&mut world, 5, 1);
+    answer_oldest_commit(&mut world, Say::Commit);
+    assert!(world.live_job(1).unwrap().kill);
+    assert_eq!(world.held.len(), 32);
+    world.forget();
+    world.pass(secs(2));
+    assert_eq!(world.written(&layout().pulse()).len(), 1);
+}
+
+#[test]
+fn a6_writes_that_were_dropped_in_an_outage_are_sent_after_it() {
+    let mut world = gateway();
+    for n in 1..=100 {
+        world.hold(layout().call(&call_id(n)));
+        world.asks(n, deletion("etl"));
+    }
+    world.holding.clear();
+    world.store_away = true;
+    while !world.held.is_empty() {
+        answer_oldest_commit(&mut world, Say::Unknown);
+    }
+    assert_eq!(world.written(&layout().call(&call_id(100))).len(), 0);
+    world.store_away = false;
+    world.pass(secs(1));
+    assert!((1..=100).all(|n| world.call(n).is_some() && world.answer_to(n).is_none()));
+}
+
+#[test]
+fn a7_many_requests_share_few_reads_and_miss_no_change() {
+    let mut world = World::with_context();
+    (10..310).for_each(|n| world.submits(n, true));
+    world.watched = false;
+    (10..310).for_each(|n| world.job_is_done(n, JobState::Finished));
+    world.queries.clear();
+    world.tell(Input::StoreChanged(Change::Everything));
+    assert!((10..310).all(|n| matches!(world.answer_to(n), Some(Answer::JobDone(_)))));
+    assert!(world.queries.len() < 20, "{}", world.queries.len());
+}
+
+#[test]
+fn a8_a_full_context_gets_no_further_jobs_of_the_user_who_fills_it() {
+    let mut world = World::with_context();
+    (10..20).for_each(|n| submit_as(&mut world, n, "flood"));
+    let refusal = JobRefusal::NoSlots { max: 8 };
+    world.job_becomes(19, JobState::Refused { refusal });
+    submit_as(&mut world, 20, "flood");
+    assert!(is_refused(&world, 20) && world.live_job(20).is_none());
+    submit_as(&mut world, 21, "other");
+    assert!(world.live_job(21).is_some());
+    (10..12).for_each(|n| world.job_becomes(n, JobState::Running));
+    submit_as(&mut world, 22, "flood");
+    assert!(world.live_job(22).is_some());
+}
+
+#[test]
+fn c6_one_user_cannot_keep_out_the_requests_of_others_or_kills() {
+    let mut config = config();
+    config.limits.held_max = 20;
+    let mut world = World::member_with(1, &[1], 1, config).runs_context();
+    (10..=30).for_each(|n| submit_as(&mut world, n, "flood"));
+    assert!(!is_refused(&world, 29) && is_refused(&world, 30));
+    kill(&mut world, 5, 10);
+    assert!(world.live_job(10).unwrap().kill);
+    for (n, user) in (40..).zip(["a", "a", "b", "c", "d", "e"]) {
+        submit_as(&mut world, n, user);
+    }
+    let refused: Vec<_> = (40..46).filter(|n| is_refused(&world, *n)).collect();
+    assert_eq!(refused, [41, 45]);
+}
