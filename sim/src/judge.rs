@@ -175,6 +175,7 @@ impl Sink for Judge<'_> {
         if let TaskSeen::ChangeRequested { .. } | TaskSeen::LivyRequested { .. } = seen {
             self.facts.asked = at;
         }
+        self.facts.load.observe(at, seen);
         self.tracker.task_seen(seen);
         if self.violation.is_none() {
             let found = (self.oracles.each_mut())

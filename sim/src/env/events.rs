@@ -3,6 +3,7 @@
 use super::callbacks::CallbackEvent;
 use super::hosts::AttemptId;
 use super::launcher::KillInProgress;
+use super::load::LoadEvent;
 use super::manager::ManagerEvent;
 use super::store::StoreCall;
 use super::tasks::TaskEvent;
@@ -56,10 +57,12 @@ pub(crate) enum Event<E> {
     Store(Box<StoreCall>),
     /// A client's read reaches its server.
     ReadBegins(Life, RequestId),
-    /// The store responds to a client's read.
-    ClientRead(Life, RequestId, Box<ReadOutcome>),
+    /// The store responds to a client's read, sent at that time.
+    ClientRead(Life, Time, RequestId, Box<ReadOutcome>),
     /// A client sends the request with this index in the workload.
     Ask(usize),
+    /// A load goes on.
+    Load(LoadEvent),
     /// A command reaches a process.
     Request(Life, Box<Command>),
     /// A client times out.
@@ -120,11 +123,13 @@ impl<E: BackendEvent> Event<E> {
             | Self::Request(life, _)
             | Self::Callback(life, _)
             | Self::Task(life, _)
+            | Self::Load(LoadEvent::Step(life))
             | Self::Kill(life, _) => Some(*life),
             Self::Backend(_)
             | Self::CarryOut(_)
             | Self::Store(_)
             | Self::Ask(_)
+            | Self::Load(_)
             | Self::Deadline(_)
             | Self::Start(_)
             | Self::DriverStarts(_)
@@ -150,7 +155,7 @@ impl<E: BackendEvent> Event<E> {
             Self::StoreAnswer(life, ..) => (life.node.0, 6),
             Self::Changes(life, _) | Self::Watch(life) => (life.node.0, 10),
             Self::Input(life, _) => (life.node.0, 11),
-            Self::Ask(_) | Self::Deadline(_) => (0, 14),
+            Self::Ask(_) | Self::Load(_) | Self::Deadline(_) => (0, 14),
             Self::Request(life, _) | Self::ReadBegins(life, _) | Self::ClientRead(life, ..) => {
                 (life.node.0, 15)
             }

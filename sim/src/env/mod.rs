@@ -18,6 +18,7 @@
 //! | `manager`, `objects` | the cluster manager with its workers, and the binary store |
 //! | `tasks` | core's background tasks, which use those two; Livy's batches and sessions |
 //! | `clients` | the requests and reads of the workload |
+//! | `load` | clients that keep sending, and the admission of each server |
 //! | `callbacks` | the task of each server that delivers callbacks, and their receivers |
 //! | [`random`], [`clock`] | random streams, and the clock of each process |
 
@@ -32,6 +33,7 @@ pub mod job_processes;
 mod launcher;
 mod leases;
 pub(crate) mod lifecycle;
+mod load;
 mod manager;
 pub(crate) mod node;
 mod objects;
@@ -57,6 +59,7 @@ use events::{Life, Queue};
 use executor::Executor;
 use faults::Active;
 use hosts::{HostId, Hosts};
+use load::LoadClients;
 use manager::Manager;
 use node::{Node, Nodes};
 use objects::Objects;
@@ -64,6 +67,7 @@ use paths::Paths;
 use random::{Purpose, Random, Streams};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use store::capacity::StoreQueue;
 use store::{SimStore, StoreCall};
 
 /// An error in the schedule or the simulator, not in the simulated system: exit code 3.
@@ -93,6 +97,9 @@ pub(crate) struct Env<X: Executor, S> {
     random_ids: Random,
     /// Commits waiting in the socket buffers of processes that cannot reach the store.
     unsent: Vec<StoreCall>,
+    /// Only if the schedule gives the store a capacity.
+    store_queue: Option<StoreQueue>,
+    load: LoadClients,
     hosts: Hosts,
     /// Only if the schedule uses it.
     manager: Option<Manager>,
@@ -159,6 +166,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             is_supervised: true,
             schedule: Rc::new(schedule.clone()),
             random_ids: streams.stream(Purpose::Identity, u64::MAX, 0),
+            store_queue: schedule.capacity().map(StoreQueue::new),
+            load: LoadClients::new(
+                schedule.loads(),
+                streams.stream(Purpose::Client, u64::MAX, 0),
+            ),
             streams,
             unsent: Vec::new(),
             hosts: Hosts::default(),

@@ -5,6 +5,7 @@ use super::clock::Clock;
 use super::events::{Event, Life};
 use super::executor::Executor;
 use super::hosts::{AttemptId, HostId};
+use super::load::Door;
 use super::outputs::CrashPoints;
 use super::random::{Purpose, Random, Streams};
 use super::store::Watch;
@@ -91,6 +92,8 @@ pub(crate) struct ProcessState<E> {
     pub(crate) callbacks: Sender,
     /// Its other background tasks.
     pub(crate) tasks: Tasks,
+    /// The admission of a server, in a run with a load.
+    pub(crate) door: Option<Box<Door>>,
     /// A millisecond, and the number of timer wake-ups in it.
     pub(crate) wakes: (u64, u32),
     /// Whether it was caught in a busy loop.
@@ -110,6 +113,7 @@ impl<E> Default for ProcessState<E> {
             watch: Watch::new(Time::ZERO),
             callbacks: Sender::default(),
             tasks: Tasks::default(),
+            door: None,
             wakes: (0, 0),
             spins: false,
         }

@@ -49,6 +49,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.queue.push(time(until), Event::FaultEnds(index));
             }
         }
+        self.plan_load();
         let first = self.now.after(SNAPSHOT_INTERVAL);
         self.queue.push(first, Event::Snapshot);
         self.active
@@ -73,6 +74,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 time(self.schedule.phases.end)
             }
             Phase::Final => {
+                // The final check reads everything at once, and is no part of the load.
+                self.store_queue = None;
                 self.read_all_results();
                 self.now.after(FINAL_READS_TIMEOUT)
             }
@@ -123,6 +126,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 return self.nodes[life.node].process.backlog.push(event);
             }
         }
+        self.note_store_outcome(&event);
         match event {
             Event::Backend(event) => X::handle_event(self, event),
             Event::CarryOut(life) => self.carry_out_pending(life),
@@ -145,9 +149,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Event::Changes(life, keys) => self.changes(life, &keys),
             Event::Watch(life) => self.set_watch(life),
             Event::Store(call) => self.store_receives(*call),
-            Event::ClientRead(life, request, found) => self.client_read(life, request, *found),
+            Event::ClientRead(life, _, request, found) => self.client_read(life, request, *found),
             Event::ReadBegins(life, request) => self.read_begins(life, request),
             Event::Ask(number) => self.ask(number),
+            Event::Load(event) => self.load_event(&event),
             Event::Request(life, command) => self.requested(life.node, *command),
             Event::Deadline(request) => self.deadline(request),
             Event::Start(id) => self.start_server(id),
@@ -171,7 +176,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let next = self.now.after(SNAPSHOT_INTERVAL);
         self.queue.push(next, Event::Snapshot);
         if self.phase == Phase::Converge {
-            let asked = self.clients.asked >= self.schedule.workload.len();
+            let asked = self.clients.asked >= self.schedule.workload.len() && self.load.is_quiet();
             let quiet = asked && self.clients.is_quiet() && self.sink.is_settled();
             self.settled = if quiet { self.settled + 1 } else { 0 };
         }

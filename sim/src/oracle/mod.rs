@@ -12,6 +12,7 @@
 mod downing;
 mod drivers;
 mod livy;
+mod load;
 mod membership;
 pub(crate) mod process;
 mod requests;
@@ -212,6 +213,10 @@ oracles! {
     livy::unique_livy_ids::UniqueLivyIds,
     livy::ordered_livy_runs::OrderedLivyRuns,
     livy::clean_livy_ends::CleanLivyEnds,
+    load::harmless_load::HarmlessLoad,
+    load::sustained_goodput::SustainedGoodput,
+    load::goodput_recovery::GoodputRecovery,
+    load::fair_goodput::FairGoodput,
 }
 
 impl Oracles {

@@ -47,7 +47,7 @@ pub struct Wrong {
 
 type Checked = Result<(), Wrong>;
 
-fn wrong(path: Path, what: impl Into<String>) -> Checked {
+pub(super) fn wrong(path: Path, what: impl Into<String>) -> Checked {
     Err(Wrong {
         path,
         what: what.into(),
@@ -67,6 +67,7 @@ pub fn check(schedule: &Schedule) -> Checked {
     servers(schedule)?;
     let names = Names::of(schedule);
     phases(schedule)?;
+    super::load::check(schedule)?;
     workload(schedule, &names)?;
     faults(schedule, &names)
 }

@@ -11,6 +11,7 @@ pub mod fairness;
 mod fault;
 pub mod format;
 pub mod generate;
+pub(crate) mod load;
 pub(crate) mod measures;
 pub mod model;
 pub(crate) mod names;

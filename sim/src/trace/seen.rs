@@ -375,6 +375,27 @@ pub enum TaskSeen<'a> {
         /// What its client was told.
         outcome: &'a Result<Report, OperationError>,
     },
+    /// A request of a load has ended for its client.
+    LoadAnswered {
+        /// The load's index in the schedule.
+        load: usize,
+        /// When the client sent it.
+        sent: Time,
+        /// How it ended.
+        outcome: LoadOutcome,
+    },
+}
+
+/// How a request of a load ended for its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LoadOutcome {
+    /// It got its answer in time.
+    Served,
+    /// A server's admission refused it.
+    Refused,
+    /// It timed out, or failed in another way.
+    Failed,
 }
 
 /// Consumes the observations of a run.

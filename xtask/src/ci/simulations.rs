@@ -30,7 +30,7 @@ const SHORT: [(&str, &str); 7] = [
 
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
 
-pub(super) const SUITES: [(&str, &str); 10] = [
+pub(super) const SUITES: [(&str, &str); 11] = [
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: floods", "run --suite sim/suites/floods.toml"),
@@ -38,6 +38,7 @@ pub(super) const SUITES: [(&str, &str); 10] = [
     ("long: restarts", "run --suite sim/suites/restarts.toml"),
     ("long: quotas", "run --suite sim/suites/quotas.toml"),
     ("long: spares", "run --suite sim/suites/spares.toml"),
+    ("long: overload", "run --suite sim/suites/overload.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),
     (
         "long: unknown outcomes",

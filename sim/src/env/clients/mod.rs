@@ -12,7 +12,7 @@ use super::random::Random;
 use super::store::EPOCH_MS;
 use crate::fnv::fnv;
 use crate::schedule::model::{Ask, Request};
-use crate::trace::seen::{NodeId, Seen, Sink};
+use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{Command, Input, NewAdhoc, NewCall, NewJob, RequestId, RequestKey};
 use doyen_core::output::Answer;
@@ -385,6 +385,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             answer,
         };
         self.observe(&seen);
+        self.load_answered(request, LoadOutcome::of(answer));
     }
 
     /// Every request that a process holds is answered; `None` when it is gone.
@@ -413,6 +414,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let forget = Command::Forget { request };
         self.queue
             .push(self.now, Event::Request(life, Box::new(forget)));
+        self.load_answered(request, LoadOutcome::Failed);
     }
 }
 

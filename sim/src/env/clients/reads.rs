@@ -8,7 +8,7 @@ use crate::env::outputs::Response;
 use crate::env::store::Call;
 use crate::env::store::calls::READ_DEADLINE;
 use crate::schedule::model::Request;
-use crate::trace::seen::{NodeId, Seen, Sink};
+use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
 use doyen_core::identity::{ClusterId, ContextId, JobId};
 use doyen_core::input::{Command, Input, RequestId};
 use doyen_core::output::Answer;
@@ -261,6 +261,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             found,
         };
         self.observe(&seen);
+        self.load_answered(
+            request,
+            found.map_or(LoadOutcome::Failed, |_| LoadOutcome::Served),
+        );
     }
 
     /// Reads every job and context that a client knows of, at every live server.

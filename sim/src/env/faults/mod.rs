@@ -442,6 +442,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             answer_lost: true,
             is_ahead: false,
             is_late: false,
+            was_queued: false,
         }
     }
 }

@@ -62,7 +62,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             // What is slow about a commit comes before it holds: events and answers come after.
             way = way.saturating_add(self.store.commits(&mut node.random.store));
         }
-        let mut call = StoreCall {
+        let call = StoreCall {
             life: node.life,
             by: node.identity.clone(),
             sent: self.now,
@@ -70,17 +70,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             answer_lost: response == Response::Lost,
             is_ahead: response == Response::ClockAhead,
             is_late: false,
+            was_queued: false,
         };
         let at = self.now.after(way).after(slow / 2);
-        if at > call.sent.after(self.bound(&call)) {
-            // Nobody waits any more when it arrives; a commit is carried out all the same.
-            self.time_out(&call);
-            if !matches!(call.what, Call::Commit(..)) {
-                return;
-            }
-            call.is_late = true;
-        }
-        self.queue.push(at, Event::Store(Box::new(call)));
+        self.note_store_call(call.life);
+        self.deliver_at(at, call);
     }
 
     /// A query that is not read at one moment: what is found first waits for the rest, the longer the
@@ -112,6 +106,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A call reaches the store, or does not.
     pub(crate) fn store_receives(&mut self, call: StoreCall) {
+        let Some(call) = self.enqueue(call) else {
+            return;
+        };
         let id = call.life.node;
         match self.store_paths(id).0 {
             Path::Drops => {
@@ -168,7 +165,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn bound(&self, call: &StoreCall) -> Duration {
+    pub(super) fn bound(&self, call: &StoreCall) -> Duration {
         match call.what {
             Call::Client(..) => READ_DEADLINE,
             Call::Commit(..) | Call::Read(..) | Call::Rest(..) => {
@@ -238,7 +235,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Call::Client(request, query) => {
                 let outcome = ReadOutcome::Snapshot(self.store.read(query, stamp));
-                Event::ClientRead(call.life, *request, Box::new(outcome))
+                Event::ClientRead(call.life, call.sent, *request, Box::new(outcome))
             }
         };
         if told {
@@ -285,7 +282,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 };
                 Event::StoreAnswer(call.life, call.sent, Box::new(input))
             }
-            Call::Client(request, _) => Event::ClientRead(call.life, *request, Box::new(read)),
+            Call::Client(request, _) => {
+                Event::ClientRead(call.life, call.sent, *request, Box::new(read))
+            }
         };
         self.queue.push(at, event);
     }

@@ -1,6 +1,7 @@
 //! The simulated metadata store: its records, its clock, its latency and its faults.
 
 pub(super) mod calls;
+pub(super) mod capacity;
 mod watches;
 
 use super::events::Life;
@@ -51,6 +52,8 @@ pub(crate) struct StoreCall {
     pub(crate) is_ahead: bool,
     /// Its sender has timed out already.
     pub(crate) is_late: bool,
+    /// It has passed the queue of a store with a capacity.
+    pub(crate) was_queued: bool,
 }
 
 /// What a process sees of the store's changes.

@@ -7,7 +7,7 @@
 //! | a context operation that was refused never succeeds (C5, W4) | nothing |
 //! | "validation failed" is answered only for an invalid job (J2) | nothing |
 //! | "key used for another request" follows a different request with that key (C5) | nothing |
-//! | "too many requests" comes from a server that holds its limit of them (C6) | equal settings |
+//! | "too many requests" comes from a server that holds its limit of them (C6), or more submissions to that context than it has slots (A8) | equal settings |
 //! | an answer without an idempotency key is about the request's own job | nothing |
 
 use crate::oracle::support::facts::Facts;
@@ -164,6 +164,19 @@ impl TruthfulAnswers {
         request.job.clone().filter(|_| submits && refuses)
     }
 
+    /// Whether a server holds a submission for every slot of the context that this one is for.
+    fn fills_context(&self, node: NodeId, what: &Request, facts: &Facts) -> bool {
+        let Request::Submit { context: name, .. } = what else {
+            return false;
+        };
+        let held = self.held.get(&node).into_iter().flatten();
+        let held = held.filter_map(|id| self.requests.get(id));
+        let rivals = held.filter(
+            |held| matches!(&held.what, Request::Submit { context, .. } if context == name),
+        );
+        rivals.count() >= facts.limits.jobs_per_context as usize
+    }
+
     fn check_never_runs(&self, at: Time, job: &JobId) -> Result<(), Violation> {
         let Some(answer) = self.refused.get(job) else {
             return Ok(());
@@ -205,7 +218,11 @@ impl TruthfulAnswers {
             Answer::KeyMismatch if !self.requests.values().any(conflicts) => {
                 ("no conflict", "no different request had its key".to_owned())
             }
-            Answer::TooMany { .. } if held < facts.limits.held_max && !facts.mixed => {
+            Answer::TooMany { .. }
+                if held < facts.limits.held_max
+                    && !facts.mixed
+                    && !self.fills_context(node, what, facts) =>
+            {
                 ("not full", format!("it holds only {held} requests"))
             }
             Answer::JobAccepted(job) | Answer::JobDone(job) if !is_own(&job.id) => {

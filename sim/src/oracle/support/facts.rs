@@ -1,6 +1,7 @@
 //! The state of a run that all oracles share: processes, disruptions and the store's records.
 
 use super::envelope::{self, Envelope};
+use super::load::LoadHistory;
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
 use super::strategies::Strategies;
 use crate::schedule::model::{At, FaultKind, Schedule};
@@ -125,6 +126,8 @@ pub struct Facts {
     pub(crate) strategies: Strategies,
     /// The quotas of the schedule.
     pub(crate) quotas: Vec<ScheduledQuota>,
+    /// The loads of the schedule, and their goodput.
+    pub(crate) load: LoadHistory,
     lives: Vec<Process>,
     by_incarnation: BTreeMap<Incarnation, usize>,
     /// The index of each node's latest incarnation.
@@ -149,6 +152,7 @@ impl Facts {
         Self {
             at: Time::ZERO,
             quotas: schedule.quotas().unwrap_or_default(),
+            load: LoadHistory::new(schedule),
             phase: (Phase::WarmUp, Time::ZERO),
             times: config.times.clone(),
             limits: config.limits.clone(),

@@ -6,6 +6,7 @@ pub mod facts;
 pub(crate) mod history;
 pub mod kinds;
 pub mod liveness;
+pub(crate) mod load;
 pub(crate) mod names;
 pub mod records;
 pub mod report;

@@ -21,12 +21,14 @@ const ORDER: &[&str] = &[
     "start",
     "seed-list",
     "store",
+    "store-capacity",
     "settings",
     "phases",
     "heal",
     "end",
     "servers",
     "workload",
+    "load",
     "faults",
     "at",
     "until",
@@ -72,7 +74,7 @@ const ORDER: &[&str] = &[
 ];
 
 /// Elements of these stand one a line.
-const LISTS: &[&str] = &["servers", "workload", "faults"];
+const LISTS: &[&str] = &["servers", "workload", "load", "faults"];
 /// Fields of these are written as `phases.heal = …`.
 const DOTTED: &[&str] = &["phases", "settings", "seeds", "measures"];
 

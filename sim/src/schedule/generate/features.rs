@@ -1,5 +1,5 @@
 //! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, Livy's API, quotas and warm spares. A suite's weight for one is
+//! that pass, Livy's API, quotas, warm spares and overload. A suite's weight for one is
 //! the percentage of runs that have it.
 
 use super::profile::Profile;
@@ -19,8 +19,11 @@ const STORAGE: &str = "binary-store";
 const DAYS: &str = "days";
 const LIVY: &str = "livy";
 const QUOTAS: &str = "quotas";
+const OVERLOAD: &str = "overload";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 7] = [MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES];
+pub(super) const FEATURES: [&str; 8] = [
+    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD,
+];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -58,6 +61,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
     }
     if has(SPARES, 0) {
         super::spares::add(schedule, &mut Stream::of(seed, "pools"));
+    }
+    if has(OVERLOAD, 0) {
+        super::overload::add(schedule, &mut Stream::of(seed, "loads"));
     }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);

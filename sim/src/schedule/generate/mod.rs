@@ -5,6 +5,7 @@ mod faults;
 mod features;
 mod livy;
 mod options;
+mod overload;
 pub mod profile;
 mod quotas;
 mod random_settings;

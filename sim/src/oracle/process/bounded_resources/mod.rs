@@ -36,6 +36,8 @@ const QUIET: Counts = Counts {
     reads: 120,
     effects: 40,
 };
+/// What each request of a load adds to each limit.
+const PER_REQUEST: u64 = 8;
 
 /// The oracle `bounded_resources`.
 #[derive(Debug, Default)]
@@ -54,6 +56,17 @@ struct Counts {
 }
 
 impl Counts {
+    /// The limits while clients send so many more requests a second.
+    fn with_load(self, rate: u64) -> Self {
+        let more = u32::try_from(rate * PER_REQUEST).unwrap_or(u32::MAX);
+        Self {
+            sends: self.sends.saturating_add(more),
+            commits: self.commits.saturating_add(more),
+            reads: self.reads.saturating_add(more),
+            effects: self.effects.saturating_add(more),
+        }
+    }
+
     const fn within(self, other: Self) -> bool {
         self.sends <= other.sends
             && self.commits <= other.commits
@@ -144,6 +157,7 @@ impl BoundedResources {
         self.since = at;
         let quiet = facts.calm_for(liveness::membership_bound(facts));
         let bound = if quiet { QUIET } else { BUSY };
+        let bound = bound.with_load(facts.load.total_rate());
         for (node, counts) in std::mem::take(&mut self.nodes) {
             let each = Counts {
                 sends: counts.sends / seconds,

@@ -1,0 +1,50 @@
+//! `goodput_recovery`: after any fault, goodput returns while the load goes on.
+//!
+//! It has three seconds after a fault of the store. After other faults, membership must converge
+//! first. Rules A5 to A7.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::load::has_had_fault;
+use crate::oracle::support::report::violation;
+use crate::oracle::support::{envelope, liveness};
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::time::Time;
+use std::time::Duration;
+
+const NAME: &str = "goodput_recovery";
+const RECOVERY_MAX: Duration = Duration::from_secs(3);
+
+/// The oracle `goodput_recovery`.
+#[derive(Debug, Default)]
+pub(crate) struct GoodputRecovery;
+
+impl Oracle for GoodputRecovery {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::VIEWS
+    }
+
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        if facts.load.loads.is_empty() || !has_had_fault(facts) {
+            return Ok(());
+        }
+        let Some(healed) = facts.envelope.healed_since() else {
+            return Ok(());
+        };
+        let mut faults = facts.faults.iter().map(envelope::classes);
+        let limit = match faults.all(|classes| classes == envelope::STORE) {
+            true => RECOVERY_MAX,
+            false => RECOVERY_MAX + liveness::membership_bound(facts),
+        };
+        let Some(what) = facts.load.shortfall(healed.after(limit), at) else {
+            return Ok(());
+        };
+        let what = format!("{:.1?} after the last fault, {what}", at.since(healed));
+        Err(violation(NAME, at, "stays down", what))
+    }
+}

@@ -1,0 +1,54 @@
+//! `harmless_load`: load alone moves no singleton, and ends or restarts no context.
+//!
+//! Assumes that no fault has begun. Rule A6.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::load::has_had_fault;
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::violation;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::records::context::ContextState;
+use doyen_core::time::Time;
+
+const NAME: &str = "harmless_load";
+const FAILED: [ContextState; 2] = [ContextState::Restarting, ContextState::Error];
+
+/// The oracle `harmless_load`.
+#[derive(Debug, Default)]
+pub(crate) struct HarmlessLoad;
+
+impl Oracle for HarmlessLoad {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        if facts.load.loads.is_empty() || has_had_fault(facts) {
+            return Ok(());
+        }
+        for change in &facts.changes {
+            match change {
+                Change::Singleton(step) if step.was().is_some() => {
+                    let what = "the singleton moved under load, without a fault".to_owned();
+                    return Err(violation(NAME, at, "singleton", what));
+                }
+                Change::Context(id, step) | Change::Ended(id, step)
+                    if step
+                        .now()
+                        .is_some_and(|context| FAILED.contains(&context.state)) =>
+                {
+                    let what = format!("context {id} failed under load, without a fault");
+                    return Err(violation(NAME, at, "context", what));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,34 @@
+//! `sustained_goodput`: however much is offered, the site serves what its store can carry.
+//!
+//! Assumes that no fault has begun, and that the loads begin after the cluster has formed. Rules A1, A2.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::load::has_had_fault;
+use crate::oracle::support::report::violation;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::Seen;
+use doyen_core::time::Time;
+
+const NAME: &str = "sustained_goodput";
+
+/// The oracle `sustained_goodput`.
+#[derive(Debug, Default)]
+pub(crate) struct SustainedGoodput;
+
+impl Oracle for SustainedGoodput {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::VIEWS
+    }
+
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match facts.load.shortfall(Time::ZERO, at) {
+            Some(what) if !has_had_fault(facts) => Err(violation(NAME, at, "collapse", what)),
+            _ => Ok(()),
+        }
+    }
+}
