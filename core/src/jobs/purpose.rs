@@ -39,10 +39,31 @@ impl GatewayOp {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SupervisorOp {
     ReadAll(Epoch),
+    /// An older page of `call/`.
+    ReadCalls(Epoch),
     Refresh(Epoch),
+    /// A batch of overdue calls.
+    Expire(Epoch),
+    DeleteRefusals(Epoch),
     Call(Epoch, CallId),
     Context(Epoch, ContextId),
     EndingRead(Epoch, ContextId),
     CleanupRead(Epoch),
     CleanupDelete(Epoch),
+}
+
+impl SupervisorOp {
+    pub(crate) const fn epoch(&self) -> Epoch {
+        let (Self::ReadAll(epoch)
+        | Self::ReadCalls(epoch)
+        | Self::Refresh(epoch)
+        | Self::Expire(epoch)
+        | Self::DeleteRefusals(epoch)
+        | Self::Call(epoch, _)
+        | Self::Context(epoch, _)
+        | Self::EndingRead(epoch, _)
+        | Self::CleanupRead(epoch)
+        | Self::CleanupDelete(epoch)) = self;
+        *epoch
+    }
 }

@@ -171,6 +171,8 @@ impl CallRecord {
     /// The route of a deletion that does not wait for the driver (E13). A holder of an older release
     /// takes it for an ordinary one.
     pub const FORCED_DELETE: &str = "DELETE /contexts?force=true";
+    pub(crate) const LIVY_BATCH: &str = "POST /batches";
+    pub(crate) const LIVY_SESSION: &str = "POST /sessions";
 
     /// Whether it is a deletion that does not wait for the driver.
     #[must_use]
@@ -184,19 +186,36 @@ impl CallRecord {
         PIN.get(&self.rest)
     }
 
+    /// Whether it changed nothing, and only a waiting request reads its outcome (C9). A batch or
+    /// session may look for the outcome of its creation at any later time.
+    pub(crate) fn is_short_lived(&self) -> bool {
+        let is_refused = matches!(
+            self.progress,
+            CallState::Settled {
+                outcome: CallOutcome::ContextExists
+                    | CallOutcome::ContextNotFound
+                    | CallOutcome::TooMany { .. }
+                    | CallOutcome::Expired
+            }
+        );
+        is_refused && ![Self::LIVY_BATCH, Self::LIVY_SESSION].contains(&self.route.as_str())
+    }
+
     pub(crate) fn set_pin(&mut self, context: &ContextId) {
         PIN.set(&mut self.rest, context);
     }
 }
 
 impl Versioned<CallRecord> {
+    pub(crate) fn deadline(&self) -> Stamp {
+        (self.created).after(Duration::from_millis(self.value.deadline_ms))
+    }
+
     /// How long it is from this time of the store to the call's deadline; `None` when it is past
     /// (C4).
     #[must_use]
     pub fn remaining(&self, reached: Stamp) -> Option<Duration> {
-        let deadline = self
-            .created
-            .after(Duration::from_millis(self.value.deadline_ms));
+        let deadline = self.deadline();
         (reached < deadline).then(|| Duration::from_millis(deadline.0 - reached.0))
     }
 }

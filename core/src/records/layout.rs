@@ -141,7 +141,11 @@ impl Layout {
     /// The name of a context that is not final.
     #[must_use]
     pub fn context_name(&self, name: &str) -> Key {
-        self.root().child("context-name").child(&escape(name))
+        self.context_names().child(&escape(name))
+    }
+
+    pub(crate) fn context_names(&self) -> Key {
+        self.root().child("context-name")
     }
 
     /// The last final context of a name.

@@ -166,7 +166,8 @@ fn final_records_go_after_dao_cleanup_after_with_what_they_own() {
         job.config = Payload::Object("config-1".into());
         job.result = Some(Payload::Object("result-1".into()));
     });
-    let (settled, _) = settled_call(&mut world, 2, "k2", CallOutcome::ContextNotFound);
+    let context = context_id(9);
+    let (settled, _) = settled_call(&mut world, 2, "k2", CallOutcome::ContextStopped { context });
     let (ended, _) = final_context(&mut world, 3);
     let all = [done, settled, ended, layout().last_context("etl")];
     later(&mut world, 71);
@@ -309,6 +310,23 @@ fn c5_a_job_with_a_key_loses_its_content_on_time() {
     );
     assert_eq!(objects(&world), ["result-1"]);
     assert!(is_there(&world, &layout().idempotency("k1")));
+}
+
+#[test]
+fn c9_refusals_that_an_earlier_holder_left_go_after_a_day() {
+    let mut world = holder();
+    for n in 0..100 {
+        settled_call(&mut world, n, "k", CallOutcome::ContextNotFound);
+    }
+    let context = context_id(9);
+    let (kept, _) = settled_call(
+        &mut world,
+        100,
+        "k",
+        CallOutcome::ContextStopped { context },
+    );
+    later(&mut world, 25);
+    assert_eq!(world.keys_with("/settled/"), [kept.as_str()]);
 }
 
 /// C5: a refusal frees the key, and the next request of that key has it.

@@ -259,7 +259,8 @@ fn c4_an_expiry_of_the_holder_is_void_when_the_call_was_changed() {
     world.takes_office(&s(2));
     world.watched = false;
     accepts(&mut world);
-    world.let_go(Say::Commit);
+    // Its context is missing, so the holder goes on to settle it as failed: that stays held.
+    world.answer_held(Say::Commit);
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
     assert_eq!(world.settled(1), None);
 }

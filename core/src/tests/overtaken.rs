@@ -11,7 +11,7 @@ use crate::store::transaction::Change;
 
 fn listings(world: &World) -> usize {
     let all = world.queries.iter();
-    all.filter(|one| one.folders.contains(&layout().calls()))
+    all.filter(|one| one.folders.contains(&layout().contexts()))
         .count()
 }
 

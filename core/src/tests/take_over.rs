@@ -295,7 +295,8 @@ fn s9_the_new_holder_reads_everything_after_its_claim_before_it_is_ready() {
         .collect();
     assert_eq!(folders.len(), 1);
     let l = layout();
-    for folder in [l.calls(), l.contexts(), l.owners(), l.lives()] {
+    assert!(folders[0].pages.contains_key(&l.calls()));
+    for folder in [l.contexts(), l.owners(), l.lives()] {
         assert!(folders[0].folders.contains(&folder));
     }
     let ready = |world: &World| {

@@ -74,7 +74,7 @@ pub(super) struct World {
     pub(super) torn: Option<Key>,
     /// Answers of reads wait for [`World::release_reads`].
     pub(super) slow_reads: bool,
-    /// How many pages of folders were read.
+    /// How many pages of folders were read, other than `call/`.
     pub(super) pages: usize,
     pub(super) holding: BTreeSet<Key>,
     pub(super) held: VecDeque<(Ticket, Transaction)>,
@@ -404,7 +404,8 @@ impl World {
                 }
             }
             Output::Read { ticket, query } => {
-                self.pages += query.pages.len();
+                let folders = query.pages.keys();
+                self.pages += folders.filter(|key| key.name() != "call").count();
                 self.answer_read(ticket, query);
             }
             Output::Send { to, message } => self.sent.push((to, message)),

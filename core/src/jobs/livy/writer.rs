@@ -90,8 +90,8 @@ impl Writer {
         settings: String,
     ) -> Transaction {
         let (route, adhoc) = match record.id.kind {
-            Kind::Batch => ("POST /batches", true),
-            Kind::Session => ("POST /sessions", false),
+            Kind::Batch => (CallRecord::LIVY_BATCH, true),
+            Kind::Session => (CallRecord::LIVY_SESSION, false),
         };
         let operation = CallOperation::CreateContext {
             name: record.context_name.clone(),

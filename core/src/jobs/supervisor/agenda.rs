@@ -66,7 +66,7 @@ impl Supervisor {
             all.for_each(|context| agenda.add(context));
         }
         // A read may show an accepted call before the change of its context.
-        for call in self.view.calls.values() {
+        for call in self.view.calls.accepted() {
             if let CallState::Accepted { context, .. } = &call.value.progress {
                 agenda.add(context);
             }

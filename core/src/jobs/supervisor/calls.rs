@@ -1,6 +1,5 @@
 //! Decides open calls: accepts them with their intents, or refuses them under guards on everything
-//! that the refusal rests on (rules C2, C3, W3). One that is past its deadline is not decided
-//! any more but settled as expired, whoever wrote it: all are listed with every pulse (C1, C4).
+//! that the refusal rests on (rules C2, C3, W3). One that is past its deadline is left to `expiry`.
 
 use super::{Supervisor, SupervisorOp};
 use crate::identity::{CallId, ContextId};
@@ -19,11 +18,14 @@ use crate::store::key::Key;
 use crate::store::transaction::{Transaction, Version};
 use crate::store::{Versioned, encode};
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings of all live contexts together: they are read in one answer of the store.
 const LIVE_SETTINGS_MIB_MAX: usize = 4;
+/// The decisions that are under way, or pause after a failure (C8).
+const DECISIONS_MAX: usize = 64;
 
 /// What an open call leads to.
 enum Decision {
@@ -37,19 +39,22 @@ impl Supervisor {
     pub(super) fn decide_calls(&mut self, node: &mut NodeHandle<'_>) {
         let now = node.now();
         self.call_retries.retain(|_, at| *at > now);
-        self.keyless.retain(|id| self.view.calls.contains_key(id));
+        self.keyless.retain(|id| self.view.calls.get(id).is_some());
         if let Some(at) = self.call_retries.values().min().copied() {
             self.wake(at);
         }
         let mut changing: BTreeSet<String> = self.busy_calls.values().flatten().cloned().collect();
-        let waits = |(id, call): &(&CallId, &Arc<Versioned<CallRecord>>)| {
-            (call.value.progress == CallState::Open || self.is_left_over(&call.value))
-                && !self.busy_calls.contains_key(id)
-                && !self.call_retries.contains_key(id)
-        };
-        let open = self.view.calls.iter().filter(waits);
-        let open: Vec<_> = open.map(|(_, call)| call.clone()).collect();
-        for call in open {
+        let accepted = self.view.calls.accepted();
+        let left_over = accepted.filter(|call| self.is_left_over(&call.value));
+        let mut left_over: Vec<_> = left_over.cloned().collect();
+        let mut cursor = Bound::Unbounded;
+        while self.busy_calls.len() + self.call_retries.len() < DECISIONS_MAX
+            && let Some(call) = (left_over.pop()).or_else(|| self.view.calls.next_open(&mut cursor))
+        {
+            let id = call.value.id.clone();
+            if self.busy_calls.contains_key(&id) || self.call_retries.contains_key(&id) {
+                continue;
+            }
             let name = call.value.operation.context_name();
             // What follows from the change is decided when it is known.
             if changing.contains(name) {
@@ -64,7 +69,6 @@ impl Supervisor {
                 Decision::Settles(transaction) => (transaction, None),
             };
             changing.extend(changes.clone());
-            let id = call.value.id.clone();
             self.busy_calls.insert(id.clone(), changes);
             let op = SupervisorOp::Call(self.epoch, id);
             node.commit(transaction, Purpose::Supervisor(op));
@@ -83,10 +87,6 @@ impl Supervisor {
             let outcome = ended_with(&call.value.operation, context, None);
             return self.settles(transaction, &layout, call, outcome);
         }
-        if call.remaining(node.store_time_reached()).is_none() {
-            // C4: the gateway that wrote it is gone, or nothing could be decided in time.
-            return self.settles(transaction, &layout, call, CallOutcome::Expired);
-        }
         if call.remaining(node.store_time()).is_none() {
             // Past its deadline, as far as we can tell: the store's next answer says for certain.
             self.wake(node.now().after(node.times().idle_barrier));
@@ -94,7 +94,7 @@ impl Supervisor {
         }
         let max = node.limits().calls_max;
         let settled = self.busy_calls.values().filter(|one| one.is_none()).count();
-        if self.view.calls.len().saturating_sub(settled) > max {
+        if self.view.calls.live_count().saturating_sub(settled) > max {
             let outcome = CallOutcome::TooMany {
                 limit: format!("{max} open calls"),
             };
@@ -279,7 +279,7 @@ impl Supervisor {
         };
         self.view
             .calls
-            .values()
+            .accepted()
             .filter(of_context)
             .cloned()
             .collect()

@@ -3,7 +3,7 @@
 //! | phase | what is done |
 //! |---|---|
 //! | idle | the singleton is another's |
-//! | taking over | all open records are read (the barrier of S9 is the same round) |
+//! | taking over | contexts and the newest calls are read (the barrier of S9 is the same round) |
 //! | serving | endings begun are finished, intents recovered, calls settled, as records change |
 
 mod agenda;
@@ -11,8 +11,12 @@ mod calls;
 mod cleanup;
 mod contexts;
 mod ending;
+mod expiry;
+mod known_calls;
 mod placement;
 mod progress;
+mod reads;
+mod refusals;
 mod restart;
 mod spares;
 mod view;
@@ -23,17 +27,13 @@ use crate::input::{EffectReport, Verdict};
 use crate::jobs::contacts::Contacts;
 use crate::jobs::purpose::{NodeHandle, Purpose, SupervisorOp};
 use crate::once::Once;
-use crate::output::ClusterEvent;
 use crate::planted::planted;
 use crate::records::context::IntentNumber;
 use crate::records::job::JobError;
 use crate::records::layout::Layout;
 use crate::records::singleton::Epoch;
 use crate::records::spare::Pool;
-use crate::store::key::Key;
-use crate::store::transaction::{
-    Change, CommitOutcome, Operation, Query, ReadOutcome, Snapshot, Stored, Transaction, written,
-};
+use crate::store::transaction::{Change, CommitOutcome, Operation, ReadOutcome, Transaction};
 use crate::time::Time;
 use progress::Progress;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,11 +68,9 @@ pub(crate) struct Supervisor {
     call_retries: BTreeMap<CallId, Time>,
     /// Calls whose key is gone, so that settling them must not delete it.
     keyless: BTreeSet<CallId>,
-    dirty: BTreeSet<Key>,
-    read_all: bool,
-    reading: bool,
-    /// Written by ourselves while a read was under way, so that its answer may be older.
-    newer: BTreeMap<Key, Option<Stored>>,
+    reads: reads::Reads,
+    expiry: expiry::Expiry,
+    refusals: refusals::Refusals,
     relist_at: Time,
     /// Something changed since everything was last evaluated.
     has_changes: bool,
@@ -94,7 +92,7 @@ impl Supervisor {
         (self.phase, self.epoch) = (Phase::TakingOver, node.epoch());
         self.spares.since = node.now();
         self.relist_at = node.now().after(node.times().pulse);
-        self.read_all = true;
+        self.reads.wants_all = true;
         self.refresh(node);
     }
 
@@ -116,13 +114,10 @@ impl Supervisor {
             return;
         }
         match change {
-            Change::Everything => self.read_all = true,
+            Change::Everything => self.reads.wants_all = true,
             Change::Record(key) => {
-                if node
-                    .layout()
-                    .is_some_and(|layout| View::holds(&layout, key))
-                {
-                    self.dirty.insert(key.clone());
+                if let Some(layout) = node.layout().filter(|layout| View::holds(layout, key)) {
+                    self.mark_changed(&layout, key.clone());
                 }
             }
         }
@@ -213,31 +208,42 @@ impl Supervisor {
         }
         if node.now() >= self.relist_at {
             self.relist_at = node.now().next(node.times().pulse);
-            self.read_all = true;
+            self.reads.wants_all = true;
+            self.refresh(node);
+        } else if self.reads.retry_at.is_some_and(|at| node.now() >= at) {
             self.refresh(node);
         }
         if self.phase == Phase::TakingOver {
             return;
         }
         self.clean_up(node);
+        self.delete_refusals(node);
         if !self.has_changes && self.due.is_none_or(|due| node.now() < due) {
             return;
         }
         self.has_changes = false;
         self.due = None;
         self.find_ready_spares(node, drivers);
+        self.view.calls.set_time(node.store_time_reached());
         self.decide_calls(node);
+        self.expire_calls(node);
         self.evaluate_agenda(node, drivers);
         self.keep_pools(node);
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
+        let read_at = (self.reads.retry_at).map_or(self.relist_at, |at| at.min(self.relist_at));
         match self.phase {
             Phase::Idle => return None,
-            Phase::TakingOver => return Some(self.relist_at),
+            Phase::TakingOver => return Some(read_at),
             Phase::Serving => {}
         }
-        let dues = [Some(self.relist_at), self.due, self.cleanup_deadline()];
+        let dues = [
+            Some(read_at),
+            self.due,
+            self.cleanup_deadline(),
+            self.refusals.deadline(),
+        ];
         dues.into_iter().flatten().min()
     }
 
@@ -248,14 +254,7 @@ impl Supervisor {
         call: &Pending<Purpose>,
         outcome: &ReadOutcome,
     ) {
-        let (SupervisorOp::ReadAll(epoch)
-        | SupervisorOp::Refresh(epoch)
-        | SupervisorOp::Call(epoch, _)
-        | SupervisorOp::Context(epoch, _)
-        | SupervisorOp::EndingRead(epoch, _)
-        | SupervisorOp::CleanupRead(epoch)
-        | SupervisorOp::CleanupDelete(epoch)) = op;
-        if *epoch != self.epoch || self.phase == Phase::Idle {
+        if op.epoch() != self.epoch || self.phase == Phase::Idle {
             return;
         }
         if let SupervisorOp::EndingRead(_, context) = op {
@@ -266,20 +265,7 @@ impl Supervisor {
             self.cleanup_was_read(node, outcome);
             return;
         }
-        self.reading = false;
-        match outcome {
-            ReadOutcome::Failed { .. } => {
-                // Nobody decides without the store; the next look is due soon, and sees what was
-                // written meanwhile.
-                self.newer.clear();
-                self.read_all = true;
-                self.relist_at = node.now().after(RETRY);
-            }
-            ReadOutcome::Snapshot(snapshot) => {
-                self.take_snapshot(node, op, call.query.as_ref(), snapshot);
-                self.refresh(node);
-            }
-        }
+        self.view_was_read(node, call.query.as_ref(), outcome);
     }
 
     pub(crate) fn committed(
@@ -289,178 +275,83 @@ impl Supervisor {
         call: &Pending<Purpose>,
         outcome: &CommitOutcome,
     ) {
-        let (epoch, busy) = match op {
-            SupervisorOp::Call(epoch, id) => {
-                self.busy_calls.remove(id);
-                (*epoch, None)
-            }
-            SupervisorOp::Context(epoch, id) => (*epoch, Some(id.clone())),
-            SupervisorOp::ReadAll(epoch)
-            | SupervisorOp::Refresh(epoch)
-            | SupervisorOp::EndingRead(epoch, _)
-            | SupervisorOp::CleanupRead(epoch)
-            | SupervisorOp::CleanupDelete(epoch) => (*epoch, None),
+        if op.epoch() != self.epoch || self.phase == Phase::Idle {
+            return;
+        }
+        let (Some(layout), Some(transaction)) = (node.layout(), &call.transaction) else {
+            return;
         };
-        if epoch != self.epoch || self.phase == Phase::Idle {
-            return;
-        }
-        let done = matches!(outcome, CommitOutcome::Committed { .. });
-        if matches!(op, SupervisorOp::CleanupDelete(_)) {
-            self.cleanup_committed(node, outcome);
-            return;
-        }
         let retry = node.now().after(RETRY);
-        if let SupervisorOp::Call(_, id) = op {
-            let news = self.spares.answered(id);
-            if done {
-                news.into_iter().for_each(|event| node.event(event));
-            } else {
-                self.call_retries.insert(id.clone(), retry);
-            }
-        }
-        if let Some(id) = busy {
-            let news = self.local(&id).answered(outcome, retry);
-            news.into_iter().for_each(|event| node.event(event));
-        }
-        if let (CommitOutcome::Committed { stamp }, Some(transaction)) =
-            (outcome, &call.transaction)
-        {
-            if let Some(layout) = node.layout() {
-                self.absorb(node, &layout, transaction, *stamp);
-            }
-            self.refresh(node);
-        } else {
-            self.not_committed(call.transaction.as_ref(), op, outcome);
-            self.refresh(node);
-        }
-        self.has_changes = true;
-    }
-
-    fn absorb(
-        &mut self,
-        node: &mut NodeHandle<'_>,
-        layout: &Layout,
-        transaction: &Transaction,
-        stamp: crate::time::Stamp,
-    ) {
-        for (key, stored) in written(transaction, stamp) {
-            if !View::holds(layout, &key) {
-                continue;
-            }
-            // Events and reads may have overtaken the answer: the record may be gone again by now.
-            let was_there =
-                key.is_in(&layout.calls()) || self.locals.contains_key(&ContextId::new(key.name()));
-            if (self.view).is_past(layout, &key, stored.as_ref(), was_there) {
-                self.dirty.insert(key);
-                continue;
-            }
-            if self.reading {
-                self.newer.insert(key.clone(), stored.clone());
-            }
-            self.agenda.add(&ContextId::new(key.name()));
-            // What was put keeps the time of its creation.
-            if let Err(error) = self.view.absorb(layout, &key, stored.as_ref()) {
-                node.warn(&error);
-            }
-        }
-    }
-
-    /// Refused or unknown: whatever it was decided from is read again (W1, W4).
-    fn not_committed(
-        &mut self,
-        transaction: Option<&Transaction>,
-        op: &SupervisorOp,
-        outcome: &CommitOutcome,
-    ) {
-        self.read_all = true;
         let refused = match outcome {
-            CommitOutcome::Refused { operation } => {
-                transaction.and_then(|one| one.operations.get(*operation))
-            }
+            CommitOutcome::Refused { operation } => transaction.operations.get(*operation),
             CommitOutcome::Committed { .. }
             | CommitOutcome::Unknown
             | CommitOutcome::NotSent { .. } => None,
         };
-        let Some(Operation::Delete { key, .. }) = refused else {
-            return;
+        // An idempotency key or an index that is gone keeps no call from being settled, and no
+        // context from ending.
+        let gone = refused.filter(|operation| matches!(operation, Operation::Delete { .. }));
+        let gone_in = |part| {
+            gone.map(Operation::key)
+                .filter(|key| key.as_str().contains(part))
         };
         match op {
-            // A key of idempotency that was cleaned up does not keep its call from being settled.
-            SupervisorOp::Call(_, id) if key.as_str().contains("/key/") => {
-                self.keyless.insert(id.clone());
+            SupervisorOp::Call(_, id) => {
+                self.busy_calls.remove(id);
+                self.keyless.extend(gone_in("/key/").map(|_| id.clone()));
+                let news = self.spares.answered(id);
+                if matches!(outcome, CommitOutcome::Committed { .. }) {
+                    news.into_iter().for_each(|event| node.event(event));
+                } else {
+                    self.call_retries.insert(id.clone(), retry);
+                }
             }
-            // Nor does a lost index, or such a key, keep a context from ending.
-            SupervisorOp::Context(_, id)
-                if ["/job-context/", "/key/"]
-                    .iter()
-                    .any(|part| key.as_str().contains(part)) =>
-            {
-                self.local(id).gone.insert(key.clone());
+            SupervisorOp::Expire(_) => {
+                let cause = self.expiry.answered(node.now(), transaction, outcome);
+                self.keyless.extend(gone_in("/key/").and(cause));
             }
-            _ => {}
+            SupervisorOp::Context(_, id) => {
+                let local = self.local(id);
+                let gone = gone_in("/key/").or_else(|| gone_in("/job-context/"));
+                local.gone.extend(gone.cloned());
+                let news = local.answered(outcome, retry);
+                news.into_iter().for_each(|event| node.event(event));
+            }
+            SupervisorOp::CleanupDelete(_) => return self.cleanup_committed(node, outcome),
+            SupervisorOp::DeleteRefusals(_) => return self.refusals.answered(node.now(), outcome),
+            SupervisorOp::ReadAll(_)
+            | SupervisorOp::ReadCalls(_)
+            | SupervisorOp::Refresh(_)
+            | SupervisorOp::EndingRead(..)
+            | SupervisorOp::CleanupRead(_) => return,
         }
-    }
-
-    fn take_snapshot(
-        &mut self,
-        node: &mut NodeHandle<'_>,
-        op: &SupervisorOp,
-        query: Option<&Query>,
-        snapshot: &Snapshot,
-    ) {
-        let Some(layout) = node.layout() else {
-            return;
-        };
-        let newer = std::mem::take(&mut self.newer);
-        let mut errors = Vec::new();
-        if matches!(op, SupervisorOp::ReadAll(_)) {
-            self.agenda.add_all();
-            let old = std::mem::take(&mut self.view);
-            (self.view, errors) = View::of(old, &layout, snapshot);
-            for (key, stored) in &newer {
-                errors.extend(self.view.absorb(&layout, key, stored.as_ref()).err());
-            }
+        if let CommitOutcome::Committed { stamp } = outcome {
+            self.absorb(node, &layout, transaction, *stamp);
+            self.refusals.note(node, &layout, transaction);
         } else {
-            let keys = query.into_iter().flat_map(|query| query.keys.iter());
-            for key in keys.filter(|key| !newer.contains_key(*key)) {
-                self.agenda.add(&ContextId::new(key.name()));
-                let found = snapshot.records.get(key).map(|stored| &**stored);
-                errors.extend(self.view.absorb(&layout, key, found).err());
-            }
+            self.not_committed(&layout, transaction, refused);
         }
-        self.dirty.extend(newer.into_keys());
-        for error in errors {
-            if self.warned.is_new(error.to_string()) {
-                node.warn(&error);
-            }
-        }
+        self.refresh(node);
         self.has_changes = true;
-        if self.phase == Phase::TakingOver {
-            self.phase = Phase::Serving;
-            self.relist_at = node.now().after(node.times().pulse);
-            node.event(ClusterEvent::OfficeReady { epoch: self.epoch });
-        }
     }
 
-    fn refresh(&mut self, node: &mut NodeHandle<'_>) {
-        let Some(layout) = node.layout() else {
-            return;
-        };
-        if self.reading || (!self.read_all && self.dirty.is_empty()) {
-            return;
+    /// Refused or unknown: the records that it was decided from are read again (W1, W4).
+    fn not_committed(
+        &mut self,
+        layout: &Layout,
+        transaction: &Transaction,
+        refused: Option<&Operation>,
+    ) {
+        for key in transaction.operations.iter().map(Operation::key) {
+            if key.is_in(&layout.calls()) {
+                self.mark_changed(layout, key.clone());
+            } else if View::holds(layout, key) {
+                self.mark_context(layout, &ContextId::new(key.name()));
+            }
         }
-        self.reading = true;
-        if std::mem::take(&mut self.read_all) {
-            self.dirty.clear();
-            let op = SupervisorOp::ReadAll(self.epoch);
-            node.read(View::query(&layout), Purpose::Supervisor(op));
-        } else {
-            let query = Query::keys(std::mem::take(&mut self.dirty));
-            node.read(
-                query,
-                Purpose::Supervisor(SupervisorOp::Refresh(self.epoch)),
-            );
-        }
+        // The name may belong to a context that is not in the view.
+        self.reads.wants_all |=
+            refused.is_some_and(|operation| operation.key().is_in(&layout.context_names()));
     }
 
     fn local(&mut self, context: &ContextId) -> &mut Progress {

@@ -1,8 +1,7 @@
-//! What the holder knows of calls, contexts, owners and lives: read whole at take-over, then kept
-//! up to date by events and by its own commits.
+//! What the holder knows of calls, contexts, owners and lives. `reads` keeps it current.
 
+use super::known_calls::KnownCalls;
 use crate::identity::{CallId, ContextId};
-use crate::records::call::CallRecord;
 use crate::records::context::{ContextRecord, LifeRecord, OwnerRecord};
 use crate::records::layout::Layout;
 use crate::store::content::Record;
@@ -10,6 +9,7 @@ use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Stored, Version};
 use crate::store::{RecordError, Versioned, decode};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Records as they were read, shared with whoever decides from them.
@@ -18,7 +18,7 @@ type Records<K, T> = BTreeMap<K, Arc<Versioned<T>>>;
 /// The records that the holder decides from.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
-    pub(super) calls: Records<CallId, CallRecord>,
+    pub(super) calls: KnownCalls,
     pub(super) contexts: Records<ContextId, ContextRecord>,
     pub(super) owners: Records<ContextId, OwnerRecord>,
     pub(super) lives: Records<ContextId, LifeRecord>,
@@ -27,10 +27,10 @@ pub(super) struct View {
 }
 
 impl View {
-    /// The query that reads all of it.
+    /// The query that reads all contexts.
     pub(super) fn query(layout: &Layout) -> Query {
         Query {
-            folders: layout.decided_from().into_iter().cloned().collect(),
+            folders: [layout.contexts(), layout.owners(), layout.lives()].into(),
             ..Query::default()
         }
     }
@@ -41,16 +41,52 @@ impl View {
         folders.any(|folder| key.is_in(folder))
     }
 
-    /// All of it as it was read just now, and what of it cannot be read. What was known already
-    /// is not decoded again.
-    pub(super) fn of(mut old: Self, layout: &Layout, found: &Snapshot) -> (Self, Vec<RecordError>) {
-        let mut fresh = Self::default();
-        let mut errors = Vec::new();
-        for (key, stored) in found.records.iter() {
-            let taken = fresh.take(&mut old, layout, key, Some(stored));
-            errors.extend(taken.err());
+    /// Takes over the answer to [`Self::query`], and returns what cannot be read. What was known
+    /// already is not decoded again.
+    pub(super) fn replace_contexts(
+        &mut self,
+        layout: &Layout,
+        found: &Snapshot,
+    ) -> Vec<RecordError> {
+        let mut old = std::mem::take(self);
+        self.calls = std::mem::take(&mut old.calls);
+        let calls = layout.calls();
+        (found.records.iter())
+            .filter(|(key, _)| !key.is_in(&calls))
+            .filter_map(|(key, stored)| self.take(&mut old, layout, key, Some(stored)).err())
+            .collect()
+    }
+
+    /// The same for a page of `call/` that covers these names.
+    pub(super) fn replace_calls(
+        &mut self,
+        layout: &Layout,
+        names: &Range<&str>,
+        found: &Snapshot,
+    ) -> Vec<RecordError> {
+        let gone: Vec<CallId> = (self.calls.ids_from(names.start))
+            .take_while(|id| id.as_str() < names.end)
+            .filter(|id| !found.records.contains_key(&layout.call(id)))
+            .cloned()
+            .collect();
+        gone.iter().for_each(|id| self.calls.remove(id));
+        (found.in_folder(&layout.calls()))
+            .filter_map(|(key, stored)| self.take_call(key, Some(stored)).err())
+            .collect()
+    }
+
+    fn take_call(&mut self, key: &Key, stored: Option<&Stored>) -> Result<(), RecordError> {
+        let id = CallId::new(key.name());
+        let both = self.calls.get(&id).zip(stored);
+        if both.is_some_and(|(known, stored)| known.is_of(stored)) {
+            return Ok(());
         }
-        (fresh, errors)
+        self.calls.remove(&id);
+        if let Some(stored) = stored {
+            self.calls
+                .insert(id, Arc::new(decode(key, "a call", stored)?));
+        }
+        Ok(())
     }
 
     /// Takes over one record as it is in the store now.
@@ -75,7 +111,7 @@ impl View {
         let context = ContextId::new(key.name());
         let [calls, contexts, owners, _] = layout.decided_from();
         let known = if key.is_in(calls) {
-            version(&self.calls, &CallId::new(key.name()))
+            (self.calls.get(&CallId::new(key.name()))).map(|call| call.version)
         } else if key.is_in(contexts) {
             version(&self.contexts, &context)
         } else if key.is_in(owners) {
@@ -96,8 +132,7 @@ impl View {
         let context = || ContextId::new(key.name());
         let [calls, contexts, owners, lives] = layout.decided_from();
         if key.is_in(calls) {
-            let maps = (&mut self.calls, &mut old.calls);
-            put(maps, CallId::new(key.name()), key, "a call", stored)
+            self.take_call(key, stored)
         } else if key.is_in(contexts) {
             let maps = (&mut self.contexts, &mut old.contexts);
             let (taken, id) = (put(maps, context(), key, "a context", stored), context());

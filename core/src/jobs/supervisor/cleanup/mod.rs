@@ -157,7 +157,13 @@ impl Supervisor {
         };
         self.cleanup.rest(node.now(), DELETE_PACE);
         match outcome {
-            CommitOutcome::Committed { .. } => delete_objects(node, items),
+            CommitOutcome::Committed { .. } => {
+                // Nothing limits the rate of refusals but the store, so they are not paced either.
+                if items.iter().any(|item| item.is_refusal) {
+                    self.cleanup.rest(node.now(), Duration::ZERO);
+                }
+                delete_objects(node, items);
+            }
             CommitOutcome::Unknown => {
                 let query = Query::keys(items.iter().flat_map(removed).cloned());
                 if !query.keys.is_empty() {

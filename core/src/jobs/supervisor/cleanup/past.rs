@@ -60,6 +60,8 @@ pub(super) struct Item {
     pub(super) job: Option<(Key, Version)>,
     /// A job that has expired before its key.
     pub(super) expiry: Option<Expiry>,
+    /// An operation that changed nothing (C9).
+    pub(super) is_refusal: bool,
 }
 
 /// Replaces the record of a job with what its idempotency key needs.
@@ -229,6 +231,14 @@ impl Rules {
         stored: &Stored,
         call: &Versioned<CallRecord>,
     ) -> Option<Item> {
+        if call.value.is_short_lived() && self.is_past(stored, KEYS_AFTER) {
+            // Its key was deleted when it was settled.
+            return Some(Item {
+                record: Some((key.clone(), stored.version)),
+                is_refusal: true,
+                ..Item::default()
+            });
+        }
         let object = KeyObject::Call(call.value.id.clone());
         let digest = call.value.key.as_ref();
         let idempotency = digest.map(|digest| (layout.idempotency(digest), object));

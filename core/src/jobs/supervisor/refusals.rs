@@ -1,0 +1,91 @@
+//! Deletes the records of operations that changed nothing, long before the history (rule C9).
+//!
+//! The holder remembers those that it settled, so it needs no read. What it does not remember is
+//! left to `cleanup`.
+
+use super::Supervisor;
+use crate::identity::CallId;
+use crate::jobs::purpose::{NodeHandle, Purpose, SupervisorOp};
+use crate::records::call::CallRecord;
+use crate::records::layout::Layout;
+use crate::store::transaction::{
+    CommitOutcome, Operation, TRANSACTION_OPERATIONS_MAX, Transaction, Version,
+};
+use crate::time::Time;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// For so long a record refuses a second write of its operation that was delayed on its way.
+const LATE_WRITE_MAX: Duration = Duration::from_secs(15 * 60);
+/// The oldest record waits this much longer, so that others go with it.
+const BATCH_DELAY: Duration = Duration::from_secs(10);
+const RETRY: Duration = Duration::from_secs(1);
+/// About 20 MiB.
+const REMEMBERED_MAX: usize = 250_000;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Refusals {
+    /// When each may be deleted, the earliest first.
+    queue: VecDeque<(Time, CallId)>,
+    /// So many at the front are being deleted.
+    deleting: usize,
+    not_before: Time,
+}
+
+impl Refusals {
+    /// Remembers the refusals that a committed transaction has settled.
+    pub(super) fn note(&mut self, node: &NodeHandle<'_>, layout: &Layout, done: &Transaction) {
+        // Its gateway may write and read until it has answered.
+        let due = (node.now().after(node.times().client_deadline)).after(LATE_WRITE_MAX);
+        for operation in &done.operations {
+            if let Operation::Create { key, value } = operation
+                && self.queue.len() < REMEMBERED_MAX
+                && *key == layout.settled(&CallId::new(key.name()))
+                && let Ok(call) = value.read::<CallRecord>()
+                && call.is_short_lived()
+            {
+                self.queue.push_back((due, call.id));
+            }
+        }
+    }
+
+    pub(super) fn answered(&mut self, now: Time, outcome: &CommitOutcome) {
+        let count = std::mem::take(&mut self.deleting);
+        match outcome {
+            // Refused: an earlier attempt was committed after all, or `cleanup` has reached them.
+            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => {
+                self.queue.drain(..count);
+            }
+            CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
+                self.not_before = now.after(RETRY);
+            }
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let (due, _) = self.queue.front().filter(|_| self.deleting == 0)?;
+        Some(due.after(BATCH_DELAY).max(self.not_before))
+    }
+}
+
+impl Supervisor {
+    pub(super) fn delete_refusals(&mut self, node: &mut NodeHandle<'_>) {
+        let now = node.now();
+        let refusals = &mut self.refusals;
+        if refusals.deadline().is_none_or(|at| now < at) {
+            return;
+        }
+        let (Some(layout), Some(mut transaction)) = (node.layout(), node.fenced()) else {
+            refusals.not_before = now.after(RETRY);
+            return;
+        };
+        let room = TRANSACTION_OPERATIONS_MAX - transaction.operations.len();
+        let due = refusals.queue.iter().take_while(|(at, _)| *at <= now);
+        for (_, id) in due.take(room) {
+            transaction = transaction.delete(layout.settled(id), Version(0));
+            refusals.deleting += 1;
+        }
+        let op = SupervisorOp::DeleteRefusals(self.epoch);
+        node.commit(transaction, Purpose::Supervisor(op));
+    }
+}
