@@ -26,7 +26,7 @@ pub(super) enum Sent {
     },
 }
 
-/// Carries out transactions that touch different records: all of them, or none.
+/// Carries out transactions that share only guards: all of them, or none.
 pub(super) async fn commit(link: &Link, transactions: &[&Transaction]) -> Sent {
     for _ in 0..ROUNDS_MAX {
         match round(link, transactions).await {
@@ -161,10 +161,11 @@ fn plan<'a>(
     Ok((writer, plan))
 }
 
-/// The record and version that an operation looks at, if it does nothing else.
-const fn guard(operation: &Operation) -> Option<(&Key, Version)> {
+/// The record and version that an operation looks at, if it does nothing else; no version for absence.
+const fn guard(operation: &Operation) -> Option<(&Key, Option<Version>)> {
     match operation {
-        Operation::Check { key, version } => Some((key, *version)),
+        Operation::Check { key, version } => Some((key, Some(*version))),
+        Operation::CheckAbsent { key } => Some((key, None)),
         _ => None,
     }
 }

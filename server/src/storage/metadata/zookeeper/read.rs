@@ -7,7 +7,7 @@ use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     FOLDER_RECORDS_MAX, Page, PageRoom, Query, Snapshot, Stored, Version,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use zookeeper_client::{Error, MultiReadResult};
 
 /// Records asked for in one request.
 const BATCH: usize = 64;
-/// The same of a page, which may end early.
+/// The same for the start of a page, which ends early if its records are large.
 const PAGE_BATCH: usize = 16;
 /// Requests of whole folders under way at once.
 const BATCHES_AT_ONCE: usize = 4;
@@ -77,18 +77,24 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     for (folder, list) in folders.into_iter().zip(join_all(lists).await) {
         children.insert(folder, names(list)?);
     }
-    // Together: a new holder waits for four folders, which need not cost four round trips.
+    // Together: a new holder waits for three folders and a page, which need not cost four round trips.
     let mut keys = Vec::new();
     for folder in &query.folders {
         let names = children.get(folder).map_or(&[][..], Vec::as_slice);
         keys.extend(whole(folder, names)?);
     }
-    add_all(link, &keys, &mut snapshot).await?;
-    let mut room = PageRoom::default();
-    for (folder, page) in &query.pages {
-        let names = children.get(folder).map_or(&[][..], Vec::as_slice);
-        part(link, folder, page, names, &mut room, &mut snapshot).await?;
-    }
+    let pages = async {
+        let mut room = PageRoom::default();
+        let mut found = Snapshot::default();
+        for (folder, page) in &query.pages {
+            let names = children.get(folder).map_or(&[][..], Vec::as_slice);
+            part(link, folder, page, names, &mut room, &mut found).await?;
+        }
+        Ok(found)
+    };
+    let ((), pages) = try_join(add_all(link, &keys, &mut snapshot), pages).await?;
+    snapshot.join(&pages);
+    snapshot.more = pages.more;
     Ok(snapshot)
 }
 
@@ -137,15 +143,19 @@ async fn part(
     let most = page.records.max(1);
     let mut names = behind(page, names).peekable();
     let mut taken = 0;
+    let mut largest = 0;
     while names.peek().is_some() {
         if taken == most {
             snapshot.more.insert(folder.clone());
             return Ok(());
         }
-        let some = names.by_ref().take(PAGE_BATCH);
+        let fitting = room.left().checked_div(largest).unwrap_or(0);
+        let count = fitting.clamp(PAGE_BATCH, BATCH).min(most - taken);
+        let some = names.by_ref().take(count);
         let keys: Vec<Key> = some.map(|name| folder.child(name)).collect();
         for (key, stored) in batch(link, &keys).await? {
-            if taken == most || !room.takes(key.name(), &stored.value) {
+            largest = largest.max(stored.value.len());
+            if !room.takes(key.name(), &stored.value) {
                 snapshot.more.insert(folder.clone());
                 return Ok(());
             }

@@ -1,7 +1,7 @@
 //! Transactions that wait together go out as one `multi`: a request costs ZooKeeper, and us, far more
 //! than an operation in it.
 //!
-//! Their outcomes stay apart. Those of one `multi` touch different records, so that a refusal of one is
+//! Their outcomes stay apart. Those of one `multi` share only guards, so that a refusal of one is
 //! right whatever becomes of the others, which are then sent by themselves.
 
 use super::multi::{self, Sent};
@@ -141,9 +141,12 @@ impl Touched {
     }
 }
 
-/// Whether it leaves a record as it is; ZooKeeper makes and removes those whose absence it looks at.
+/// Whether it leaves a record as it is. The node that tests an absence is removed at once.
 const fn is_guard(operation: &Operation) -> bool {
-    matches!(operation, Operation::Check { .. })
+    matches!(
+        operation,
+        Operation::Check { .. } | Operation::CheckAbsent { .. }
+    )
 }
 
 #[cfg(test)]
@@ -183,7 +186,8 @@ mod tests {
         assert_eq!(together(vec![job(&b), writes_a.clone(), job(&c)]), 1);
         assert_eq!(together(vec![writes_a, job(&c)]), 1);
         let absent = || transaction().check_absent(b.clone());
-        assert_eq!(together(vec![absent(), absent()]), 1);
+        assert_eq!(together(vec![absent(), absent(), job(&b)]), 2);
+        assert_eq!(together(vec![job(&b), absent()]), 1);
     }
 
     #[test]
