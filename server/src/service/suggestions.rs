@@ -9,6 +9,7 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::support::lock::lock;
 use doyen_core::records::context::ContextRecord;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,10 +18,17 @@ use tokio::time::Instant;
 /// make the store send all the others each time.
 const CONTEXTS_READ_EACH_TIME_MAX: usize = 16;
 const REUSED_FOR: Duration = Duration::from_secs(10);
+/// For so long the same "not found" of the same user is not checked against the store again.
+const MISS_REUSED_FOR: Duration = Duration::from_secs(1);
+const MISSES_MAX: usize = 64;
 
-/// The live contexts of a large site, and when they were read.
 #[derive(Default)]
-pub(super) struct RecentContexts(Mutex<Option<(Instant, Arc<[ContextRecord]>)>>);
+pub(super) struct RecentContexts {
+    /// The live contexts, and when they were read.
+    list: Mutex<Option<(Instant, Arc<[ContextRecord]>)>>,
+    /// When a context was found to be missing, by user and message.
+    misses: Mutex<BTreeMap<(String, String), Instant>>,
+}
 
 /// The names in a request.
 #[derive(Default)]
@@ -56,12 +64,31 @@ pub(crate) async fn unknown(
         }
     }
     let name = names.context.as_ref().filter(is_named)?;
-    unknown_context(service, caller, name).await
+    let misses = &service.recent_contexts.misses;
+    let miss = (caller.owner().to_owned(), message.to_owned());
+    let is_repeat = (lock(misses).get(&miss)).is_some_and(|at| at.elapsed() < MISS_REUSED_FOR);
+    let unknown = unknown_context(service, caller, name, is_repeat).await?;
+    if !is_repeat {
+        let mut misses = lock(misses);
+        misses.retain(|_, at| at.elapsed() < MISS_REUSED_FOR);
+        if misses.len() < MISSES_MAX {
+            misses.insert(miss, Instant::now());
+        }
+    }
+    Some(unknown)
 }
 
-async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Option<Unknown> {
+async fn unknown_context(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    is_repeat: bool,
+) -> Option<Unknown> {
     caller.require(Permission::ContextsRead).ok()?;
-    let read = tokio::try_join!(candidates(service), SharedContexts::of(service, caller));
+    let read = tokio::try_join!(
+        candidates(service, is_repeat),
+        SharedContexts::of(service, caller)
+    );
     let ((all, is_current), shared) = read.ok()?;
     let known = all
         .iter()
@@ -70,6 +97,7 @@ async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Opti
         known.partition(|(listed, stored)| *listed == name || *stored == name);
     let exists = match is_current {
         true => !same.is_empty(),
+        false if is_repeat => false,
         false => match names::find(service, caller, name, Usage::Read).await {
             Ok((last, _)) => !last.state.is_final(),
             Err(Error::NotFound(_) | Error::NotTheOwner(_)) => false,
@@ -81,16 +109,19 @@ async fn unknown_context(service: &Service, caller: &Caller, name: &str) -> Opti
 }
 
 /// The live contexts, and whether they were read just now.
-async fn candidates(service: &Service) -> Result<(Arc<[ContextRecord]>, bool), Error> {
-    let recent = &service.recent_contexts.0;
+async fn candidates(
+    service: &Service,
+    is_repeat: bool,
+) -> Result<(Arc<[ContextRecord]>, bool), Error> {
+    let recent = &service.recent_contexts.list;
     if let Some((at, all)) = &*lock(recent)
         && at.elapsed() < REUSED_FOR
+        && (is_repeat || all.len() > CONTEXTS_READ_EACH_TIME_MAX)
     {
         return Ok((Arc::clone(all), false));
     }
     let all: Arc<[ContextRecord]> = contexts::all_live(service).await?.into();
-    let is_large = all.len() > CONTEXTS_READ_EACH_TIME_MAX;
-    *lock(recent) = is_large.then(|| (Instant::now(), Arc::clone(&all)));
+    *lock(recent) = Some((Instant::now(), Arc::clone(&all)));
     Ok((all, true))
 }
 

@@ -436,3 +436,20 @@ async fn a_large_site_reuses_its_list_for_suggestions_but_not_to_call_a_context_
     let seen = world.get("/contexts/frsh").await;
     seen.is("read again", 404, &plain(&meant("frsh", "fresh")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_miss_reads_the_contexts_once_a_second() {
+    let world = World::new();
+    let suggests = async || {
+        world
+            .get("/contexts/frsh")
+            .await
+            .body
+            .contains("mean fresh")
+    };
+    assert!(!suggests().await);
+    world.put_context(&context("fresh", ContextState::Running));
+    assert!(!suggests().await);
+    tokio::time::advance(std::time::Duration::from_secs(1)).await;
+    assert!(suggests().await);
+}
