@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "A context of {{ $labels.job }} has restarted {{ $value }} times in a row."
 
+      - alert: DoyenOperationsBacklog
+        expr: max by (job) (doyen_open_context_operations_oldest_age_seconds) > 10
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Context operations in {{ $labels.job }} wait over 10 s for the singleton holder."
+
       - alert: DoyenQueueStalled
         expr: max by (job) (doyen_queue_oldest_age_seconds) > 900
         for: 1m

@@ -19,6 +19,7 @@ tests:
       - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="200"}', values: 0+9x30 }
       - { series: 'doyen_http_requests_total{job="doyen",operation="ready",code="503"}', values: 0+9x30 }
       - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 1x30 }
+      - { series: 'doyen_open_context_operations_oldest_age_seconds{job="doyen"}', values: 1x30 }
       - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 5x30 }
       - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 4x30 }
     promql_expr_test:
@@ -41,6 +42,7 @@ tests:
       - { series: 'doyen_binary_store_up{job="doyen",instance="a"}', values: 0x30 }
       - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="503"}', values: 0+9x30 }
       - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 3x30 }
+      - { series: 'doyen_open_context_operations_oldest_age_seconds{job="doyen"}', values: 25x30 }
       - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 0+60x30 }
       - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 0x20 1x10 }
     promql_expr_test:
@@ -58,5 +60,6 @@ tests:
           - { labels: '{alertname="DoyenBinaryStoreUnavailable"}', value: 1 }
           - { labels: '{alertname="DoyenRequestsFailing"}', value: 1 }
           - { labels: '{alertname="DoyenContextRestartLoop"}', value: 1 }
+          - { labels: '{alertname="DoyenOperationsBacklog"}', value: 1 }
           - { labels: '{alertname="DoyenQueueStalled"}', value: 1 }
           - { labels: '{alertname="DoyenCallbacksGivenUp"}', value: 1 }

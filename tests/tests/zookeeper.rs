@@ -1,6 +1,8 @@
 //! The store in ZooKeeper, on real servers: what it promises, and what it does when they fail.
 //! Without Java these tests say so and pass.
 
+#[path = "zookeeper/backlog.rs"]
+mod backlog;
 #[path = "zookeeper/faults.rs"]
 mod faults;
 #[path = "zookeeper/program.rs"]

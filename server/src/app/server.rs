@@ -86,6 +86,7 @@ impl Site<'_> {
         let of_service = service::Extras {
             configured_contexts: settings.contexts.clone(),
             spares: super::tasks::spares(self),
+            backlog: super::tasks::backlog(self),
             callback_hosts: features.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: features.access.engine_user.is_some(),

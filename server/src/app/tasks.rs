@@ -12,6 +12,7 @@ use crate::net::tls::pem::authorities;
 use crate::service::Followers;
 use crate::service::contexts::spares::Spares;
 use crate::support::exit::Failure;
+use crate::tasks::backlog::{LastBacklog, keep_measuring};
 use crate::tasks::callbacks::{self, Counts, Parts};
 use crate::tasks::log_cleanup::keep_cleaning;
 use crate::tasks::lost_drivers::{Killer, keep_killing};
@@ -49,6 +50,18 @@ pub(super) fn clean_up(
         "lost applications",
         Arc::clone(cluster_mode).keep_reaping(handle()),
     );
+}
+
+/// Starts measuring the backlog of context operations.
+pub(super) fn backlog(site: &Site<'_>) -> LastBacklog {
+    let last = LastBacklog::default();
+    let task = keep_measuring(
+        Arc::clone(site.metadata),
+        site.handle.clone(),
+        Arc::clone(&last),
+    );
+    site.tasks.spawn("backlog", task);
+    last
 }
 
 /// Starts the delivery of callbacks.

@@ -42,7 +42,9 @@ use crate::auth::Logins;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
 use crate::storage::metadata::folders::FolderList;
+use crate::support::lock::lock;
 use crate::tasks::Supervisor;
+use crate::tasks::backlog::{Backlog, LastBacklog};
 use crate::tasks::callbacks::Counts;
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -62,6 +64,7 @@ pub(crate) struct Extras {
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured_contexts: BTreeMap<String, Value>,
     pub(crate) spares: contexts::spares::Spares,
+    pub(crate) backlog: LastBacklog,
     pub(crate) callback_hosts: AllowedHosts,
     pub(crate) callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
@@ -138,6 +141,10 @@ impl Service {
             livy::start(&service);
         }
         service
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        *lock(&self.extras.backlog)
     }
 
     /// The figures of this server's delivery of callbacks.

@@ -1,5 +1,6 @@
 //! A server's background tasks. Core decides; these carry out its steps.
 
+pub(crate) mod backlog;
 pub(crate) mod callbacks;
 pub(crate) mod log_cleanup;
 pub(crate) mod lost_drivers;

@@ -187,9 +187,11 @@ pub(super) fn ready(app: &App) -> Response {
             (StatusCode::SERVICE_UNAVAILABLE, "not ready", Some(reason))
         }
     };
+    let mut warnings = app.settings.warnings.clone();
+    warnings.extend(app.service.backlog().warning());
     let body = Readiness {
         status,
-        warnings: app.settings.warnings.clone(),
+        warnings,
         reason,
         store: health.store,
         binaries: health.binaries,

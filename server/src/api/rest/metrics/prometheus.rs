@@ -24,6 +24,7 @@ pub(crate) async fn get(app: &App) -> Response {
     quotas(&mut out, app, workload.as_ref());
     let pools = workload.map(|workload| workload.pools).unwrap_or_default();
     super::spares::write(&mut out, &app.service, &pools);
+    backlog(&mut out, app);
     callbacks(&mut out, app);
     spark_connect(&mut out, app);
     process(&mut out, meters);
@@ -135,6 +136,16 @@ fn quotas(out: &mut Exposition, app: &App, workload: Option<&Workload>) {
     for (resource, ratio) in workload.iter().flat_map(|all| &all.quota_ratios) {
         out.sample(&[("resource", resource.name())], ratio);
     }
+}
+
+fn backlog(out: &mut Exposition, app: &App) {
+    let backlog = app.service.backlog();
+    let help = "Context operations in the cluster that wait for a decision, counted up to 500.";
+    out.gauge("doyen_open_context_operations", help)
+        .value(backlog.operations);
+    let help = "Age of the oldest context operation that waits for a decision; 0 if there is none.";
+    out.gauge("doyen_open_context_operations_oldest_age_seconds", help)
+        .value(backlog.longest_wait.as_secs_f64());
 }
 
 fn callbacks(out: &mut Exposition, app: &App) {
