@@ -123,11 +123,15 @@ pub(super) const JOB: Shape = Object(
 );
 const QUOTA_RECORD: Shape = Object(
     &["bound", "generation"],
-    &[("members_digest", Digest), ("users", Digest)],
+    &[
+        ("members_digest", Digest),
+        ("users", Digest),
+        ("index", Object(&["version", "paths", "admitted"], &[])),
+    ],
 );
 /// A batch or a session, as far as quotas count it.
 const LIVY_OBJECT: Shape = Object(
-    &["context_name", "owns_context", "driver"],
+    &["context", "context_name", "owns_context", "driver", "job"],
     &[
         ("id", Object(&["kind", "number"], &[])),
         ("owner", Digest),

@@ -6,6 +6,7 @@ use crate::records::Rest;
 use crate::records::cluster::Generation;
 use crate::records::layout::Layout;
 use crate::store::key::Key;
+use crate::store::transaction::Version;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -175,8 +176,21 @@ pub(crate) struct QuotaRecord {
     pub(crate) members_digest: String,
     /// The users whose last request it applied to (Q4).
     pub(crate) users: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) index: Option<QuotaIndex>,
     #[serde(flatten)]
     pub(crate) rest: Rest,
+}
+
+/// The records that lead to all contexts or jobs of a quota's users (Q7). Some may be gone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct QuotaIndex {
+    /// It is valid only in this version of its record: an earlier release admits without adding to it.
+    pub(crate) version: Version,
+    /// Keys, relative to the cluster's folder.
+    pub(crate) paths: BTreeSet<String>,
+    /// The admissions since the last count.
+    pub(crate) admitted: usize,
 }
 
 impl Layout {

@@ -1,4 +1,4 @@
-//! Decides whether one transaction fits its user's quotas (Q1, Q2, Q5).
+//! Decides whether one transaction fits its user's quotas (Q1, Q2, Q5, Q7).
 //!
 //! | it reads | then |
 //! |---|---|
@@ -7,18 +7,23 @@
 //! | the quotas' records again, and those of the transaction | refused, unless any has changed |
 
 use super::census::Census;
-use super::demand::Demand;
+use super::demand::{Demand, paths_of};
 use crate::planted::planted;
 use crate::records::cluster::Generation;
 use crate::records::layout::Layout;
-use crate::records::quota::{Account, Exceeded, Quota, QuotaRecord, Resource};
+use crate::records::quota::{Account, Exceeded, Quota, QuotaIndex, QuotaRecord, Resource};
 use crate::store::encode;
 use crate::store::key::Key;
+use crate::store::model::over_bounds;
 use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId, Version};
 use std::collections::BTreeSet;
 
 /// Above so many, a role's record forgets the users who hold nothing. Their next request adds them.
 const USERS_KEPT: usize = 256;
+/// A larger index is dropped: every admission writes it.
+const INDEX_PATHS_MAX: usize = 256;
+/// After so many admissions a count takes what has ended out of the index.
+const INDEX_ADMISSIONS_MAX: usize = 32;
 
 /// The admission of one transaction.
 #[derive(Clone, Debug)]
@@ -66,13 +71,20 @@ impl Guard {
         self.quota.members.contains(user) || self.quota.is_member.unwrap_or_else(is_listed)
     }
 
-    /// Whether the bound covers all users who count, and has room.
-    fn has_room(&self, user: &str, generation: Generation) -> bool {
+    /// Whether the bound and the index cover all users who count.
+    fn covers(&self, user: &str, generation: Generation) -> bool {
         let record = &self.record;
         self.version.is_some()
             && record.generation >= generation
             && record.members_digest == self.quota.members_digest
             && record.users.contains(user)
+    }
+
+    /// Whether the demand is admitted without a count.
+    fn has_room(&self, user: &str, generation: Generation) -> bool {
+        let record = &self.record;
+        self.covers(user, generation)
+            && (record.index.as_ref()).is_none_or(|index| index.admitted < INDEX_ADMISSIONS_MAX)
             && record.bound.saturating_add(self.demand.amount) <= self.limit
     }
 
@@ -108,6 +120,11 @@ impl Guard {
         record.users.insert(user.to_owned());
         (record.members_digest).clone_from(&self.quota.members_digest);
         record.bound = bound;
+        let paths = users.iter().flat_map(|user| census.paths(user, resource));
+        record.index = (resource != Resource::Bytes).then(|| QuotaIndex {
+            paths: paths.collect(),
+            ..QuotaIndex::default()
+        });
         Ok(())
     }
 }
@@ -196,6 +213,14 @@ impl Admission {
 
     /// The admitted transaction, with the writes of its quotas.
     pub(crate) fn transaction(&self, id: TransactionId) -> Transaction {
+        let transaction = self.with_indexes_up_to(INDEX_PATHS_MAX, id);
+        match over_bounds(&transaction) {
+            Some(_) => self.with_indexes_up_to(0, transaction.id),
+            None => transaction,
+        }
+    }
+
+    fn with_indexes_up_to(&self, paths_max: usize, id: TransactionId) -> Transaction {
         let mut transaction = Transaction::new(id);
         transaction.operations.clone_from(&self.operations);
         for guard in &self.guards {
@@ -204,6 +229,13 @@ impl Admission {
             if !guard.applies_to(&self.user) && !record.users.remove(&self.user) {
                 continue;
             }
+            if let Some(index) = &mut record.index {
+                let resource = guard.demand.resource;
+                (index.paths).extend(paths_of(&self.layout, resource, &self.operations));
+                index.admitted = index.admitted.saturating_add(1);
+                index.version = guard.version.map_or(Version(0), Version::next);
+            }
+            record.index.take_if(|index| index.paths.len() > paths_max);
             let (key, record) = (guard.key.clone(), encode(&record));
             transaction = match guard.version {
                 Some(version) => transaction.put(key, record, version),
@@ -221,6 +253,7 @@ impl Admission {
             // A damaged record covers nobody, so the count repairs it.
             let record = stored.and_then(|stored| stored.value.read().ok());
             guard.record = record.unwrap_or_default();
+            (guard.record.index).take_if(|index| Some(index.version) != guard.version);
         }
         let (user, generation) = (&self.user, self.generation);
         let full = (self.guards.iter())
@@ -229,8 +262,15 @@ impl Admission {
         if resources.is_empty() {
             return self.see_count(&Census::new(&self.layout, resources, None));
         }
+        let indexes: Option<Vec<&QuotaIndex>> = (full.clone())
+            .map(|guard| (guard.record.index.as_ref()).filter(|_| guard.covers(user, generation)))
+            .collect();
         let users = full.flat_map(|guard| guard.counted_users(user)).collect();
-        self.stage = Stage::Counting(Census::new(&self.layout, resources, Some(users)));
+        let mut census = Census::new(&self.layout, resources, Some(users));
+        if let Some(indexes) = indexes {
+            census.start_from(indexes.into_iter().flat_map(|index| &index.paths));
+        }
+        self.stage = Stage::Counting(census);
         None
     }
 

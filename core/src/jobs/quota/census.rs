@@ -3,11 +3,13 @@
 //! The reads are no snapshot. A thing moves from Livy's object to a context operation to a context, or
 //! from Livy's object to a job, and is looked for in that order under one name. So it is never missed,
 //! and counts once. A damaged record names no owner, and counts for nobody.
+//!
+//! With an index (Q7) no folder is listed: each record names the next one of its thing.
 
-use super::demand::Demand;
-use crate::identity::{ContextId, JobId};
+use super::demand::{Demand, kind, path};
+use crate::identity::{CallId, ContextId, JobId};
 use crate::planted::planted;
-use crate::records::call::{CallOperation, CallRecord, CallState};
+use crate::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
 use crate::records::context::ContextRecord;
 use crate::records::data::DataRecord;
 use crate::records::job::{BinaryRecord, JobRecord};
@@ -24,7 +26,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PAGE_RECORDS: usize = 500;
-/// The folders of jobs, or the statements, that one read asks for.
+/// The folders of jobs, or the single records, that one read asks for.
 const PARTS_PER_READ: usize = 32;
 
 /// The things counted so far, and the reads that are left.
@@ -37,15 +39,20 @@ pub(super) struct Census {
     reads: VecDeque<(Source, Query)>,
     /// By user and resource, the amount of each thing.
     holdings: BTreeMap<(String, Resource), BTreeMap<String, u64>>,
+    /// By user and resource, the records from which the next count can start.
+    paths: BTreeMap<(String, Resource), BTreeSet<String>>,
+    /// The records that are left to read by key; `None` if the folders are listed.
+    leads: Option<BTreeSet<(Source, Key)>>,
 }
 
-/// The records that a read asks for.
-#[derive(Clone, Debug)]
+/// The records that a read asks for, in the order in which things move.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     LivyObjects,
     /// The waiting ones of this user.
     Statements(String),
     Calls,
+    SettledCalls,
     Contexts,
     Jobs,
     Binaries,
@@ -58,6 +65,8 @@ enum Source {
 struct LivyObject {
     id: ObjectId,
     owner: String,
+    context: ContextId,
+    job: Option<JobId>,
     context_name: String,
     owns_context: bool,
     driver: Option<Value>,
@@ -106,6 +115,47 @@ impl Census {
             users,
             reads: needed.map(|(_, source, query)| (source, query)).collect(),
             holdings: BTreeMap::new(),
+            paths: BTreeMap::new(),
+            leads: None,
+        }
+    }
+
+    /// Counts only the contexts and jobs that these paths lead to.
+    pub(super) fn start_from<'a>(&mut self, paths: impl Iterator<Item = &'a String>) {
+        self.reads.clear();
+        self.leads = Some(BTreeSet::new());
+        for path in paths {
+            self.follow(self.layout.root().child(path));
+        }
+        self.plan_leads();
+    }
+
+    fn follow(&mut self, key: Key) {
+        let source = match kind(&self.layout, &key) {
+            Some("livy-batch" | "livy-session") => Source::LivyObjects,
+            Some("call") => Source::Calls,
+            Some("settled") => Source::SettledCalls,
+            Some("context") => Source::Contexts,
+            Some("job") => Source::Jobs,
+            _ => return,
+        };
+        planted!(QuotaIgnoresRequested if source == Source::Calls => return);
+        if let Some(leads) = &mut self.leads {
+            leads.insert((source, key));
+        }
+    }
+
+    /// Makes a read of the first leads, once the reads before it are done.
+    fn plan_leads(&mut self) {
+        if let Some(leads) = &mut self.leads
+            && self.reads.is_empty()
+            && let Some((source, _)) = leads.first().cloned()
+        {
+            let same = leads.iter().take_while(|(of, _)| *of == source);
+            let count = same.take(PARTS_PER_READ).count();
+            let keys = (0..count).filter_map(|_| leads.pop_first());
+            let query = Query::keys(keys.map(|(_, key)| key));
+            self.reads.push_back((source, query));
         }
     }
 
@@ -127,9 +177,18 @@ impl Census {
             query.keys.contains(key) || query.pages.keys().any(|folder| key.is_in(folder))
         };
         let mut job_folders = Vec::new();
+        let mut missing = BTreeSet::clone(&query.keys);
         for (key, stored) in found.records.iter().filter(|(key, _)| is_asked(key)) {
-            self.count(&source, &stored.value, found.stamp);
-            if matches!(source, Source::Contexts) && self.resources.contains(&Resource::Jobs) {
+            if self
+                .count(&source, key, &stored.value, found.stamp)
+                .is_some()
+            {
+                missing.remove(key);
+            }
+            if source == Source::Contexts
+                && self.leads.is_none()
+                && self.resources.contains(&Resource::Jobs)
+            {
                 job_folders.push(self.layout.jobs(&ContextId::new(key.name())));
             }
         }
@@ -137,6 +196,21 @@ impl Census {
             let query = pages(folders.iter().cloned());
             self.reads.push_back((Source::Jobs, query));
         }
+        if source == Source::Calls {
+            for call in missing {
+                self.follow(self.layout.settled(&CallId::new(call.name())));
+            }
+        } else if source == Source::SettledCalls && !missing.is_empty() {
+            // The outcome of a creation was deleted, and its context may be a spare with any id.
+            (self.reads).push_back((Source::Contexts, pages([self.layout.contexts()])));
+        }
+        self.plan_leads();
+    }
+
+    /// The records that lead to what one user holds.
+    pub(super) fn paths(&self, user: &str, resource: Resource) -> BTreeSet<String> {
+        let paths = self.paths.get(&(user.to_owned(), resource));
+        paths.cloned().unwrap_or_default()
     }
 
     /// What one user holds.
@@ -160,31 +234,26 @@ impl Census {
         self.holdings.keys().map(|(user, _)| &**user).collect()
     }
 
-    fn count(&mut self, source: &Source, value: &Content, now: Stamp) -> Option<()> {
+    fn count(&mut self, source: &Source, key: &Key, value: &Content, now: Stamp) -> Option<()> {
         match source {
-            Source::LivyObjects => self.count_livy(value.read().ok()?),
+            Source::LivyObjects => self.count_livy(key, value.read().ok()?),
             Source::Statements(user) => {
                 let job = value.read::<Planned>().ok()?;
                 self.add(user, Resource::Jobs, job.id.as_str(), 1);
             }
-            Source::Calls => {
-                let call = value.read::<CallRecord>().ok()?;
-                if let CallOperation::CreateContext { name, .. } = &call.operation
-                    && call.progress == CallState::Open
-                {
-                    self.add(&call.user, Resource::Contexts, name, 1);
-                }
-            }
+            Source::Calls | Source::SettledCalls => self.count_call(key, &value.read().ok()?),
             Source::Contexts => {
                 let context = value.read::<ContextRecord>().ok()?;
                 if !context.is_spare() {
                     self.add(&context.user, Resource::Contexts, &context.name, 1);
+                    self.note_path(&context.user, Resource::Contexts, key);
                 }
             }
             Source::Jobs => {
                 let job = value.read::<JobRecord>().ok()?;
                 if !job.state.is_final() {
                     self.add(&job.user, Resource::Jobs, job.id.as_str(), 1);
+                    self.note_path(&job.user, Resource::Jobs, key);
                 }
             }
             Source::Binaries => {
@@ -209,15 +278,47 @@ impl Census {
         Some(())
     }
 
+    fn count_call(&mut self, key: &Key, call: &CallRecord) {
+        let CallOperation::CreateContext { name, .. } = &call.operation else {
+            return;
+        };
+        match &call.progress {
+            CallState::Open => {
+                self.add(&call.user, Resource::Contexts, name, 1);
+                self.note_path(&call.user, Resource::Contexts, key);
+            }
+            CallState::Accepted { context, .. }
+            | CallState::Settled {
+                outcome:
+                    CallOutcome::ContextCreated { context } | CallOutcome::ContextFailed { context, .. },
+            } => self.follow(self.layout.context(context)),
+            CallState::Settled { .. } => {}
+        }
+    }
+
     /// An object holds the places of what it has yet to write: that is never refused.
-    fn count_livy(&mut self, object: LivyObject) {
+    fn count_livy(&mut self, key: &Key, object: LivyObject) {
         let owner = object.owner;
         planted!(QuotaIgnoresLivy => return);
+        if object.owns_context && self.is_counted(&owner, Resource::Contexts) {
+            self.follow(match object.driver {
+                Some(_) => self.layout.context(&object.context),
+                None => self.layout.call(&CallId::new(object.context.as_str())),
+            });
+        }
+        if let Some(job) = object
+            .job
+            .filter(|_| self.is_counted(&owner, Resource::Jobs))
+        {
+            self.follow(self.layout.job(&object.context, &job));
+        }
         if object.end.is_some() {
             return;
         }
+        self.note_path(&owner, Resource::Jobs, key);
         if object.owns_context && object.driver.is_none() {
             self.add(&owner, Resource::Contexts, &object.context_name, 1);
+            self.note_path(&owner, Resource::Contexts, key);
         }
         if let Some(job) = object.planned.filter(|_| object.id.kind == Kind::Batch) {
             self.add(&owner, Resource::Jobs, job.id.as_str(), 1);
@@ -238,6 +339,13 @@ impl Census {
 
     fn is_counted(&self, user: &str, resource: Resource) -> bool {
         self.resources.contains(&resource) && self.users.as_ref().is_none_or(|of| of.contains(user))
+    }
+
+    fn note_path(&mut self, user: &str, resource: Resource, key: &Key) {
+        if self.is_counted(user, resource) {
+            let paths = self.paths.entry((user.to_owned(), resource)).or_default();
+            paths.extend(path(&self.layout, key).map(str::to_owned));
+        }
     }
 
     fn add(&mut self, user: &str, resource: Resource, id: &str, amount: u64) {

@@ -84,8 +84,34 @@ impl Demand {
     }
 }
 
-/// The first folder of a key below that of its cluster.
-fn kind<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
-    let path = key.as_str().strip_prefix(layout.root().as_str())?;
-    path.split('/').nth(1)
+/// The records of a transaction that lead to what it adds of this resource (Q7).
+pub(super) fn paths_of(
+    layout: &Layout,
+    resource: Resource,
+    operations: &[Operation],
+) -> Vec<String> {
+    let leads_there = |key: &&Key| match kind(layout, key) {
+        Some("livy-batch" | "livy-session") => true,
+        Some("call") => resource == Resource::Contexts,
+        Some("job") => resource == Resource::Jobs,
+        _ => false,
+    };
+    (operations.iter())
+        .filter(|operation| matches!(operation, Operation::Create { .. } | Operation::Put { .. }))
+        .map(Operation::key)
+        .filter(leads_there)
+        .filter_map(|key| path(layout, key).map(str::to_owned))
+        .collect()
+}
+
+/// A key relative to the folder of its cluster.
+pub(super) fn path<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
+    key.as_str()
+        .strip_prefix(layout.root().as_str())?
+        .strip_prefix('/')
+}
+
+/// The first folder of that path.
+pub(super) fn kind<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
+    path(layout, key)?.split('/').next()
 }

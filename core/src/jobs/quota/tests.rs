@@ -1,16 +1,17 @@
 //! What the simulator's constant quotas and roles do not show.
 
 use super::*;
-use crate::identity::{ClusterId, ContextId};
+use crate::identity::{CallId, ClusterId, ContextId, JobId};
 use crate::jobs::catalog::{Change, Edit};
 use crate::jobs::task::{Reply, Step, Task};
 use crate::records::cluster::Generation;
 use crate::records::data::DataRecord;
+use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
 use crate::records::quota::{Account, Quota, Resource};
 use crate::store::encode;
 use crate::store::model::StoreModel;
-use crate::store::transaction::{ReadOutcome, Transaction, TransactionId};
+use crate::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId};
 use crate::time::{Stamp, Time};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -133,4 +134,126 @@ fn q3_a_spare_counts_for_nobody() {
         census.see(&site.store.read(&query, site.now));
     }
     assert_eq!(census.holders(), BTreeSet::from(["ann"]));
+}
+
+fn layout() -> Layout {
+    Layout::new(&ClusterId::new("one"))
+}
+
+fn transaction() -> Transaction {
+    Transaction::new(TransactionId("t".into()))
+}
+
+fn new_context(id: &str, user: &str) -> Transaction {
+    let context = json!({"id": id, "name": id, "settings": "{}", "adhoc": false,
+        "user": user, "state": "RUNNING", "started": 1});
+    transaction().create(layout().context(&ContextId::new(id)), encode(&context))
+}
+
+fn new_job(number: usize, user: &str) -> Transaction {
+    let id = JobId::new(format!("{user}{number}"));
+    let mut job = JobRecord::new(id, ContextId::new("shared"), "shared", "Main", Stamp(1));
+    job.user = user.to_owned();
+    transaction().create(layout().job(&job.context, &job.id), encode(&job))
+}
+
+impl Site {
+    fn write(&mut self, transaction: &Transaction) {
+        let stamp = self.now;
+        assert_eq!(
+            self.store.commit(transaction, stamp).0,
+            CommitOutcome::Committed { stamp }
+        );
+    }
+
+    fn undo(&mut self, creation: &Transaction) {
+        self.write(&transaction().delete_any(creation.operations[0].key().clone()));
+    }
+
+    /// Ann's request: the use that a refusal names, and how many records were read.
+    fn admit(&mut self, limit: (Resource, u64), new: &Transaction) -> (Result<(), u64>, usize) {
+        let account = Account {
+            user: "ann".into(),
+            quotas: vec![Quota::of_user("ann", [limit].into())],
+        };
+        let mut admission = Admission::of(&layout(), &account, self.generation, new).unwrap();
+        let mut records = 0;
+        loop {
+            let found = self.store.read(&admission.query(), self.now);
+            records += found.records.len();
+            match admission.see(&found) {
+                None => {}
+                Some(Verdict::Exceeded(exceeded)) => return (Err(exceeded.used), records),
+                Some(verdict) => {
+                    assert_eq!(verdict, Verdict::Admitted);
+                    self.write(&admission.transaction(new.id.clone()));
+                    return (Ok(()), records);
+                }
+            }
+        }
+    }
+
+    fn with_jobs_of_bob() -> Self {
+        let mut site = Self::default();
+        site.write(&new_context("shared", "bob"));
+        (0..200).for_each(|number| site.write(&new_job(number, "bob")));
+        site
+    }
+}
+
+#[test]
+fn q7_a_count_reads_only_its_users_jobs_until_an_earlier_release_admits_one() {
+    let mut site = Site::with_jobs_of_bob();
+    let limit = (Resource::Jobs, 2);
+    site.write(&new_job(0, "ann"));
+    assert_eq!(site.admit(limit, &new_job(1, "ann")), (Ok(()), 202));
+    assert_eq!(site.admit(limit, &new_job(2, "ann")), (Err(2), 4));
+    site.undo(&new_job(0, "ann"));
+    assert_eq!(site.admit(limit, &new_job(2, "ann")), (Ok(()), 2));
+    site.undo(&new_job(1, "ann"));
+    let key = layout().quota(&Quota::of_user("ann", [limit].into()), limit.0);
+    let unchanged = site.store.get(&key).unwrap().value.clone();
+    site.write(&new_job(3, "ann").put_any(key, unchanged));
+    assert_eq!(site.admit(limit, &new_job(4, "ann")), (Err(2), 205));
+}
+
+#[test]
+fn q7_ended_jobs_leave_the_index_and_a_use_beyond_its_size_is_exact() {
+    let mut site = Site::with_jobs_of_bob();
+    let limit = (Resource::Jobs, 300);
+    for number in 0..400 {
+        let (verdict, records) = site.admit(limit, &new_job(number, "ann"));
+        assert!(verdict.is_ok() && (records == 1 || number == 0), "{number}");
+        site.undo(&new_job(number, "ann"));
+    }
+    let refusal = (400..800).find_map(|number| {
+        let used = site.admit(limit, &new_job(number, "ann")).0.err()?;
+        Some((number, used))
+    });
+    assert_eq!(refusal, Some((700, 300)));
+}
+
+#[test]
+fn q7_a_creation_is_followed_to_its_spare_also_after_its_outcome_is_deleted() {
+    let mut site = Site::default();
+    (0..50).for_each(|number| site.write(&new_context(&number.to_string(), "bob")));
+    let call = |key, progress| {
+        let name = crate::store::key::Key::name(&key);
+        let call = json!({"id": name, "user": "ann", "route": "", "deadline_ms": 1, "progress": progress,
+            "operation": {"operation": "create-context", "name": name, "settings": "", "adhoc": false}});
+        transaction().create(key, encode(&call))
+    };
+    let open = |id| call(layout().call(&CallId::new(id)), json!({"state": "open"}));
+    let limit = (Resource::Contexts, 1);
+    assert_eq!(site.admit(limit, &open("a")), (Ok(()), 50));
+    assert_eq!(site.admit(limit, &open("b")), (Err(1), 3));
+    let created =
+        json!({"state": "settled", "outcome": {"outcome": "context-created", "context": "spare"}});
+    let settled = call(layout().settled(&CallId::new("a")), created);
+    site.undo(&open("a"));
+    site.write(&settled);
+    site.write(&new_context("spare", "ann"));
+    assert_eq!(site.admit(limit, &open("b")), (Err(1), 4));
+    site.undo(&settled);
+    assert_eq!(site.admit(limit, &open("b")), (Err(1), 53));
 }

@@ -379,5 +379,6 @@ fn without_processes(record: &SavedRecord) -> Option<Content> {
 fn without_bound(record: &SavedRecord) -> Option<Content> {
     let mut quota = record.value.read::<QuotaRecord>().ok()?;
     quota.members_digest.clear();
+    quota.index = None;
     Some(encode(&quota))
 }
