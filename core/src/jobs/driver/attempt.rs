@@ -261,6 +261,9 @@ impl Attempt {
             env.records.mark();
             env.listing.mark();
         }
+        while let Some(job) = self.jobs.next_echo(env.now) {
+            env.listing.name(&job);
+        }
         let before = self.engine;
         self.check_stop_reasons(env);
         self.time_out_restart(env);
@@ -426,7 +429,12 @@ impl Attempt {
         };
         [
             Some(self.isolated_at(heard, env)),
-            Some(self.relist_at),
+            self.jobs
+                .echoes
+                .due()
+                .into_iter()
+                .chain([self.relist_at])
+                .min(),
             self.life.due(),
             self.idle_at(env)
                 .into_iter()

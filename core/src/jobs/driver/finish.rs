@@ -1,5 +1,6 @@
 //! A driver's commits about its jobs, and their three outcomes (rules J2 to J4, W4).
 
+use super::echoes::Notification;
 use super::env::Env;
 use super::slots::{Job, JobWrite, Jobs, Outcome, Stage, Step};
 use crate::identity::JobId;
@@ -37,6 +38,7 @@ impl Jobs {
                 Step::Refuse => refuse(job, fence, env),
                 Step::End => end(id, job, fence, env),
             };
+            self.echoes.expect(id, Notification::Event, env.now);
             job.write = Some(JobWrite {
                 ticket: env.outbox.commit(transaction),
                 step,

@@ -12,6 +12,7 @@
 mod admit;
 mod attempt;
 mod contact;
+mod echoes;
 mod ending;
 mod env;
 mod expiry;
@@ -180,7 +181,7 @@ impl DriverProcess {
         match message {
             Message::JobHint { context, job } => {
                 if context == self.env.launch.context {
-                    self.job_changed(&job);
+                    self.job_changed(&job, echoes::Notification::Hint);
                 }
             }
             Message::DriverHeard { sequence, servers } => {

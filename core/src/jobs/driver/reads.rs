@@ -1,5 +1,6 @@
 //! What a driver reads, and when (rules B1, B2).
 
+use super::echoes::Notification;
 use super::env::{Call, Keys, follow};
 use super::{DriverProcess, Phase};
 use crate::identity::{ClusterId, ContextId, JobId};
@@ -126,18 +127,24 @@ impl DriverProcess {
                 if keys.are_standing(key) {
                     env.records.mark();
                 } else if key.is_in(&keys.jobs) {
-                    self.job_changed(&JobId::new(key.name()));
+                    self.job_changed(&JobId::new(key.name()), Notification::Event);
                 }
             }
         }
     }
 
     /// A job is read again, unless its end was stored: then its leftovers are removed.
-    pub(super) fn job_changed(&mut self, id: &JobId) {
-        let is_over = matches!(&self.phase, Phase::Owning(attempt) if attempt.jobs.is_settled(id));
-        if !is_over {
-            self.env.listing.name(id);
+    pub(super) fn job_changed(&mut self, id: &JobId, kind: Notification) {
+        if let Phase::Owning(attempt) = &mut self.phase {
+            let jobs = &mut attempt.jobs;
+            if jobs.echoes.postpones(id, kind, self.env.now) || jobs.is_settled(id) {
+                return;
+            }
+            if !jobs.table.contains_key(id) {
+                jobs.echoes.expect(id, kind.other(), self.env.now);
+            }
         }
+        self.env.listing.name(id);
     }
 
     pub(super) fn send_reads(&mut self) {

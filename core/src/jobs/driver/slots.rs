@@ -10,6 +10,7 @@
 //! | `Ending` | is done with it | terminal, moved to `done/` |
 //! | `Vanished` | is asked to kill it | gone already |
 
+use super::echoes::Echoes;
 use super::queue::{Queue, QueueCredits};
 use super::restart::attempts_of;
 use super::turns::Turns;
@@ -17,7 +18,7 @@ use crate::identity::JobId;
 use crate::input::Ticket;
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use crate::store::transaction::Version;
-use crate::time::Stamp;
+use crate::time::{Stamp, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many jobs without a slot are kept in memory, beside those that are queued; the rest stays in
@@ -215,6 +216,7 @@ pub(super) struct Jobs {
     pub(super) room: QueueCredits,
     /// Whose job gets the next slot.
     pub(super) turns: Turns,
+    pub(super) echoes: Echoes,
     /// A job was seen.
     pub(super) seen: bool,
     /// The store has a job in a terminal state, or a refused one.
@@ -269,6 +271,11 @@ impl Jobs {
     /// Whether changes of its record can be ignored.
     pub(super) fn is_settled(&self, id: &JobId) -> bool {
         self.is_over(id) && !self.table.contains_key(id)
+    }
+
+    /// The next job whose postponed read is due.
+    pub(super) fn next_echo(&mut self, now: Time) -> Option<JobId> {
+        (self.echoes).pop(now, |id| self.over.contains(id))
     }
 
     /// The jobs whose outcome must be looked up.

@@ -1,11 +1,13 @@
 //! J: slots, refusals, kills, ends.
 
-use super::world::{Answers, World, context, context_id, job, job_id};
+use super::world::{Answers, World, context, context_id, job, job_id, server};
 use crate::identity::{JobId, hour_of};
-use crate::input::EffectReport;
+use crate::input::{EffectReport, Input};
 use crate::output::Effect;
 use crate::records::job::{JobContextRecord, JobError, JobRefusal, JobState, Payload};
 use crate::records::long_lived::{LIFE_HOURS, LongLivedRecord};
+use crate::wire::Message;
+use std::time::Duration;
 
 #[test]
 fn a_job_runs_and_its_result_is_stored_before_it_is_finished() {
@@ -354,4 +356,43 @@ fn more_jobs_than_are_kept_in_memory_are_all_answered() {
         };
         assert_eq!(world.open(number).unwrap().state, state, "{number}");
     }
+}
+
+fn hint(world: &mut World, number: u16) {
+    let message = Message::JobHint {
+        context: context_id(),
+        job: job_id(number),
+    };
+    world.tell(Input::Message {
+        from: server(1),
+        message,
+    });
+}
+
+#[test]
+fn b1_a_short_job_is_read_once() {
+    let mut world = World::ready(&context());
+    let before = world.reads;
+    world.submit(&job(1));
+    hint(&mut world, 1);
+    world.running(1);
+    // The event of its end overtakes the response.
+    world.answers = Answers::Held;
+    world.finish(1, "1");
+    world.release();
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.done(1).unwrap().state, JobState::Finished);
+    assert_eq!(world.reads - before, 1);
+}
+
+#[test]
+fn b1_a_kill_that_is_taken_for_an_echo_is_a_second_late() {
+    let mut world = World::ready(&context());
+    world.submit(&job(1));
+    world.watched = false;
+    world.running(1);
+    world.watched = true;
+    world.kill(1);
+    world.pass(Duration::from_secs(1));
+    assert!(world.effects.contains(&Effect::KillJob { job: job_id(1) }));
 }

@@ -1,0 +1,77 @@
+//! Postpones the read after a notification that probably brings no news (rule B1).
+//!
+//! A new job is announced twice, by a hint and by an event, and each of the driver's own commits causes
+//! another event. Events may be merged, so such an echo is never dropped: its job is read a little
+//! later, unless it has ended by then.
+
+use crate::identity::JobId;
+use crate::time::Time;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// How long an echo is expected, and how long its read waits.
+const DELAY: Duration = Duration::from_secs(1);
+/// Beyond so many, a notification is read at once.
+const ECHOES_MAX: usize = 1_024;
+
+/// How a driver learns that a job has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Notification {
+    Hint,
+    Event,
+}
+
+impl Notification {
+    pub(super) const fn other(self) -> Self {
+        match self {
+            Self::Hint => Self::Event,
+            Self::Event => Self::Hint,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Echoes {
+    /// Until when each is expected.
+    expected: BTreeMap<(JobId, Notification), Time>,
+    /// When each job is read, the earliest first.
+    queue: VecDeque<(Time, JobId)>,
+    queued: BTreeSet<JobId>,
+}
+
+impl Echoes {
+    pub(super) fn expect(&mut self, job: &JobId, kind: Notification, now: Time) {
+        if self.expected.len() >= ECHOES_MAX {
+            self.expected.pop_first();
+        }
+        self.expected.insert((job.clone(), kind), now.after(DELAY));
+    }
+
+    /// Whether this notification was expected. Its job then comes out of [`Self::pop`].
+    pub(super) fn postpones(&mut self, job: &JobId, kind: Notification, now: Time) -> bool {
+        let until = self.expected.remove(&(job.clone(), kind));
+        let is_echo = until.is_some_and(|until| now < until) && self.queue.len() < ECHOES_MAX;
+        if is_echo && self.queued.insert(job.clone()) {
+            self.queue.push_back((now.after(DELAY), job.clone()));
+        }
+        is_echo
+    }
+
+    /// The next job whose read is due. Those that are settled need none.
+    pub(super) fn pop(&mut self, now: Time, is_settled: impl Fn(&JobId) -> bool) -> Option<JobId> {
+        loop {
+            self.queue
+                .front()
+                .filter(|(at, job)| *at <= now || is_settled(job))?;
+            let (_, job) = self.queue.pop_front()?;
+            self.queued.remove(&job);
+            if !is_settled(&job) {
+                return Some(job);
+            }
+        }
+    }
+
+    pub(super) fn due(&self) -> Option<Time> {
+        self.queue.front().map(|(at, _)| *at)
+    }
+}
