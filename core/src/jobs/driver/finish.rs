@@ -1,5 +1,6 @@
 //! A driver's commits about its jobs, and their three outcomes (rules J2 to J4, W4).
 
+use super::echoes::Notification;
 use super::env::Env;
 use super::slots::{Job, JobWrite, Jobs, Outcome, Stage, Step};
 use crate::identity::JobId;
@@ -46,6 +47,7 @@ impl Jobs {
             if job.slot_taken.is_none() {
                 env.window.sent(env.now, ticket, Access::Commit);
             }
+            self.echoes.expect(id, Notification::Event, env.now);
             job.write = Some(JobWrite {
                 ticket,
                 step,
