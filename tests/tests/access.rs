@@ -12,7 +12,7 @@ mod owners;
 mod passwords;
 mod quotas;
 mod read_once;
-mod routes;
+pub(crate) mod routes;
 mod sessions;
 mod sharing;
 pub(crate) mod support;

@@ -33,6 +33,7 @@ mod import;
 mod jvm;
 mod keys;
 mod lifecycle;
+mod limits;
 mod metrics;
 mod no_spark;
 mod object_stores;

@@ -3,8 +3,9 @@
 use super::App;
 use super::console::{self, Page};
 use super::http::access::{Connection, streams};
+use super::http::admission::{Admission, Demand};
 use super::http::error_code::ErrorCode;
-use super::http::operation;
+use super::http::operation::{self, Operation};
 use super::http::reply::{self, Failure, Outcome, Refusal};
 use super::http::request::{ApiRequest, Params, check_escapes, segments};
 use super::http::{guard, unread};
@@ -190,15 +191,7 @@ async fn route(
                 "Resource representation is only available with these types:\napplication/json";
             return Ok(reply::text(StatusCode::NOT_ACCEPTABLE, text));
         }
-        Ok(()) => {
-            // Livy's routes wait by themselves, until their own deadline.
-            if operation.needs_cluster() && !operation.is_of_livy() {
-                app.service
-                    .wait_until_joined(request.method != Method::GET)
-                    .await;
-            }
-            rest::perform(app, operation, request, body, connection.peer).await
-        }
+        Ok(()) => perform(app, operation, request, body, connection).await,
     };
     let response = outcome.unwrap_or_else(Failure::into_response);
     let mut response = Box::pin(rest::suggestions::add(app, request, response)).await;
@@ -211,6 +204,31 @@ async fn route(
     Ok(streams::while_logged_in(
         app, operation, request, connection, response,
     ))
+}
+
+/// Runs the handler of a request that has passed the login, within the server's limits.
+async fn perform(
+    app: &App,
+    operation: Operation,
+    request: &ApiRequest,
+    body: Body,
+    connection: &Connection,
+) -> Outcome {
+    let admission = Admission::begin(app, request, Demand::of(operation, request)).await?;
+    if let (Operation::Health | Operation::Live | Operation::Ready, Some(core)) =
+        (operation, &app.extras.core_runtime)
+    {
+        // It fails only while the process exits.
+        let _ = core.spawn(async {}).await;
+    }
+    // Livy's routes wait by themselves, until their own deadline.
+    if operation.needs_cluster() && !operation.is_of_livy() {
+        app.service
+            .wait_until_joined(request.method != Method::GET)
+            .await;
+    }
+    let outcome = rest::perform(app, operation, request, body, connection.peer).await;
+    admission.finish(app, request, outcome.unwrap_or_else(Failure::into_response))
 }
 
 fn no_operation(request: &ApiRequest) -> Response {

@@ -28,11 +28,9 @@ use doyen_core::config::Strategy;
 use doyen_core::identity::Address;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use http::access::Access;
-use http::large_texts::LargeTexts;
 use http::stale::AnswerCache;
 use rest::metrics::Meters;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 
 /// What the HTTP interface stands on.
 pub struct Http {
@@ -52,6 +50,8 @@ pub(crate) struct Extras {
     pub(crate) access: Access,
     pub(crate) connect: Option<connect::Port>,
     pub(crate) console: console::Console,
+    /// The runtime of core, if that is another. Probes get no response while its thread hangs.
+    pub(crate) core_runtime: Option<tokio::runtime::Handle>,
     pub(crate) job_defaults: Option<JobDefaults>,
     /// Whether the HTTP port uses TLS.
     pub(crate) is_https: bool,
@@ -68,9 +68,6 @@ pub(crate) struct App {
     extras: Extras,
     /// The last responses to reads, for while the store is unavailable (rule B3).
     answers: AnswerCache,
-    /// Kibibytes of text bodies that may be in memory at once, over all requests.
-    body_budget: Arc<Semaphore>,
-    large_texts: LargeTexts,
     connect: Arc<connect::Counters>,
 }
 
@@ -98,11 +95,9 @@ pub(crate) fn router_with(http: Http, mut extras: Extras, of_service: service::E
             settings.of_service(),
             of_service,
         ),
-        body_budget: Arc::new(Semaphore::new(http::body::budget_kib(&settings))),
         settings,
         extras,
         answers: AnswerCache::default(),
-        large_texts: LargeTexts::start(),
         connect: Arc::default(),
     });
     if let Some(port) = connect_port {

@@ -7,6 +7,7 @@ mod connect;
 mod driver;
 mod heeded;
 mod import;
+mod request_thread;
 mod server;
 mod stores;
 mod tasks;
@@ -36,6 +37,7 @@ pub fn server(settings: Settings) -> ExitCode {
 }
 
 pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
+    crate::support::allocator::release_large_buffers();
     in_runtime(server::run(configuration))
 }
 
@@ -95,7 +97,7 @@ pub fn store(args: StoreArgs) -> ExitCode {
     run_store(&args.data_dir, args.idle_exit)
 }
 
-/// One thread runs everything but file I/O: measured faster and smaller than two at this load.
+/// One thread runs everything but file I/O and a server's requests.
 fn in_runtime(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,5 +1,6 @@
 //! `doyen server`: one job server, put together.
 
+use super::request_thread::RequestThread;
 use super::stores::Stores;
 use crate::api::http::access::Access;
 use crate::api::rest::metrics::Meters;
@@ -47,6 +48,8 @@ use tokio::task::{JoinError, JoinHandle};
 
 /// How long open requests may take to end once the process has stopped.
 const DRAIN: Duration = Duration::from_secs(3);
+/// Above the limits of open requests and of followers together, so that probes always find room.
+const CONNECTIONS_MAX: usize = 2_200;
 
 /// What the features of a running server are started with.
 pub(super) struct Site<'a> {
@@ -57,6 +60,7 @@ pub(super) struct Site<'a> {
     folders: Arc<dyn FolderList>,
     pub(super) handle: &'a HostHandle,
     pub(super) tasks: Supervisor,
+    requests: RequestThread,
 }
 
 impl Site<'_> {
@@ -71,12 +75,15 @@ impl Site<'_> {
         let Self {
             settings, features, ..
         } = self;
+        let core_runtime = Some(tokio::runtime::Handle::current());
+        let _entered = self.requests.runtime.enter();
         let job_defaults = features.data.job_defaults(settings, &features.snapshot);
         let logins = access.logins();
         let of_api = api::Extras {
             access,
             connect,
             console: super::tasks::console(self),
+            core_runtime,
             job_defaults: job_defaults.map_err(Failure::usage)?,
             is_https: features.tls.https.is_some(),
             meters,
@@ -92,6 +99,7 @@ impl Site<'_> {
             logins,
             upload_policy: features.access.uploads,
             followers: super::tasks::followers(self),
+            memory: features.memory,
             livy: Some(features.livy.clone()),
             quotas: service::quotas::Quotas::new(features.quotas.clone()),
             tasks: self.tasks.clone(),
@@ -142,6 +150,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
         tasks: Supervisor::default(),
+        requests: RequestThread::start()?,
     };
     let task = follow(handle.clone(), surroundings);
     site.tasks.spawn("the servers of new drivers", task);
@@ -166,7 +175,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
             failure = leave_on_signal(&handle, &mut signals) => Err(failure),
         }
     };
-    let reason = serve_until(stopped, listener, https, router, &settings).await?;
+    let reason = serve_until(stopped, listener, https, router, &site).await?;
     if features.stops_drivers {
         stop_own_drivers(&mut signals).await?;
     }
@@ -218,18 +227,22 @@ async fn serve_until<T>(
     listener: TcpListener,
     https: Option<Https>,
     router: axum::Router,
-    settings: &Settings,
+    site: &Site<'_>,
 ) -> Result<T, Failure> {
     let limits = ServeLimits {
-        idle_timeout: settings.http.idle_timeout,
+        idle_timeout: site.settings.http.idle_timeout,
         drain: DRAIN,
-        ..ServeLimits::default()
+        connections_max: CONNECTIONS_MAX,
     };
     let (stop_http, http_stops) = oneshot::channel::<()>();
     let http_stops = async move {
         let _ = http_stops.await;
     };
-    let serving = tokio::spawn(api::serve_on(listener, https, router, limits, http_stops));
+    let listener = site.requests.adopt(listener)?;
+    let serving = site
+        .requests
+        .runtime
+        .spawn(api::serve_on(listener, https, router, limits, http_stops));
     let reason = stopped.await?;
     let _ = stop_http.send(());
     let _ = tokio::time::timeout(DRAIN.saturating_mul(2), serving).await;

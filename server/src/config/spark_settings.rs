@@ -8,6 +8,8 @@ pub(crate) const DEFAULTED: &str = "doyen.defaulted";
 pub(crate) const WARNINGS: &str = "doyen.warnings";
 /// What is shown in place of a secret. It is Spark's own text.
 const MASK: &str = "*********(redacted)";
+/// Everything below a longer path is masked.
+const MASKED_PATH_BYTES_MAX: usize = 1024;
 
 /// Short names of Spark's settings. `mem-per-node` is how spark-jobserver's README spells it.
 const SHORT_NAMES: [(&str, &str); 3] = [
@@ -98,6 +100,8 @@ pub(crate) fn is_secret(key: &str) -> bool {
 /// The value with every secret masked, be it by its key or by its text, as in a JDBC URL.
 pub(crate) fn masked(path: &str, value: &Value) -> Value {
     match value {
+        // Each value below would repeat the search of this path.
+        _ if path.len() > MASKED_PATH_BYTES_MAX => MASK.into(),
         Value::Object(map) => {
             let entry = |(key, value): (&String, &Value)| {
                 (key.clone(), masked(&format!("{path}.{key}"), value))

@@ -227,6 +227,7 @@ pub(crate) async fn upload<E: From<Error>>(
     check_may_change(service, caller, name, name_taken(name)).await?;
     let account = quotas::account(service, caller).await?;
     let expected = upload::Expected {
+        user: caller.name(),
         account: account.as_ref(),
         length,
         is_archive: format.is_archive,

@@ -1,8 +1,9 @@
 //! Limits the clients that follow logs and events, which must leave connections for other requests.
 
+use super::limits::{Pool, Share};
 use super::{Error, Overload};
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use crate::auth::caller::Caller;
+use tokio::sync::watch;
 
 /// For a service that is made without settings.
 const FOLLOWERS_DEFAULT: usize = 512;
@@ -10,19 +11,19 @@ const FOLLOWERS_DEFAULT: usize = 512;
 const FULL_RETRY: u32 = 5;
 
 pub(crate) struct Followers {
-    slots: Arc<Semaphore>,
+    slots: Pool,
     stopped: watch::Receiver<bool>,
 }
 
 impl Followers {
     /// All streams end when `stopped` becomes true.
     pub(crate) fn new(followers_max: usize, stopped: watch::Receiver<bool>) -> Self {
-        let slots = Arc::new(Semaphore::new(followers_max));
+        let slots = Pool::new(followers_max);
         Self { slots, stopped }
     }
 
-    pub(super) fn admit(&self) -> Result<Follower, Error> {
-        let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
+    pub(super) fn admit(&self, caller: &Caller) -> Result<Follower, Error> {
+        let Some(slot) = self.slots.try_take(caller.name(), 1) else {
             return Err(Overload::Followers.retry_after(FULL_RETRY));
         };
         Ok(Follower {
@@ -40,7 +41,7 @@ impl Default for Followers {
 
 /// The slot of a stream without a known end.
 pub(super) struct Follower {
-    _slot: OwnedSemaphorePermit,
+    _slot: Share,
     stopped: watch::Receiver<bool>,
 }
 

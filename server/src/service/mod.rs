@@ -18,6 +18,7 @@ mod gateway;
 pub(crate) mod grants;
 pub(crate) mod idempotency;
 pub(crate) mod jobs;
+pub(crate) mod limits;
 pub(crate) mod livy;
 pub(crate) mod logs;
 mod overload;
@@ -38,11 +39,13 @@ pub(crate) use error::{Error, IN_PROGRESS_RETRY};
 pub(crate) use followers::Followers;
 pub use gateway::Gateway;
 pub(crate) use overload::Overload;
+pub(crate) use payload::TextStream;
 pub(crate) use settings::Settings;
 
 use crate::auth::Logins;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
+use crate::config::features::memory::RequestMemory;
 use crate::storage::metadata::folders::FolderList;
 use crate::tasks::Supervisor;
 use crate::tasks::callbacks::Counts;
@@ -72,6 +75,7 @@ pub(crate) struct Extras {
     pub(crate) logins: Option<Arc<Logins>>,
     pub(crate) upload_policy: UploadPolicy,
     pub(crate) followers: Followers,
+    pub(crate) memory: RequestMemory,
     /// Without them, Livy's objects are followed only once this server has created one.
     pub(crate) livy: Option<LivySettings>,
     pub(crate) quotas: quotas::Quotas,
@@ -95,7 +99,7 @@ pub(crate) struct Service {
     templates: contexts::settings::fit::Templates,
     livy: livy::Shared,
     logs: logs::LogCache,
-    piece_memory: jobs::rows::PieceMemory,
+    pub(crate) limits: limits::Limits,
     transitions: events::Transitions,
     workload: workload::WorkloadCache,
     recent_contexts: suggestions::RecentContexts,
@@ -118,6 +122,7 @@ impl Service {
             rounds: Rounds::new(Arc::clone(&metadata)),
             metadata,
             binaries,
+            limits: limits::Limits::new(&settings, extras.memory),
             settings,
             extras,
             places: jobs::JobPlaces::default(),
@@ -127,7 +132,6 @@ impl Service {
             templates: Default::default(),
             livy: livy::Shared::default(),
             logs: logs::LogCache::default(),
-            piece_memory: jobs::rows::PieceMemory::default(),
             transitions: events::Transitions::default(),
             workload: workload::WorkloadCache::default(),
             recent_contexts: suggestions::RecentContexts::default(),

@@ -11,18 +11,26 @@ pub(crate) enum Overload {
     )]
     Followers,
     #[error(
+        "too many requests or connections are open at this server; try again, or try another one"
+    )]
+    Requests,
+    #[error("too many uploads are in progress at this server; try again, or try another one")]
+    Spool,
+    #[error(
         "too many clients send or read large bodies at this server; try again, or try another one"
     )]
     Memory,
 }
 
 impl Overload {
-    pub(crate) const ALL: &[Self] = &[Self::Followers, Self::Memory];
+    pub(crate) const ALL: &[Self] = &[Self::Followers, Self::Requests, Self::Spool, Self::Memory];
 
     /// The label `cause` in metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Followers => "followers",
+            Self::Requests => "requests",
+            Self::Spool => "spool",
             Self::Memory => "memory",
         }
     }

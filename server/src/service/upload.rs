@@ -1,5 +1,6 @@
 //! An upload is spooled to a file while it is hashed, and then copied to the binary store.
 
+use super::limits::{SMALL_BYTES, Share, SpoolFile};
 use super::{Error, Service, quotas};
 use crate::support::hex::hex;
 use crate::support::script::HEAD_BYTES;
@@ -11,10 +12,12 @@ use sha2::{Digest, Sha256};
 use std::io::SeekFrom;
 use std::time::Instant;
 use tokio::fs::File;
-use tokio::io::{AsyncSeekExt, AsyncWriteExt};
+use tokio::io::AsyncSeekExt;
 use tokio_util::io::ReaderStream;
 
 const ZIP_SIGNATURE: [u8; 4] = [0x50, 0x4B, 0x03, 0x04];
+/// The most that a binary store buffers of one object: a part for S3.
+const STORE_BUFFER_BYTES: usize = 8 << 20;
 const SPOOL_CHUNK_BYTES: usize = 64 * 1024;
 /// A body of unknown length is checked against its quotas at this size, and whenever it has doubled.
 const FIRST_CHECK_BYTES: u64 = 1 << 20;
@@ -22,6 +25,7 @@ const FIRST_CHECK_BYTES: u64 = 1 << 20;
 /// What is known of an upload before its body.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Expected<'a> {
+    pub(super) user: Option<&'a str>,
     pub(super) account: Option<&'a Account>,
     pub(super) length: Option<u64>,
     pub(super) is_archive: bool,
@@ -30,6 +34,8 @@ pub(super) struct Expected<'a> {
 /// A body on the disk of this host; the file has no name and vanishes with its handle.
 pub(super) struct Spooled {
     file: File,
+    _disk: Share,
+    user: Option<String>,
     pub(super) hash: String,
     pub(super) bytes: u64,
     /// Its first [`HEAD_BYTES`].
@@ -49,12 +55,7 @@ pub(super) async fn spool<E: From<Error>>(
     }
     let mut next_check = expected.length.map_or(FIRST_CHECK_BYTES, |_| u64::MAX);
     let mut body = std::pin::pin!(body);
-    let directory = service.settings.spool_dir.clone();
-    let file = tokio::task::spawn_blocking(move || tempfile::tempfile_in(directory))
-        .await
-        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
-        .map_err(|error| spool_failure(service, &error))?;
-    let mut file = File::from_std(file);
+    let mut file = SpoolFile::create(&service.limits, expected.user, expected.length).await?;
     let mut hasher = Sha256::new();
     let mut head: Vec<u8> = Vec::new();
     let mut bytes = 0_u64;
@@ -70,20 +71,14 @@ pub(super) async fn spool<E: From<Error>>(
             next_check = bytes.saturating_mul(2);
         }
         hasher.update(&piece);
-        if let Err(error) = file.write_all(&piece).await {
-            return Err(spool_failure(service, &error).into());
-        }
+        file.write(&piece).await?;
     }
-    let rewound = async {
-        file.flush().await?;
-        file.seek(SeekFrom::Start(0)).await
-    };
-    rewound
-        .await
-        .map_err(|error| spool_failure(service, &error))?;
+    let (file, disk) = file.finish().await?;
     let hash = hex(&hasher.finalize());
     Ok(Spooled {
         file,
+        _disk: disk,
+        user: expected.user.map(str::to_owned),
         hash,
         bytes,
         head,
@@ -100,6 +95,15 @@ pub(super) async fn store(
     until: Instant,
 ) -> Result<(), Error> {
     quotas::check_room(service, account, Some(name), spooled.bytes).await?;
+    let limits = &service.limits;
+    let _memory = match usize::try_from(spooled.bytes).unwrap_or(usize::MAX) {
+        ..=SMALL_BYTES => None,
+        bytes => Some(
+            limits
+                .reserve(spooled.user.as_deref(), bytes.min(STORE_BUFFER_BYTES))
+                .await?,
+        ),
+    };
     let mut file = spooled.file;
     loop {
         let begun = Instant::now();
@@ -116,10 +120,10 @@ pub(super) async fn store(
             return Err(storage_failure(error.to_string()));
         }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        file = again.map_err(|error| spool_failure(service, &error))?;
+        file = again.map_err(|error| limits.spool_failure(&error))?;
         file.seek(SeekFrom::Start(0))
             .await
-            .map_err(|error| spool_failure(service, &error))?;
+            .map_err(|error| limits.spool_failure(&error))?;
     }
 }
 
@@ -146,11 +150,4 @@ pub(super) fn wrong_format() -> Error {
 pub(super) fn storage_failure(reason: String) -> Error {
     tracing::error!(reason, "an upload could not be stored");
     Error::UploadFailed(reason)
-}
-
-fn spool_failure(service: &Service, error: &std::io::Error) -> Error {
-    let directory = service.settings.spool_dir.display();
-    storage_failure(format!(
-        "the upload cannot be spooled in `{directory}`: {error}; make room there or make it writable"
-    ))
 }

@@ -170,7 +170,7 @@ fn without_query(route: &str) -> String {
     route.split('?').next().unwrap().to_owned()
 }
 
-pub(super) async fn documented(api: &Api) -> BTreeSet<String> {
+pub(crate) async fn documented(api: &Api) -> BTreeSet<String> {
     let document = api.get("/openapi.json").await.unwrap().json();
     let mut routes = BTreeSet::new();
     for (path, item) in document["paths"].as_object().unwrap() {

@@ -26,7 +26,7 @@ impl Server {
         Self::start_with(options).await
     }
 
-    pub(super) async fn start_with(options: Options) -> Self {
+    pub(crate) async fn start_with(options: Options) -> Self {
         let mut cluster = Cluster::prepare(options).unwrap();
         cluster.start_server(0).unwrap();
         let api = cluster.api(0);

@@ -1,5 +1,6 @@
 //! One call: who may make it, where it goes, and its line in the audit log.
 
+use super::WINDOW_BYTES;
 use super::binding::Binding;
 use super::client::{Client, Link};
 use super::counters::CountedCall;
@@ -10,6 +11,7 @@ use crate::auth::Permission;
 use crate::auth::Rejection;
 use crate::auth::audit::{Entry, Outcome};
 use crate::auth::caller::Caller;
+use crate::service::limits::{Share, charge};
 use crate::service::{Error, Overload};
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, TE};
@@ -17,7 +19,6 @@ use axum::http::request::Parts;
 use axum::http::{self, Request, Response};
 use hyper::body::Incoming;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The parameter of the client's URL that names the context.
 const CONTEXT: &str = "context";
@@ -46,9 +47,9 @@ pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> R
     let call = CountedCall::begin(&client.app.connect, name);
     let mut caller = Caller::default();
     let status = match admit(&client, &head, method, &mut caller).await {
-        Ok(link) => {
+        Ok((link, memory)) => {
             let binding = Binding::new(caller.name(), link.offer.message_bytes_max);
-            let mut exchange = Exchange::new(client, link);
+            let mut exchange = Exchange::new(client, link, memory);
             let body = exchange.requests(body, binding);
             match send(&head, body, &mut exchange).await {
                 Ok(response) => return pass_back(response, exchange, call),
@@ -79,7 +80,7 @@ async fn admit(
     head: &Parts,
     method: Option<Method>,
     caller: &mut Caller,
-) -> Result<Link, Refusal> {
+) -> Result<(Link, Share), Refusal> {
     let media_type = head.headers.get(CONTENT_TYPE).map(|value| value.as_bytes());
     let is_grpc = matches!(
         media_type,
@@ -94,7 +95,7 @@ async fn admit(
     caller
         .require(Permission::SparkConnect)
         .map_err(Error::from)?;
-    client.was_admitted.store(true, Relaxed);
+    client.admit(caller)?;
     let method = method.ok_or_else(|| {
         let text = "the gateway passes on only the methods of Spark Connect 3.5 to 4.1";
         Code::Unimplemented.because(text)
@@ -102,11 +103,17 @@ async fn admit(
     let context = context_of(head).ok_or_else(|| {
         Code::InvalidArgument.because("name one context in the URL: sc://HOST:PORT/;context=NAME")
     })?;
+    let limits = &client.app.service.limits;
+    let memory = limits.memory.empty_share(Some(caller.owner()));
+    // A call that ends another must not fail for the memory of that one.
+    if !method.ends_work() {
+        charge(&memory, WINDOW_BYTES as usize)?;
+    }
     let (link, is_new) = client.link(caller, context, &head.headers).await?;
     if is_new || method.is_audited {
         audit(client, head, caller, None).await;
     }
-    Ok(link)
+    Ok((link, memory))
 }
 
 fn context_of(head: &Parts) -> Option<&str> {

@@ -6,20 +6,21 @@
 use super::{IDLE_TIMEOUT_MAX, STREAMS_MAX, WINDOW_BYTES};
 use crate::api::App;
 use crate::api::http::access::Connection;
+use crate::api::http::connections::{self, Busy};
 use crate::auth::Identity;
 use crate::auth::caller::Caller;
 use crate::net::tunnel::{Offer, ServerTls};
 use crate::service::connect::Opened;
-use crate::service::{self, Error};
+use crate::service::limits::{Pool, Share};
+use crate::service::{self, Error, Overload};
 use crate::support::lock::lock;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +37,10 @@ pub(super) struct Client {
     pub(super) connection: Connection,
     /// Cancelling it closes the connection and its links. Clients take that for `UNAVAILABLE`.
     pub(super) closed: CancellationToken,
-    pub(super) was_admitted: AtomicBool,
+    port_slot: Arc<connections::Slot>,
+    clients: Pool,
+    /// Its place among the clients, which counts for the user of its first call.
+    admission: OnceLock<(Share, Busy)>,
     cluster_tls: Option<ServerTls>,
     links: Mutex<VecDeque<Slot>>,
 }
@@ -59,16 +63,32 @@ impl Client {
         app: Arc<App>,
         connection: Connection,
         cluster_tls: Option<ServerTls>,
+        port_slot: Arc<connections::Slot>,
+        clients: Pool,
     ) -> Self {
         app.connect.connections.fetch_add(1, Relaxed);
         Self {
             app,
             connection,
             closed: CancellationToken::new(),
-            was_admitted: AtomicBool::new(false),
+            port_slot,
+            clients,
+            admission: OnceLock::new(),
             cluster_tls,
             links: Mutex::default(),
         }
+    }
+
+    pub(super) fn admit(&self, caller: &Caller) -> Result<(), Error> {
+        if self.admission.get().is_none() {
+            let place = self
+                .clients
+                .try_take(caller.name(), 1)
+                .ok_or(Overload::Requests.retry_after(1))?;
+            self.admission
+                .get_or_init(|| (place, self.port_slot.busy()));
+        }
+        Ok(())
     }
 
     pub(super) fn idle_timeout(&self) -> Duration {
@@ -78,7 +98,7 @@ impl Client {
     /// Returns if no call has passed the login within the idle timeout.
     pub(super) async fn never_admitted(&self) {
         tokio::time::sleep(self.idle_timeout()).await;
-        if self.was_admitted.load(Relaxed) {
+        if self.admission.get().is_some() {
             std::future::pending::<()>().await;
         }
     }

@@ -37,6 +37,10 @@ const METHODS: [(&str, bool); 11] = [
 ];
 
 impl Method {
+    pub(super) fn ends_work(self) -> bool {
+        matches!(self.name, "Interrupt" | "ReleaseExecute" | "ReleaseSession")
+    }
+
     pub(super) fn at(path: &str) -> Option<Self> {
         let wanted = path.strip_prefix(SERVICE)?;
         let (name, is_audited) = METHODS.into_iter().find(|(name, _)| *name == wanted)?;

@@ -18,9 +18,11 @@ pub(crate) use counters::Counters;
 
 use super::App;
 use super::http::access::Connection;
-use super::http::server::{ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, Peer, ServeLimits, accept};
+use super::http::connections::{Connections, Slot};
+use super::http::server::{HANDSHAKE_TIMEOUT, Peer};
 use crate::net::tls::https::Https;
 use crate::net::tunnel::ServerTls;
+use crate::service::limits::Pool;
 use client::Client;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -32,9 +34,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+/// Connections that have passed the login.
+const CLIENTS_MAX: usize = 1_024;
+/// With those that have not, which give way to newer ones.
+const CONNECTIONS_MAX: usize = CLIENTS_MAX + 128;
 /// Calls at once on one connection; the client queues further ones.
 const STREAMS_MAX: u32 = 64;
 /// How much of one call's messages may be on its way, in each direction.
@@ -54,23 +59,25 @@ pub(crate) struct Port {
 
 /// Serves until the process exits. Nothing is drained: clients reattach at another server.
 pub(super) async fn serve(app: Arc<App>, port: Port) {
-    let slots = Arc::new(Semaphore::new(ServeLimits::default().connections_max));
+    let mut slots = Connections::new(CONNECTIONS_MAX);
+    let clients = Pool::new(CLIENTS_MAX);
     let port = Arc::new(port);
     loop {
-        let (stream, remote, slot) = match accept(&port.listener, &slots).await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        let (stream, remote, slot) = slots.accept(&port.listener).await;
+        let clients = clients.clone();
         let (app, port) = (Arc::clone(&app), Arc::clone(&port));
         tokio::spawn(async move {
-            if let Err(error) = greet(app, &port, stream, remote).await {
+            let served = Box::pin(greet(
+                app,
+                &port,
+                stream,
+                remote,
+                Arc::clone(&slot),
+                clients,
+            ));
+            if let Err(error) = slot.serve(served).await {
                 tracing::debug!(%error, %remote, "a Spark Connect connection ended early");
             }
-            drop(slot);
         });
     }
 }
@@ -80,13 +87,15 @@ async fn greet(
     port: &Port,
     stream: TcpStream,
     remote: SocketAddr,
+    slot: Arc<Slot>,
+    clients: Pool,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let bound = port.address;
     let client = |certificate| {
         let peer = Some(Peer { remote, bound });
         let connection = Connection { peer, certificate };
-        Client::new(app, connection, port.cluster_tls.clone())
+        Client::new(app, connection, port.cluster_tls.clone(), slot, clients)
     };
     let Some(https) = &port.https else {
         return converse(client(None), stream).await;

@@ -4,6 +4,7 @@ use super::binding::Binding;
 use super::client::{Client, Link};
 use super::counters::CountedCall;
 use super::grpc::{Code, Framing, Status, code_in};
+use crate::service::limits::Share;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
@@ -23,15 +24,18 @@ pub(super) struct Exchange {
     pub(super) link: Link,
     /// Why the gateway has reset the stream to the driver.
     refusal: Arc<OnceLock<Status>>,
+    /// For the messages that flow control lets in.
+    _memory: Share,
 }
 
 impl Exchange {
-    pub(super) fn new(client: Arc<Client>, link: Link) -> Self {
+    pub(super) fn new(client: Arc<Client>, link: Link, memory: Share) -> Self {
         let refusal = Arc::default();
         Self {
             client,
             link,
             refusal,
+            _memory: memory,
         }
     }
 

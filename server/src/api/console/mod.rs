@@ -28,8 +28,9 @@ pub(crate) use journal::Journal;
 
 use super::App;
 use super::http::access::Connection;
+use super::http::admission::{Admission, Demand};
 use super::http::operation::Operation;
-use super::http::reply::Failure;
+use super::http::reply::{Failure, Outcome};
 use super::http::request::ApiRequest;
 use axum::http::Method;
 use axum::response::Response;
@@ -111,14 +112,29 @@ pub(super) async fn get(
     let admitted = access.admit(page.operation(), request, connection).await;
     // Every user who is logged in gets the overview, with the parts that they may read.
     let is_open = page == Page::Overview && request.caller.name().is_some();
-    let content = match admitted {
+    let rendered = match admitted {
         Err(refusal) if !is_open => Err(refusal),
-        _ => content(app, page, request).await,
+        _ => render(app, page, request).await,
     };
-    match content {
-        Ok(content) => frame::page(page, request, &content, Response::default()),
+    match rendered {
+        Ok(response) => response,
         Err(failure) => frame::failure(page, request, failure.into_response()).await,
     }
+}
+
+async fn render(app: &App, page: Page, request: &ApiRequest) -> Outcome {
+    let demand = match page {
+        // Rows reserve their own memory, and an operator needs the cluster's page most under load.
+        Page::Query | Page::Cluster => Demand::Plain,
+        _ => Demand::List,
+    };
+    let admission = Admission::begin(app, request, demand).await?;
+    let content = content(app, page, request).await?;
+    admission.finish(
+        app,
+        request,
+        frame::page(page, request, &content, Response::default()),
+    )
 }
 
 async fn content(app: &App, page: Page, request: &ApiRequest) -> Result<Markup, Failure> {

@@ -1,10 +1,12 @@
 //! What all doors on the HTTP port share: connections, logins, bodies and the forms of responses.
 
 pub(crate) mod access;
+pub(super) mod admission;
 pub(super) mod body;
+pub(super) mod connections;
 pub(super) mod error_code;
 pub(super) mod guard;
-pub(super) mod large_texts;
+mod held;
 pub(super) mod operation;
 pub(super) mod reply;
 pub(crate) mod request;

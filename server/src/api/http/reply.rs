@@ -2,7 +2,9 @@
 
 use super::error_code::ErrorCode;
 use crate::auth::Permission;
-use crate::service::{Error, IN_PROGRESS_RETRY};
+use crate::service::limits::Share;
+use crate::service::{Error, IN_PROGRESS_RETRY, TextStream};
+use crate::support::gather::{Gathered, gather};
 use axum::body::{Body, Bytes};
 use axum::http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
@@ -11,12 +13,16 @@ use axum::http::header::{
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use doyen_core::records::job::JobError;
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use std::borrow::Cow;
 use utoipa::ToSchema;
 
 /// The class of the exception for a URI that cannot be loaded.
 pub(crate) const MALFORMED_URL: &str = "java.net.MalformedURLException";
+
+/// A streamed response begins once it has so many bytes. Until then an error has its own status.
+const GATHERED_BYTES: usize = 128 * 1024;
 
 /// Why a handler has no ordinary response.
 #[derive(Debug)]
@@ -206,6 +212,43 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
             )
         }
     }
+}
+
+pub(crate) fn to_json(value: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))
+}
+
+/// A 200 with JSON of any length. A late error aborts the response.
+pub(crate) async fn json_stream(json: TextStream) -> Result<Response, Error> {
+    Ok(match gather(json, GATHERED_BYTES).await? {
+        Gathered::Short(bytes) => json_bytes(StatusCode::OK, bytes.into()),
+        Gathered::Long(json) => streamed("application/json", Body::from_stream(json)),
+    })
+}
+
+/// The JSON of an object whose last field is a list, with `items` before the end of that list.
+pub(crate) fn with_more_items(
+    object: &impl Serialize,
+    items: TextStream,
+) -> Result<TextStream, Error> {
+    let mut head = to_json(object)?;
+    let tail = head.split_off(head.len() - "]}".len());
+    Ok(piece(head.into())
+        .chain(items)
+        .chain(piece(tail.into()))
+        .boxed())
+}
+
+pub(crate) fn piece(bytes: Bytes) -> TextStream {
+    stream::iter([Ok(bytes)]).boxed()
+}
+
+/// Passes a handler's share of the memory on to its response.
+pub(crate) fn holding(mut response: Response, memory: Option<Share>) -> Response {
+    if let Some(memory) = memory {
+        response.extensions_mut().insert(memory);
+    }
+    response
 }
 
 /// `{"status":"SUCCESS"}`, with a message if there is one.

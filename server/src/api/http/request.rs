@@ -11,6 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// A request without its body.
+#[derive(Clone)]
 pub(crate) struct ApiRequest {
     /// The method, after `_method`.
     pub(crate) method: Method,

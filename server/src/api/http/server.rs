@@ -1,11 +1,15 @@
 //! The accept loop: connections are bounded in number and in time, and drained at the end.
 
+use super::admission::HoldsPlace;
+use super::connections::{Connections, Slot};
+use super::held;
 use super::stall::Stalling;
 use crate::net::tls::https::{ClientCertificate, Https};
 use axum::Router;
 use axum::body::Body;
+use futures_util::TryFutureExt;
 use hyper::Request;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::future::Future;
@@ -14,14 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
 /// The most bytes of a request's head.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// The pause after a failed accept, e.g. without file descriptors.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client has so long for its TLS handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_TLS: &[u8] =
@@ -40,7 +42,7 @@ pub struct Peer {
 /// Bounds of the accept loop.
 #[derive(Clone, Copy, Debug)]
 pub struct ServeLimits {
-    /// Connections at once; more wait in the kernel's queue.
+    /// Connections at once; a further one displaces an idle one, or waits.
     pub connections_max: usize,
     /// How long a connection may wait for a request, a head may take, and a peer may take nothing
     /// of an answer (`akka.http.server.idle-timeout`).
@@ -93,25 +95,17 @@ pub(crate) async fn serve_on(
     shutdown: impl Future<Output = ()> + Send,
 ) -> std::io::Result<()> {
     let bound = listener.local_addr()?;
-    let slots = Arc::new(Semaphore::new(limits.connections_max));
+    let mut slots = Connections::new(limits.connections_max);
     let (closing, closed) = watch::channel(false);
     let mut connections = JoinSet::new();
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
-        let accepted = tokio::select! {
+        let (stream, remote, slot) = tokio::select! {
             biased;
             () = &mut shutdown => break,
-            Some(_) = connections.join_next() => continue,
-            accepted = accept(&listener, &slots) => accepted,
+            accepted = slots.accept(&listener) => accepted,
         };
-        let (stream, remote, slot) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        while connections.try_join_next().is_some() {}
         // Answers are small: they must not wait for acknowledgements.
         let _ = stream.set_nodelay(true);
         let peer = Peer { remote, bound };
@@ -120,17 +114,20 @@ pub(crate) async fn serve_on(
             peer,
             idle: limits.idle_timeout,
             closed: closed.clone(),
+            slot: Arc::clone(&slot),
         };
         let https = https.clone();
         connections.spawn(async move {
             let served = match https {
-                None => connection.serve(stream, None).await,
-                Some(https) => Box::pin(connection.serve_tls(&https, stream)).await,
+                None => slot.serve(Box::pin(connection.serve(stream, None))).await,
+                Some(https) => {
+                    slot.serve(Box::pin(connection.serve_tls(&https, stream)))
+                        .await
+                }
             };
             if let Err(error) = served {
                 tracing::debug!(%error, %remote, "a connection ended early");
             }
-            drop(slot);
         });
     }
     drop(listener);
@@ -145,22 +142,13 @@ pub(crate) async fn serve_on(
     Ok(())
 }
 
-pub(crate) async fn accept(
-    listener: &TcpListener,
-    slots: &Arc<Semaphore>,
-) -> std::io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let slot = slots.clone().acquire_owned().await;
-    let slot = slot.map_err(std::io::Error::other)?;
-    let (stream, remote) = listener.accept().await?;
-    Ok((stream, remote, slot))
-}
-
 /// What an accepted connection is served with.
 struct Connection {
     router: Router,
     peer: Peer,
     idle: Duration,
     closed: watch::Receiver<bool>,
+    slot: Arc<Slot>,
 }
 
 impl Connection {
@@ -192,13 +180,24 @@ impl Connection {
             peer,
             idle,
             mut closed,
+            slot,
         } = self;
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
             if let Some(client) = &client {
                 request.extensions_mut().insert(client.clone());
             }
-            router.clone().oneshot(request.map(Body::new))
+            let busy = slot.busy();
+            router
+                .clone()
+                .oneshot(request.map(Body::new))
+                .map_ok(|response| {
+                    let is_stream = response.body().size_hint().exact().is_none();
+                    match is_stream || response.extensions().get::<HoldsPlace>().is_some() {
+                        true => response.map(|body| held::until_sent(body, busy)),
+                        false => response,
+                    }
+                })
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())

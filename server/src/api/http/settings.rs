@@ -1,5 +1,6 @@
 //! Bounds, times and defaults of the HTTP interface, as plain values.
 
+use super::body::CONTENT_BYTES_DEFAULT;
 use crate::service;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -58,8 +59,8 @@ impl HttpSettings {
     #[must_use]
     pub fn new(spool_dir: PathBuf, parse_body: ParseBody) -> Self {
         Self {
-            max_content_length: 30 * 1024 * 1024,
-            max_text_length: 30 * 1024 * 1024,
+            max_content_length: CONTENT_BYTES_DEFAULT,
+            max_text_length: CONTENT_BYTES_DEFAULT,
             request_timeout: Duration::from_secs(40),
             idle_timeout: Duration::from_secs(60),
             short_timeout: Duration::from_secs(3),

@@ -5,6 +5,7 @@ use super::{LivyAppInfo, LivyState, client};
 use crate::api::App;
 use crate::api::description::{Description, JSON, schema, string};
 use crate::api::http::access::Submitted;
+use crate::api::http::body::Limit;
 use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
@@ -12,6 +13,7 @@ use crate::service::livy::batches::{self, Batch, BatchState, NewBatch};
 use axum::body::Body;
 use axum::http::StatusCode;
 use doyen_core::identity::JobId;
+use doyen_core::records::livy::Kind;
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
@@ -74,10 +76,10 @@ impl From<Batch> for LivyBatch {
 }
 
 pub(in crate::api) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body).await?;
+    let mut fields = Fields::read(app, request, body, Limit::LAUNCH).await?;
     let (launch, file) = (fields.launch()?, fields.text("file")?);
     let (class, args) = (fields.text("className")?, fields.texts("args")?);
-    fields.finish()?;
+    let _memory = fields.finish()?;
     let file = file.ok_or_else(|| Error::Invalid("the field `file` is required".to_owned()))?;
     let batch = NewBatch {
         launch,
@@ -127,9 +129,7 @@ pub(in crate::api) async fn state(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(in crate::api) async fn log(app: &App, request: &ApiRequest) -> Outcome {
-    let (client, range) = (client(app, request)?, super::line_range(request)?);
-    let (id, page) = batches::log(&app.service, &client, request.segment(1), range).await?;
-    Ok(super::log(id, page))
+    super::log::get(app, request, Kind::Batch).await
 }
 
 pub(in crate::api) async fn delete(app: &App, request: &ApiRequest) -> Outcome {

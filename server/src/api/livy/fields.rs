@@ -2,13 +2,14 @@
 //! and an unknown field is refused.
 
 use crate::api::App;
-use crate::api::http::body;
-use crate::api::http::reply::{self, Failure};
+use crate::api::http::body::{self, Limit};
+use crate::api::http::reply::Failure;
 use crate::api::http::request::ApiRequest;
-use crate::config::BODY_MAX;
 use crate::service::Error;
+use crate::service::limits::Share;
 use crate::service::livy::launch::Launch;
-use crate::support::encoding;
+use crate::support::allowance;
+use crate::support::encoding::{self, Encoding};
 use crate::support::text::cut;
 use axum::body::Body;
 use serde_json::{Map, Value, json};
@@ -17,6 +18,7 @@ use serde_json::{Map, Value, json};
 pub(super) struct Fields {
     left: Map<String, Value>,
     known: Vec<&'static str>,
+    memory: Option<Share>,
 }
 
 fn as_text(value: Value) -> Option<String> {
@@ -27,24 +29,37 @@ fn as_text(value: Value) -> Option<String> {
     }
 }
 
+fn object(bytes: Vec<u8>) -> Result<Map<String, Value>, Error> {
+    let text = body::decode(Encoding::of_file(&bytes), bytes)?;
+    encoding::check(&text).map_err(|why| Error::Invalid(format!("the body: {why}")))?;
+    allowance::spend_on_json(&text)?;
+    serde_json::from_str(&text).map_err(|error| {
+        Error::Invalid(format!(
+            "the body is no JSON object: {}",
+            cut(&error.to_string(), 300)
+        ))
+    })
+}
+
 impl Fields {
     /// Reads the body, whatever its content type.
-    pub(super) async fn read(app: &App, request: &ApiRequest, body: Body) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        app: &App,
+        request: &ApiRequest,
+        body: Body,
+        limit: Limit,
+    ) -> Result<Self, Failure> {
         // A proxy repeats a request that has this header.
         if request.headers.contains_key("idempotency-key") {
             let text = "Livy's API has no Idempotency-Key: leave it out, and give a unique `name`";
             return Err(Error::Invalid(text.to_owned()).into());
         }
-        let body = body::text(app, &request.headers, body).await?;
-        if body.bytes.len() > BODY_MAX {
-            return Err(reply::too_large(BODY_MAX as u64, "for Livy's API").into());
-        }
-        let text = encoding::text(&body.bytes);
-        encoding::check(&text).map_err(|why| Error::Invalid(format!("the body: {why}")))?;
-        let left = serde_json::from_str(&text)
-            .map_err(|error| Error::Invalid(format!("the body is no JSON object: {error}")))?;
-        let known = Vec::new();
-        Ok(Self { left, known })
+        let parsed = body::parse(app, request, body, limit, |_, bytes| Ok(object(bytes)?)).await?;
+        Ok(Self {
+            left: parsed.value,
+            known: Vec::new(),
+            memory: parsed.memory,
+        })
     }
 
     fn take<T>(
@@ -107,10 +122,10 @@ impl Fields {
         })
     }
 
-    /// Refuses a field that was not taken.
-    pub(super) fn finish(mut self) -> Result<(), Error> {
+    /// Refuses a field that was not taken. Returns the memory of those that were.
+    pub(super) fn finish(mut self) -> Result<Option<Share>, Error> {
         let Some(unknown) = self.left.keys().next() else {
-            return Ok(());
+            return Ok(self.memory);
         };
         self.known.sort_unstable();
         Err(Error::Invalid(format!(

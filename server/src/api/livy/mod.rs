@@ -4,6 +4,7 @@
 
 pub(super) mod batches;
 mod fields;
+mod log;
 pub(super) mod sessions;
 pub(super) mod statements;
 pub(super) mod version;
@@ -13,14 +14,17 @@ use super::description::{Description, common, schema};
 use super::http::reply::{self, Failure, Remembered};
 use super::http::request::ApiRequest;
 use crate::auth::ANONYMOUS;
+use crate::auth::caller::Caller;
 use crate::service::livy::Client;
-use crate::service::livy::log::{LineRange, LogPage};
+use crate::service::livy::log::LineRange;
+use crate::service::{Error, Service};
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// The objects of a page without `size`.
@@ -68,6 +72,28 @@ fn client<'a>(app: &App, request: &'a ApiRequest) -> Result<Client<'a>, Failure>
     Ok(Client::new(&app.service, &request.caller, do_as)?)
 }
 
+/// The sender of a request, for a response that reads on after its handler has returned.
+struct Reader {
+    service: Arc<Service>,
+    caller: Caller,
+    do_as: Option<String>,
+}
+
+impl Reader {
+    fn of(app: &App, request: &ApiRequest) -> Self {
+        Self {
+            service: Arc::clone(&app.service),
+            caller: request.caller.clone(),
+            do_as: request.query.get("doAs").map(str::to_owned),
+        }
+    }
+
+    /// Each read has a deadline of its own.
+    fn client(&self) -> Result<Client<'_>, Error> {
+        Client::new(&self.service, &self.caller, self.do_as.as_deref())
+    }
+}
+
 /// The parameters `from` and `size` of a list.
 fn page(request: &ApiRequest) -> Result<(usize, usize), Failure> {
     let count = |name| request.query.parsed::<u32>(name, "a number of 0 or more");
@@ -92,17 +118,6 @@ fn owner(owner: String) -> Option<String> {
 fn message(text: &str) -> Response {
     let msg = text.to_owned();
     reply::json(StatusCode::OK, &LivyMessage { msg })
-}
-
-fn log(id: u32, page: LogPage) -> Response {
-    let (from, total, log) = (page.from, page.total, page.lines);
-    let body = LivyLog {
-        id,
-        from,
-        total,
-        log,
-    };
-    reply::json(StatusCode::OK, &body)
 }
 
 /// A 201 for the object at this path.

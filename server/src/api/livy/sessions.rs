@@ -5,12 +5,14 @@ use super::{LivyAppInfo, LivyMessage, LivyState, client};
 use crate::api::App;
 use crate::api::description::{Description, JSON, schema, string};
 use crate::api::http::access::Submitted;
+use crate::api::http::body::Limit;
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::livy::sessions::{self, Details, LivySessionRequest, NewSession, Session};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use doyen_core::records::livy::Kind;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -81,7 +83,7 @@ impl From<Session> for LivySession {
 }
 
 pub(in crate::api) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body).await?;
+    let mut fields = Fields::read(app, request, body, Limit::LAUNCH).await?;
     let session = NewSession {
         launch: fields.launch()?,
         kind: fields.text("kind")?,
@@ -89,7 +91,7 @@ pub(in crate::api) async fn create(app: &App, request: &ApiRequest, body: Body) 
         ttl: fields.text("ttl")?,
         idle_timeout: fields.text("idleTimeout")?,
     };
-    fields.finish()?;
+    let _memory = fields.finish()?;
     let session = sessions::create(&app.service, &client(app, request)?, session).await?;
     let submitted = Submitted {
         job: None,
@@ -125,9 +127,7 @@ pub(in crate::api) async fn state(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(in crate::api) async fn log(app: &App, request: &ApiRequest) -> Outcome {
-    let (client, range) = (client(app, request)?, super::line_range(request)?);
-    let (id, page) = sessions::log(&app.service, &client, request.segment(1), range).await?;
-    Ok(super::log(id, page))
+    super::log::get(app, request, Kind::Session).await
 }
 
 pub(in crate::api) async fn stop(app: &App, request: &ApiRequest) -> Outcome {

@@ -1,16 +1,18 @@
 //! `/sessions/{id}/statements`, and completion.
 
-use super::client;
 use super::fields::{self, Fields};
+use super::{Reader, client};
 use crate::api::App;
 use crate::api::description::{Description, JSON, schema, string};
 use crate::api::http::access::Submitted;
+use crate::api::http::body::Limit;
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
-use crate::service::Error;
-use crate::service::livy::statements::{self, Statement};
-use axum::body::Body;
+use crate::service::livy::statements::{self, Statement, WholeStatement};
+use crate::service::{Error, TextStream};
+use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -63,15 +65,38 @@ impl From<Statement> for LivyStatement {
 }
 
 fn code(fields: &mut Fields) -> Result<String, Error> {
+    let code = fields.text("code")?;
+    let mut code = code.ok_or_else(|| Error::Invalid("the field `code` is required".to_owned()))?;
     // A client that reads its code from a file may pass the file's byte order mark on.
-    let code = (fields.text("code")?).map(|code| code.trim_start_matches('\u{feff}').to_owned());
-    code.ok_or_else(|| Error::Invalid("the field `code` is required".to_owned()))
+    code.drain(..code.len() - code.trim_start_matches('\u{feff}').len());
+    Ok(code)
+}
+
+/// The JSON of a statement, with its large parts streamed into the places that are empty for them.
+fn encode(whole: WholeStatement) -> Result<TextStream, Error> {
+    let mut rest = Bytes::from(reply::to_json(&LivyStatement::from(whole.statement))?);
+    let mut parts = Vec::new();
+    // Only a number and strings come before these keys, and a string has no bare quote.
+    for (key, placeholder, part) in [
+        ("\"code\":\"", "", whole.long_code),
+        ("\"output\":", "null", whole.large_output),
+    ] {
+        let Some(part) = part else { continue };
+        let at = rest
+            .windows(key.len())
+            .position(|found| found == key.as_bytes());
+        let at = at.ok_or_else(|| Error::Internal(format!("a statement lacks {key}")))?;
+        parts.extend([reply::piece(rest.split_to(at + key.len())), part]);
+        rest = rest.slice(placeholder.len()..);
+    }
+    parts.push(reply::piece(rest));
+    Ok(stream::iter(parts).flatten().boxed())
 }
 
 pub(in crate::api) async fn post(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body).await?;
+    let mut fields = Fields::read(app, request, body, Limit::CODE).await?;
     let (code, kind) = (code(&mut fields)?, fields.text("kind")?);
-    fields.finish()?;
+    let memory = fields.finish()?;
     let (client, id) = (client(app, request)?, request.segment(1));
     let (session, statement) =
         statements::post(&app.service, &client, id, code, kind.as_deref()).await?;
@@ -83,9 +108,13 @@ pub(in crate::api) async fn post(app: &App, request: &ApiRequest, body: Body) ->
         job: Some(statement.job.clone()),
         context: session.context_name,
     };
-    let mut response = super::created(&path, &LivyStatement::from(statement));
+    let respond = move || super::created(&path, &LivyStatement::from(statement));
+    let mut response = match memory {
+        Some(_) => app.service.limits.compute(&request.caller, respond).await?,
+        None => respond(),
+    };
     response.extensions_mut().insert(submitted);
-    Ok(response)
+    Ok(reply::holding(response, memory))
 }
 
 pub(in crate::api) async fn list(app: &App, request: &ApiRequest) -> Outcome {
@@ -97,18 +126,29 @@ pub(in crate::api) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let order = request.query.get("order");
     let is_newest_first = order.is_some_and(|order| order.trim().eq_ignore_ascii_case("desc"));
     let (client, id) = (client(app, request)?, request.segment(1));
-    let page = statements::list(&app.service, &client, id, range, is_newest_first).await?;
-    let statements = LivyStatements {
-        total_statements: page.total,
-        statements: page.items.into_iter().map(LivyStatement::from).collect(),
+    let list = statements::list(&app.service, &client, id, range, is_newest_first).await?;
+    let empty = LivyStatements {
+        total_statements: list.total,
+        statements: Vec::new(),
     };
-    Ok(reply::json(StatusCode::OK, &statements))
+    let start = (list, Reader::of(app, request), Bytes::new());
+    let items = stream::try_unfold(start, |(mut list, reader, separator)| async move {
+        let Some(statement) = list.next(&reader.service, &reader.client()?).await? else {
+            return Ok::<_, Error>(None);
+        };
+        let item = reply::piece(separator).chain(encode(statement)?);
+        Ok(Some((item, (list, reader, Bytes::from_static(b",")))))
+    });
+    Ok(reply::json_stream(reply::with_more_items(&empty, items.try_flatten().boxed())?).await?)
 }
 
 pub(in crate::api) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let (client, id) = (client(app, request)?, request.segment(1));
-    let statement = statements::get(&app.service, &client, id, request.segment(3)).await?;
-    Ok(reply::json(StatusCode::OK, &LivyStatement::from(statement)))
+    let read = || async {
+        let statement = statements::get(&app.service, &client, id, request.segment(3)).await?;
+        reply::json_stream(encode(statement)?).await
+    };
+    Ok(client.patiently(read).await?)
 }
 
 pub(in crate::api) async fn cancel(app: &App, request: &ApiRequest) -> Outcome {
@@ -118,13 +158,18 @@ pub(in crate::api) async fn cancel(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(in crate::api) async fn complete(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let mut fields = Fields::read(app, request, body).await?;
-    let (code, kind) = (code(&mut fields)?, fields.text("kind")?);
+    let mut fields = Fields::read(app, request, body, Limit::CODE).await?;
+    let mut code = code(&mut fields)?;
+    let kind = fields.text("kind")?;
     let cursor = fields.count("cursor")?.unwrap_or(u32::MAX);
-    fields.finish()?;
-    let code = code.chars().take(cursor as usize).collect();
+    let memory = fields.finish()?;
+    let mut rest = code.chars();
+    if let Some(at_cursor) = rest.nth(cursor as usize) {
+        code.truncate(code.len() - rest.as_str().len() - at_cursor.len_utf8());
+    }
     let (client, id) = (client(app, request)?, request.segment(1));
-    let candidates = statements::complete(&app.service, &client, id, code, kind.as_deref()).await?;
+    let candidates =
+        statements::complete(&app.service, &client, id, code, kind.as_deref(), memory).await?;
     Ok(reply::json(StatusCode::OK, &LivyCompletion { candidates }))
 }
 
@@ -160,7 +205,6 @@ pub(in crate::api) fn describe_list() -> Description {
         .query("size", &count, "How many to return: all by default.")
         .query("order", &string(), "`desc` for the newest first.")
         .json(200, &schema("LivyStatements"), "Those that are kept.")
-        .error(400, "Their outputs are too large for one response.")
 }
 
 pub(in crate::api) fn describe_get() -> Description {

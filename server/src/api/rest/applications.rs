@@ -5,7 +5,7 @@ use crate::api::App;
 use crate::api::description::common::name;
 use crate::api::description::{Description, JSON, binary, schema};
 use crate::api::http::access::Submitted;
-use crate::api::http::body::{self, Bounded};
+use crate::api::http::body::{self, Bounded, Limit};
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
@@ -13,6 +13,7 @@ use crate::service::contexts::explain_missing;
 use crate::service::jobs::application::{self, Application, Source};
 use crate::service::jobs::submit::Taken;
 use crate::service::suggestions::Names;
+use crate::support::allowance;
 use axum::body::Body;
 use axum::http::StatusCode;
 use doyen_core::input::RequestKey;
@@ -21,8 +22,6 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 const TAG: &str = "applications";
-/// Its arguments must fit on a command line, and its settings into a record.
-const BODY_BYTES_MAX: usize = 128 * 1024;
 
 /// What `spark-submit` takes. A file is a URI, an upload or the name of a binary.
 #[derive(Deserialize, ToSchema)]
@@ -103,16 +102,15 @@ impl From<Posted> for Application {
 }
 
 pub(super) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
-    let body = body::text(app, &request.headers, body).await?;
-    if body.bytes.len() > BODY_BYTES_MAX {
-        let text =
-            format!("an application has at most {BODY_BYTES_MAX} bytes: pass data in a file");
-        return Ok(reply::error(StatusCode::PAYLOAD_TOO_LARGE, &text));
-    }
-    let key = request.key("POST /applications", &body.bytes)?;
-    let posted: Posted = serde_json::from_slice(&body.bytes)
-        .map_err(|error| Error::Invalid(format!("the body is no application: {error}")))?;
-    drop(body);
+    let parsed = body::parse(app, request, body, Limit::APPLICATION, |request, bytes| {
+        let key = request.key("POST /applications", &bytes)?;
+        allowance::spend_on_json(&String::from_utf8_lossy(&bytes)).map_err(Error::from)?;
+        let posted: Posted = serde_json::from_slice(&bytes)
+            .map_err(|error| Error::Invalid(format!("the body is no application: {error}")))?;
+        Ok((posted, key))
+    });
+    let parsed = parsed.await?;
+    let (posted, key) = parsed.value;
     let names = Names {
         binaries: [std::slice::from_ref(&posted.file), &posted.jars[..]].concat(),
         context: posted.context.clone(),

@@ -132,25 +132,31 @@ async fn silent_connections_are_closed_after_the_idle_timeout() {
 }
 
 #[tokio::test]
-async fn a_connection_over_the_bound_waits_for_a_place() {
+async fn a_connection_over_the_limit_waits_for_a_busy_one_and_displaces_an_idle_one() {
     let world = World::new();
     let limits = ServeLimits {
         connections_max: 1,
         ..ServeLimits::default()
     };
     let served = served(&world, limits).await;
-    let first = connect(&served, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
-    let mut first = first;
+    let first = connect(
+        &served,
+        "DELETE /contexts/etl HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    )
+    .await;
+    called(&world).await;
     let mut byte = [0; 1];
-    first.read_exact(&mut byte).await.unwrap();
     let close = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     let mut second = connect(&served, close).await;
-    let early = tokio::time::timeout(Duration::from_millis(200), second.read(&mut byte)).await;
+    let early = tokio::time::timeout(Duration::from_millis(1_300), second.read(&mut byte)).await;
     assert!(
         early.is_err(),
         "the second one is not served beside the first"
     );
-    drop(first);
+    let context = ContextId::new("x");
+    world.will_answer(Answer::Call(CallOutcome::ContextStopped { context }));
+    world.gateway.wake.notify_waiters();
+    assert!(read_all(first).await.contains("Context stopped"));
     assert!(read_all(second).await.contains("200 OK"));
 }
 

@@ -124,10 +124,15 @@ fn known() -> impl Iterator<Item = &'static str> {
 /// The known setting that is at most `distance_max` edits away, or has `doyen.` in front of this.
 fn nearest(name: &str, distance_max: usize) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
+    let length = lower.chars().count();
     let distance = |known: &str| {
         // A single word, such as `engine`, may well be a job's own.
         if known.strip_prefix("doyen.") == Some(name) && name.contains(['-', '.']) {
             return 0;
+        }
+        // The comparison is quadratic, and a request may have thousands of names.
+        if length.abs_diff(known.len()) > distance_max {
+            return usize::MAX;
         }
         strsim::osa_distance(&lower, &known.to_ascii_lowercase())
     };

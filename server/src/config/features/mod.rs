@@ -11,6 +11,7 @@ pub(crate) mod downing;
 pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
 pub(crate) mod livy;
+pub(crate) mod memory;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
 pub(crate) mod quotas;
@@ -32,6 +33,7 @@ pub(crate) struct Features {
     pub(crate) connect: Option<connect::ConnectSettings>,
     pub(crate) data: data::DataSettings,
     pub(crate) livy: livy::LivySettings,
+    pub(crate) memory: memory::RequestMemory,
     pub(crate) observe: observe::ObserveSettings,
     pub(crate) quotas: quotas::QuotaSettings,
     pub(crate) recorder: recorder::RecorderSettings,
@@ -53,6 +55,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         downing::KEYS,
         lifecycle::KEYS,
         livy::KEYS,
+        memory::KEYS,
         object_stores::KEYS,
         observe::KEYS,
         quotas::KEYS,
@@ -77,6 +80,7 @@ impl Features {
             connect: connect::read(context),
             data: data::read(context),
             livy: livy::read(context),
+            memory: memory::read(context),
             observe: observe::read(context),
             recorder: recorder::read(context),
             spares: spares::read(context),

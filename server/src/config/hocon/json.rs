@@ -3,6 +3,7 @@
 use super::lexer::{Kind, Lexer};
 use super::limits::DEPTH_MAX;
 use super::value::{Located, Tree};
+use crate::support::allowance::{self, Scope};
 use hocon::ScalarType;
 use std::ops::Range;
 
@@ -125,6 +126,7 @@ impl<'t> Copier<'t> {
     fn object(&mut self, depth: usize) -> Option<()> {
         self.out.push(b'{');
         let start = self.out.len();
+        let _fields_memory = Scope::begin();
         let mut fields = Vec::new();
         self.elements('}', |copier, key| {
             matches!(key, Kind::Quoted(_)).then_some(())?;
@@ -137,7 +139,7 @@ impl<'t> Copier<'t> {
             copier.value(&first, depth)?;
             let whole = begin..copier.out.len();
             fields.push(Field { whole, key_end });
-            Some(())
+            allowance::spend(size_of::<Field>()).ok()
         })?;
         let out = &self.out;
         let key = |field: &Field| &out[field.whole.start..field.key_end];

@@ -1,5 +1,8 @@
 //! Limits that keep the time, memory and stack for any text bounded.
 
+use super::fault::Fault;
+use crate::support::allowance;
+
 /// Nesting of lists, objects and dotted keys, in the text and after substitutions.
 pub const DEPTH_MAX: usize = 64;
 
@@ -15,7 +18,7 @@ pub(super) const INCLUDES_MAX: usize = 1_000;
 /// The longest chain of files that include each other.
 pub(super) const INCLUDE_DEPTH_MAX: usize = 16;
 
-/// The most values and parts of substitution paths in a text. Each takes about 150 bytes.
+/// The most values and parts of substitution paths in a text.
 pub(super) const VALUES_MAX: usize = 600_000;
 
 /// The most objects. Each takes up to 2 KiB of memory, however short it is in the text.
@@ -30,3 +33,14 @@ pub(super) const EXPANSION_MAX: usize = 16 * 1024 * 1024;
 /// Nesting of values plus the length of chains of substitutions. A test checks that this many calls
 /// fit a thread's 2 MiB of stack in a debug build.
 pub(super) const CALLS_MAX: usize = 192;
+
+/// The memory of a value, once as it was written and once more each time it is resolved.
+pub(super) const VALUE_BYTES: usize = 170;
+
+/// The same for an object, without its values.
+pub(super) const OBJECT_BYTES: usize = 1_300;
+
+/// Announces memory that the parser is about to take.
+pub(super) fn allocate(bytes: usize) -> Result<(), Fault> {
+    allowance::spend(bytes).map_err(|error| Fault::whole(error.to_string()))
+}

@@ -27,6 +27,7 @@ pub use limits::{BODY_MAX, DEPTH_MAX};
 pub(crate) use snapshot::Snapshot;
 pub(super) use tree::{Assigned, Assignment};
 
+use crate::support::allowance::Scope;
 use fault::{BodyError, Fault, Origin, Sources};
 use include::{Files, WORKING_DIRECTORY};
 use parser::Loader;
@@ -56,6 +57,7 @@ pub fn parse_untrusted(text: &str) -> Result<Value, BodyError> {
 
 /// Converts the body of a request to the JSON that a job gets. The caller limits its length.
 pub(crate) fn body_to_json(text: &str) -> Result<String, BodyError> {
+    let _tree_memory = Scope::begin();
     let mut out = json::copy(text).unwrap_or_default();
     if out.is_empty() {
         json::write(&parse_text(text).map_err(BodyError)?, &mut out);
@@ -95,6 +97,7 @@ fn with_body<T>(
     defaults: &str,
     read: impl FnOnce(&Fields, &Fallbacks<'_>, usize) -> Result<T, Fault>,
 ) -> Result<T, BodyError> {
+    let _tree_memory = Scope::begin();
     let (mut fields, mut default_fields) = (Fields::new(), Fields::new());
     for (text, fields) in [(text, &mut fields), (defaults, &mut default_fields)] {
         Loader::default().add(text, 0, fields).map_err(BodyError)?;

@@ -3,7 +3,7 @@
 use super::fault::{Fault, Origin};
 use super::include::{Files, Form, Include};
 use super::lexer::{BARE_CR, Kind, Lexer, Token};
-use super::limits::{DEPTH_MAX, OBJECTS_MAX, VALUES_MAX};
+use super::limits::{DEPTH_MAX, OBJECT_BYTES, OBJECTS_MAX, VALUE_BYTES, VALUES_MAX, allocate};
 use super::tree::{Assignment, Definition, Fields, Key, Node, Substitution, assign, merge};
 use hocon::{ScalarType, ScalarValue};
 use std::collections::BTreeSet;
@@ -54,7 +54,7 @@ impl Loader {
         } else if self.objects > OBJECTS_MAX {
             format!("{OBJECTS_MAX} objects (each dot in a key makes one)")
         } else {
-            return Ok(());
+            return allocate(values * VALUE_BYTES + objects * OBJECT_BYTES);
         };
         Err(Fault::at(at, format!("the text has more than {excess}")))
     }

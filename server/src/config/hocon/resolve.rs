@@ -8,7 +8,9 @@
 //! fields are left out. This is how one field of an object can refer to another.
 
 use super::fault::{Fault, Origin};
-use super::limits::{CALLS_MAX, EXPANSION_MAX, OBJECTS_MAX, STEPS_MAX};
+use super::limits::{
+    CALLS_MAX, EXPANSION_MAX, OBJECT_BYTES, OBJECTS_MAX, STEPS_MAX, VALUE_BYTES, allocate,
+};
 use super::tree::{Definition, Fields, Node, Substitution};
 use super::value::{Located, Tree};
 use hocon::{ScalarType, ScalarValue};
@@ -131,9 +133,10 @@ impl<'a> Resolver<'a> {
             None => (None, Some(all), focus),
         };
         spend(&mut self.objects_left, usize::from(every.is_some()), origin)?;
+        allocate(usize::from(every.is_some()) * OBJECT_BYTES)?;
         let mut fields = BTreeMap::new();
         for (key, definitions) in one.into_iter().chain(every.into_iter().flatten()) {
-            spend(&mut self.bytes_left, key.len(), origin)?;
+            self.copy(key.len(), origin)?;
             let path = place.path.map(|path| [path, &[&**key]].concat());
             let place = Place {
                 path: path.as_deref(),
@@ -204,6 +207,7 @@ impl<'a> Resolver<'a> {
     ) -> Found<'a> {
         let origin = definition.origin;
         spend(&mut self.steps_left, 1, origin)?;
+        allocate(VALUE_BYTES)?;
         self.calls += 1;
         if self.calls > CALLS_MAX {
             let message = "values and substitutions are nested too deeply";
@@ -222,8 +226,15 @@ impl<'a> Resolver<'a> {
         value
     }
 
+    /// Counts the bytes of a key or a scalar. Those that substitutions add are in the tree, and in
+    /// its JSON with escapes of up to six bytes.
+    fn copy(&mut self, bytes: usize, origin: Origin) -> Result<(), Fault> {
+        spend(&mut self.bytes_left, bytes, origin)?;
+        allocate(if self.active.is_empty() { 0 } else { 7 * bytes })
+    }
+
     fn scalar(&mut self, text: &'a str, kind: ScalarType, origin: Origin) -> Found<'a> {
-        spend(&mut self.bytes_left, text.len(), origin)?;
+        self.copy(text.len(), origin)?;
         let shape = Shape::Scalar(text.into(), kind);
         Ok(Some(Value { shape, origin }))
     }

@@ -63,6 +63,7 @@ pub(crate) async fn upload<E: From<Error>>(
     changes::check_room(service).await?;
     let account = quotas::account(service, caller).await?;
     let expected = upload::Expected {
+        user: caller.name(),
         account: account.as_ref(),
         length,
         is_archive: false,

@@ -69,7 +69,7 @@ pub(crate) async fn subscribe(
     Ok(Subscription {
         service: Arc::clone(service),
         renewal: Instant::now() + CHECK_INTERVAL,
-        follower: service.extras.followers.admit()?,
+        follower: service.extras.followers.admit(&caller)?,
         events: service.transitions.subscribe(service).await?,
         selection: Selection {
             caller,

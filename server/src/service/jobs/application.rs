@@ -223,6 +223,7 @@ pub(crate) async fn upload<E: From<Error>>(
     check_name(name).map_err(Error::Invalid)?;
     let account = quotas::account(service, caller).await?;
     let expected = Expected {
+        user: caller.name(),
         account: account.as_ref(),
         length,
         is_archive: false,
@@ -379,7 +380,11 @@ impl<'a> Files<'a> {
                 };
                 let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
                 let content = ReaderStream::new(file).map_err(unreadable);
-                let (hash, _) = store(self.service, content, Expected::default()).await?;
+                let expected = Expected {
+                    user: self.caller.name(),
+                    ..Expected::default()
+                };
+                let (hash, _) = store(self.service, content, expected).await?;
                 (self.uploaded(name, hash)?, alias.clone())
             }
             Source::Named(text) => match text.split_once('#') {

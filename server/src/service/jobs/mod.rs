@@ -10,11 +10,13 @@ pub(crate) mod submit;
 
 pub(super) use locate::JobPlaces;
 
-use super::{Error, Service, grants, payload};
+use super::limits::Parsed;
+use super::{Error, Service, TextStream, grants, payload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::config::spark_settings::masked;
 use crate::storage::logs::status::{Progress, ProgressRecord, progress_key};
+use crate::support::allowance;
 use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
@@ -44,6 +46,13 @@ pub(crate) struct Job {
 pub(crate) enum JobResult<'a> {
     Small(&'a str),
     Large(Content),
+}
+
+/// The configuration of a job, as JSON.
+pub(crate) enum JobConfig {
+    Stored(TextStream),
+    /// That of another user's job, without its secrets.
+    Masked(Parsed<String>),
 }
 
 /// The result of a kill.
@@ -123,14 +132,31 @@ fn mask_uri(entry: &mut ClassPathEntry) {
 }
 
 /// The posted configuration as JSON. As in spark-jobserver, a synchronous job has none.
-pub(crate) async fn config(service: &Service, caller: &Caller, id: &str) -> Result<String, Error> {
+pub(crate) async fn config(
+    service: &Service,
+    caller: &Caller,
+    id: &str,
+) -> Result<JobConfig, Error> {
     caller.require(Permission::JobsRead)?;
     let job = find_visible(service, caller, id).await?;
     let text = match job.sync {
         true => None,
-        false => payload::load(service, &job.config).await?,
+        false => payload::open(service, &job.config).await?,
     };
-    shown_to(caller, &job, text.ok_or_else(|| not_found(id))?)
+    let text = text.ok_or_else(|| not_found(id))?;
+    if caller.sees_secrets_of(&job.user) {
+        return Ok(JobConfig::Stored(text));
+    }
+    let reader = caller.clone();
+    let mask = move |bytes| {
+        let text = payload::text_of(job.id.as_str(), bytes)?;
+        // One tree with the secrets, and one without.
+        allowance::spend_on_json(&text)?;
+        allowance::spend_on_json(&text)?;
+        shown_to(&reader, &job, text)
+    };
+    // The text and the strings of its tree, each with secrets and without.
+    (service.limits.parse(caller, text, 4, mask).await).map(JobConfig::Masked)
 }
 
 fn shown_to(caller: &Caller, job: &JobRecord, config: String) -> Result<String, Error> {

@@ -10,6 +10,7 @@ use crate::auth::caller::Caller;
 use crate::engine::application::{PREFIX, Spec};
 use crate::engine::spark::statement;
 use crate::service::contexts::{names, settings};
+use crate::service::limits::Share;
 use crate::service::{
     Error, Service, class_path, grants, idempotency, payload, private_uploads, quotas,
 };
@@ -49,6 +50,7 @@ struct Plan {
     main_class: String,
     class_path: Vec<ClassPathEntry>,
     config: String,
+    memory: Option<Share>,
     place: Place,
 }
 
@@ -86,7 +88,7 @@ pub(crate) async fn rerun(
         main_class: &plan.main_class,
         class_path: plan.class_path,
         config: plan.config,
-        memory: None,
+        memory: plan.memory,
         user: caller.owner(),
         account: quotas::account(service, caller).await?,
         context_name: plan.place.name,
@@ -154,11 +156,15 @@ async fn plan(
     for entry in &job.class_path {
         check_entry(service, caller, &job, entry).await?;
     }
-    let config = payload::load(service, &job.config).await?;
+    let config = payload::open(service, &job.config).await?;
     let config = config.ok_or_else(|| gone(&job, "its configuration is no longer stored"))?;
-    private_uploads::check_config(service, caller, &config).await?;
+    let read = move |bytes| payload::text_of(job.id.as_str(), bytes);
+    // The binary store may buffer a copy.
+    let config = service.limits.parse(caller, config, 2, read).await?;
+    private_uploads::check_config(service, caller, &config.value).await?;
     Ok(Plan {
-        config,
+        config: config.value,
+        memory: config.memory,
         main_class: job.main_class,
         class_path: job.class_path,
         place,

@@ -4,6 +4,7 @@
 use super::find_visible;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::limits::{Pool, Share};
 use crate::service::{Error, Overload, Service};
 use crate::storage::rows::encoder::{CHUNK_BYTES, Encoder, Format};
 use crate::storage::rows::{IndexEntry, PIECE_BYTES_MAX, QueryResult, Storage, piece, values};
@@ -20,25 +21,12 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The pieces of all readers together; the largest piece fits.
-const MEMORY_BYTES: usize = 20 * 1024 * 1024;
 /// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connection may buffer so much without a share of that memory: more than a usual piece.
-const BUFFERED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// What a connection gets at once, and may buffer without a share of the memory.
+const SENT_BYTES: usize = 64 * 1024;
 const INDEX_BYTES_MAX: usize = 64 * PIECES_MAX as usize;
-
-/// The memory for pieces. A reader gives its share back after each piece, so readers take turns.
-#[derive(Clone)]
-pub(in crate::service) struct PieceMemory(Arc<Semaphore>);
-
-impl Default for PieceMemory {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(MEMORY_BYTES)))
-    }
-}
 
 /// Some rows of a result.
 pub(crate) struct Rows {
@@ -57,7 +45,7 @@ pub(crate) struct Rows {
 
 struct Loaded {
     batch: RecordBatch,
-    memory: Option<Arc<OwnedSemaphorePermit>>,
+    memory: Option<Share>,
 }
 
 struct Pieces {
@@ -66,7 +54,9 @@ struct Pieces {
     /// Each piece with the number of its first row.
     index: Vec<(u64, IndexEntry)>,
     binaries: Arc<dyn BinaryDao>,
-    memory: PieceMemory,
+    /// A reader gives its share back after each piece, so readers take turns.
+    memory: Pool,
+    reader: String,
 }
 
 /// Opens at most `limit` rows from `offset` on. The first piece is read at once, so that its errors
@@ -92,7 +82,7 @@ pub(crate) async fn open(
             (Loaded::part(&batch, 0, &range, None), None)
         }
         Storage::Objects(objects) => {
-            let pieces = Pieces::open(service, &job.id, objects, row_count).await?;
+            let pieces = Pieces::open(service, caller, &job.id, objects, row_count).await?;
             (pieces.load(&range, MEMORY_TIMEOUT).await?, Some(pieces))
         }
     };
@@ -141,7 +131,15 @@ impl Rows {
             let loaded = rows.next_piece().await?;
             let memory = loaded.memory.clone();
             let mut encoder = rows.write_some(loaded, encoder).await?;
-            let chunks = in_chunks(encoder.take(), memory);
+            let encoded = encoder.take();
+            if let Some(memory) = memory
+                .as_ref()
+                .filter(|_| encoded.len() > PIECE_BYTES_MAX as usize)
+            {
+                // Escapes have made one row larger than any piece.
+                memory.correct(PIECE_BYTES_MAX as usize + encoded.len());
+            }
+            let chunks = in_chunks(encoded, memory);
             let state = (!rows.range.is_empty()).then_some((rows, encoder));
             Ok(Some((chunks, state)))
         });
@@ -196,39 +194,31 @@ impl Rows {
     }
 }
 
-/// A large row keeps its share of the memory until its reader has taken it.
+/// Encoded rows keep their share of the memory until their reader has taken them.
 fn in_chunks(
     encoded: Vec<u8>,
-    memory: Option<Arc<OwnedSemaphorePermit>>,
+    memory: Option<Share>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send {
-    if encoded.len() <= BUFFERED_BYTES_MAX {
-        return stream::iter([Ok(Bytes::from(encoded))]).left_stream();
-    }
-    let starts = (0..encoded.len()).step_by(CHUNK_BYTES);
+    let starts = (0..encoded.len()).step_by(SENT_BYTES);
     let chunks = starts.map(move |start| {
         let _held = &memory;
         // A slice would keep the whole row in the connection's buffer.
-        let end = encoded.len().min(start + CHUNK_BYTES);
+        let end = encoded.len().min(start + SENT_BYTES);
         Ok(Bytes::copy_from_slice(&encoded[start..end]))
     });
-    stream::iter(chunks).right_stream()
+    stream::iter(chunks)
 }
 
 impl Loaded {
     /// The rows in `range` of a piece that begins with the row `first`.
-    fn part(
-        batch: &RecordBatch,
-        first: u64,
-        range: &Range<u64>,
-        memory: Option<OwnedSemaphorePermit>,
-    ) -> Self {
+    fn part(batch: &RecordBatch, first: u64, range: &Range<u64>, memory: Option<Share>) -> Self {
         let [start, end] = [range.start, range.end].map(|row| {
             let row = usize::try_from(row.saturating_sub(first));
             row.unwrap_or(usize::MAX).min(batch.num_rows())
         });
         Self {
             batch: batch.slice(start, end - start),
-            memory: memory.map(Arc::new),
+            memory,
         }
     }
 }
@@ -236,6 +226,7 @@ impl Loaded {
 impl Pieces {
     async fn open(
         service: &Service,
+        caller: &Caller,
         job: &JobId,
         objects: RowObjects,
         row_count: u64,
@@ -264,7 +255,8 @@ impl Pieces {
             objects,
             index,
             binaries: Arc::clone(&service.binaries),
-            memory: service.piece_memory.clone(),
+            memory: service.limits.memory.clone(),
+            reader: caller.owner().to_owned(),
         })
     }
 
@@ -274,18 +266,17 @@ impl Pieces {
         let (first, entry) = self.index[after - 1];
         let number = u32::try_from(after - 1).unwrap_or(u32::MAX);
         let (job, name) = (&self.job, self.objects.piece(&self.job, number));
-        let share = entry.bytes + u32::try_from(CHUNK_BYTES).unwrap_or(0);
-        let memory = Arc::clone(&self.memory.0).acquire_many_owned(share);
-        let Ok(memory) = tokio::time::timeout(patience, memory).await else {
-            return Err(Overload::Memory.retry_after(1));
-        };
+        // The piece, and its encoded form.
+        let share = 2 * entry.bytes as usize + CHUNK_BYTES;
+        let memory = self.memory.take(Some(&self.reader), share, patience).await;
+        let memory = memory.ok_or(Overload::Memory.retry_after(1))?;
         let bytes = read(&*self.binaries, job, &name, entry.bytes as usize).await?;
         let decode = move || match IndexEntry::of(&bytes, entry.rows) == entry {
             true => piece::decode(bytes, entry.rows.into()).map_err(|why| format!("{name}: {why}")),
             false => Err(format!("the object {name} is damaged")),
         };
         let batch = blocking(job, decode).await?;
-        Ok(Loaded::part(&batch, first, range, memory.ok()))
+        Ok(Loaded::part(&batch, first, range, Some(memory)))
     }
 }
 

@@ -5,6 +5,7 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::contexts::names::{self, Usage};
 use crate::service::contexts::settings::{self, Layer, fit};
+use crate::service::limits::Share;
 use crate::service::{
     Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
     quotas,
@@ -18,7 +19,6 @@ use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal, 
 use doyen_core::records::quota::Account;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// A job to run.
 pub(crate) struct Submission<'a> {
@@ -28,7 +28,7 @@ pub(crate) struct Submission<'a> {
     /// JSON.
     pub(crate) config: String,
     /// The door's share of memory for `config`. It is released before the wait for the job.
-    pub(crate) memory: Option<OwnedSemaphorePermit>,
+    pub(crate) memory: Option<Share>,
     pub(crate) context: Target<'a>,
     /// Whether to wait for the job's end, and not only for its acceptance.
     pub(crate) sync: bool,
@@ -42,7 +42,7 @@ pub(in crate::service) struct Checked<'a> {
     pub(in crate::service) main_class: &'a str,
     pub(in crate::service) class_path: Vec<ClassPathEntry>,
     pub(in crate::service) config: String,
-    pub(in crate::service) memory: Option<OwnedSemaphorePermit>,
+    pub(in crate::service) memory: Option<Share>,
     pub(in crate::service) user: &'a str,
     pub(in crate::service) account: Option<Account>,
     pub(in crate::service) context_name: String,

@@ -123,8 +123,10 @@ pub(crate) async fn list(
 ) -> Result<Page<Batch>, Error> {
     client.caller.require(Permission::JobsRead)?;
     let Page { total, items } = super::list(service, client, Kind::Batch, from, size).await?;
+    let memory = &service.limits.memory.empty_share(client.caller.name());
     let described = stream::iter(items).map(|report| async move {
-        (client.patiently(|| describe(service, client, &report))).await
+        let batch = (client.patiently(|| describe(service, client, &report))).await?;
+        super::log::charge_tail(memory, &batch.log).map(|()| batch)
     });
     let items = described.buffered(READS_MAX).try_collect().await?;
     Ok(Page { total, items })

@@ -3,6 +3,7 @@
 //! A number always means the same line, at every server. So a line is shown only once it is whole, and
 //! the cause only once the stored log is complete.
 
+use crate::service::limits::{Share, charge};
 use crate::service::logs::lines::Lines;
 use crate::service::logs::{LogState, Owner};
 use crate::service::{Error, Service};
@@ -64,6 +65,13 @@ pub(super) async fn is_complete(
         (State::Ended(_), None) => true,
         _ => false,
     })
+}
+
+/// Counts the last lines of a listed object and their JSON, unless they are as short as usual.
+pub(super) fn charge_tail(memory: &Share, lines: &[String]) -> Result<(), Error> {
+    const USUAL_BYTES: usize = 2_048;
+    let bytes: usize = lines.iter().map(String::len).sum();
+    charge(memory, 2 * bytes.saturating_sub(USUAL_BYTES))
 }
 
 fn note(text: &str) -> String {

@@ -12,6 +12,7 @@ mod reconciler;
 mod session_context;
 pub(crate) mod sessions;
 pub(crate) mod statements;
+mod stored_code;
 
 pub(super) use reconciler::start;
 

@@ -251,8 +251,10 @@ pub(crate) async fn list(
 ) -> Result<Page<Session>, Error> {
     client.caller.require(Permission::JobsRead)?;
     let Page { total, items } = super::list(service, client, Kind::Session, from, size).await?;
+    let memory = &service.limits.memory.empty_share(client.caller.name());
     let described = stream::iter(items).map(|report| async move {
-        (client.patiently(|| describe(service, client, &report))).await
+        let session = (client.patiently(|| describe(service, client, &report))).await?;
+        super::log::charge_tail(memory, &session.log).map(|()| session)
     });
     let items = described.buffered(READS_MAX).try_collect().await?;
     Ok(Page { total, items })

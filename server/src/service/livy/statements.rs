@@ -6,20 +6,23 @@ use crate::auth::Permission;
 use crate::engine::spark::statement::{self, Kind as Language, MAIN_CLASS};
 use crate::service::jobs::submit::{self, Checked, Taken};
 use crate::service::jobs::{self, JobResult};
-use crate::service::{Error, Service, payload, private_uploads, quotas};
+use crate::service::limits::{SMALL_BYTES, Share};
+use crate::service::{Error, Service, TextStream, payload, private_uploads, quotas};
 use crate::storage::records::error_of;
+use crate::support::gather::{Gathered, gather};
+use bytes::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, StatementState};
 use doyen_core::records::job::{JobError, JobRecord, JobState, Payload};
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, SESSION_LOST};
 use doyen_core::time::Stamp;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use std::ops::Range;
 
-/// The code and outputs of one page of statements, unless it has only one.
-const PAGE_BYTES_MAX: usize = 64 << 20;
+const COMPLETION_BYTES_MAX: usize = 1 << 20;
 /// What an overview shows of a context.
 const SESSIONS_SHOWN: usize = 10;
 const STATEMENTS_SHOWN: u32 = 8;
@@ -28,17 +31,35 @@ const STATEMENTS_SHOWN: u32 = 8;
 pub(crate) struct Statement {
     pub(crate) number: u32,
     pub(crate) job: JobId,
-    /// Empty if it was long, and its job has left the history.
+    /// Empty if it is long, unless the statement was just posted.
     pub(crate) code: String,
     pub(crate) language: Option<Language>,
     /// Livy's word.
     pub(crate) state: &'static str,
-    /// Livy's `output`, once it is available.
+    /// Livy's `output`, once it is available, unless it is large.
     pub(crate) output: Option<Box<RawValue>>,
     /// The share of its tasks that are done.
     pub(crate) progress: f64,
     pub(crate) started: Option<Stamp>,
     pub(crate) completed: Option<Stamp>,
+}
+
+/// A statement with the parts that are streamed from the binary store.
+pub(crate) struct WholeStatement {
+    pub(crate) statement: Statement,
+    /// The content of a JSON string, without its quotes.
+    pub(crate) long_code: Option<TextStream>,
+    pub(crate) large_output: Option<TextStream>,
+}
+
+/// Some statements of a session, which are read as the client takes them.
+pub(crate) struct StatementList {
+    /// How many the session keeps.
+    pub(crate) total: usize,
+    unread: Range<u32>,
+    is_newest_first: bool,
+    /// Its statements are those that come next, the first of them last.
+    report: Report,
 }
 
 /// A session of a context, with its last statements, newest first and without large outputs.
@@ -63,12 +84,8 @@ pub(crate) async fn post(
     }
     let details = Details::of(&session);
     let (kind, rows) = (language(&details, kind)?, details.rows);
-    let action = statement::Action::Run {
-        kind,
-        code: code.clone(),
-        rows,
-    };
-    let config = checked_config(service, client, &session, action).await?;
+    let action = statement::Action::Run { kind, code, rows };
+    let (config, code) = checked_config(service, client, &session, action).await?;
     let job = JobId::new(uuid::Uuid::now_v7().to_string());
     let planned = PlannedJob {
         config: payload::store(service, &job, config).await?,
@@ -101,7 +118,7 @@ pub(crate) async fn get(
     client: &Client<'_>,
     id: &str,
     number: &str,
-) -> Result<Statement, Error> {
+) -> Result<WholeStatement, Error> {
     client.caller.require(Permission::JobsRead)?;
     let wanted = number.parse().map_or(0..0, |n: u32| n..n.saturating_add(1));
     let report = sessions::act(service, client, id, Action::Get(wanted)).await?;
@@ -110,7 +127,7 @@ pub(crate) async fn get(
             "Statement {number} not found: a session keeps its last 100"
         ))
     })?;
-    (client.patiently(|| describe(service, &report, found, true))).await
+    (client.patiently(|| open(service, &report, found))).await
 }
 
 /// At most `size` of the statements that are kept, without the first `from` in that order.
@@ -120,7 +137,7 @@ pub(crate) async fn list(
     id: &str,
     (from, size): (u32, u32),
     is_newest_first: bool,
-) -> Result<Page<Statement>, Error> {
+) -> Result<StatementList, Error> {
     client.caller.require(Permission::JobsRead)?;
     let session = sessions::act(service, client, id, Action::Get(0..0)).await?;
     let (first, next) = (
@@ -133,26 +150,42 @@ pub(crate) async fn list(
         true => next - to..next - from,
         false => first + from..first + to,
     };
-    let (mut items, mut bytes) = (Vec::new(), 0);
-    for start in wanted.clone().step_by(Action::STATEMENTS_MAX as usize) {
-        let action = Action::Inspect(start..wanted.end);
-        let report = super::act(service, client, session.object.clone(), action).await?;
-        for found in &report.statements {
-            let item = (client.patiently(|| describe(service, &report, found, true))).await?;
-            bytes += item.code.len() + item.output.as_ref().map_or(0, |json| json.get().len());
-            if bytes > PAGE_BYTES_MAX && !items.is_empty() {
-                return Err(Error::Invalid(format!(
-                    "these statements have more than {PAGE_BYTES_MAX} bytes: ask for fewer with `size`"
-                )));
+    Ok(StatementList {
+        total: total as usize,
+        unread: wanted,
+        is_newest_first,
+        report: session,
+    })
+}
+
+impl StatementList {
+    pub(crate) async fn next(
+        &mut self,
+        service: &Service,
+        client: &Client<'_>,
+    ) -> Result<Option<WholeStatement>, Error> {
+        while self.report.statements.is_empty() && !self.unread.is_empty() {
+            let Range { start, end } = self.unread;
+            let count = (end - start).min(Action::STATEMENTS_MAX);
+            let (wanted, unread) = match self.is_newest_first {
+                true => (end - count..end, start..end - count),
+                false => (start..start + count, start + count..end),
+            };
+            let session = self.report.object.clone();
+            self.report = super::act(service, client, session, Action::Inspect(wanted)).await?;
+            self.unread = unread;
+            if !self.is_newest_first {
+                self.report.statements.reverse();
             }
-            items.push(item);
         }
+        let Some(found) = self.report.statements.pop() else {
+            return Ok(None);
+        };
+        (client
+            .patiently(|| open(service, &self.report, &found))
+            .await)
+            .map(Some)
     }
-    if is_newest_first {
-        items.reverse();
-    }
-    let total = total as usize;
-    Ok(Page { total, items })
 }
 
 /// Does not wait for the end. A statement that has ended or does not exist stays so.
@@ -174,6 +207,7 @@ pub(crate) async fn complete(
     id: &str,
     code: String,
     kind: Option<&str>,
+    memory: Option<Share>,
 ) -> Result<Vec<String>, Error> {
     #[derive(Deserialize)]
     struct Completion {
@@ -184,11 +218,12 @@ pub(crate) async fn complete(
     let session = ready(service, client, session).await?;
     let kind = language(&Details::of(&session), kind)?;
     let action = statement::Action::Complete { kind, code };
+    let (config, _) = checked_config(service, client, &session, action).await?;
     let job = Checked {
         main_class: MAIN_CLASS,
         class_path: Vec::new(),
-        config: checked_config(service, client, &session, action).await?,
-        memory: None,
+        config,
+        memory,
         user: &session.owner,
         account: quotas::account_of(service, client.caller, &session.owner).await?,
         context_name: session.context_name.clone(),
@@ -232,7 +267,7 @@ pub(crate) async fn overview(
         };
         let mut statements = Vec::new();
         for found in report.statements.iter().rev() {
-            statements.push(describe(service, &report, found, false).await?);
+            statements.push(describe(service, &report, found).await?);
         }
         items.push(Overview {
             state: SessionState::of(&report.state, true),
@@ -272,42 +307,93 @@ fn language(details: &Details, kind: Option<&str>) -> Result<Language, Error> {
     })
 }
 
-/// The configuration of a statement's job, if the client may run that.
+/// The configuration of a statement's job, if the client may run that, and its code.
 async fn checked_config(
     service: &Service,
     client: &Client<'_>,
     session: &ObjectRecord,
     action: statement::Action,
-) -> Result<String, Error> {
+) -> Result<(String, String), Error> {
     let statement = statement::Statement {
         session: session.token.clone(),
         driver: session.driver,
         attached: !session.owns_context,
         action,
     };
-    let (caller, config) = (client.caller, json!(statement).to_string());
+    let caller = client.caller;
+    let (config, code) = encode(service, client, statement).await?;
     let attached = || super::session_context::check_attached(service, caller, session);
     client.patiently(attached).await?;
     match private_uploads::check_config(service, caller, &config).await {
         // To Livy's clients, 404 means that a session is missing.
         Err(Error::NotFound(text) | Error::NotTheOwner(text)) => Err(Error::Invalid(text)),
-        checked => checked.map(|()| config),
+        checked => checked.map(|()| (config, code)),
     }
 }
 
-/// Without `reads_objects`, long code and large outputs are left out.
+/// Gives the code back, which may be too large for a copy.
+async fn encode(
+    service: &Service,
+    client: &Client<'_>,
+    statement: statement::Statement,
+) -> Result<(String, String), Error> {
+    use statement::Action::{Close, Complete, Run};
+    let is_long = matches!(&statement.action, Run { code, .. } | Complete { code, .. } if code.len() > SMALL_BYTES);
+    let encode = move || {
+        let config = serde_json::to_string(&statement)
+            .map_err(|error| Error::Internal(error.to_string()))?;
+        Ok(match statement.action {
+            Run { code, .. } | Complete { code, .. } => (config, code),
+            Close => (config, String::new()),
+        })
+    };
+    match is_long {
+        true => service.limits.compute(client.caller, encode).await?,
+        false => encode(),
+    }
+}
+
+/// Adds what [`describe`] leaves out.
+async fn open(
+    service: &Service,
+    report: &Report,
+    found: &livy::Statement,
+) -> Result<WholeStatement, Error> {
+    let mut whole = WholeStatement {
+        statement: describe(service, report, found).await?,
+        long_code: None,
+        large_output: None,
+    };
+    if let config @ Payload::Object(_) = &found.planned.config {
+        whole.long_code = payload::open(service, config)
+            .await?
+            .map(super::stored_code::escaped);
+    }
+    let result = found.job.as_ref().and_then(|job| job.result.as_ref());
+    if let (StatementState::Ended, Some(result @ Payload::Object(_))) = (found.state, result) {
+        match payload::open(service, result).await? {
+            Some(output) => whole.large_output = Some(numbered_stream(output, found.number)),
+            None => {
+                let gone = output_of(service, None, &report.state).await?;
+                whole.statement.output = Some(numbered(&gone, found.number)?);
+            }
+        }
+    }
+    Ok(whole)
+}
+
+/// Long code and large outputs are left out.
 async fn describe(
     service: &Service,
     report: &Report,
     found: &livy::Statement,
-    reads_objects: bool,
 ) -> Result<Statement, Error> {
-    let is_read = |payload: &Payload| reads_objects || matches!(payload, Payload::Inline(_));
-    let config = match is_read(&found.planned.config) {
-        true => payload::load(service, &found.planned.config).await?,
-        false => None,
+    let is_read = |payload: &Payload| matches!(payload, Payload::Inline(_));
+    let config = match &found.planned.config {
+        Payload::Inline(text) => Some(text),
+        Payload::Object(_) => None,
     };
-    let config = config.and_then(|text| serde_json::from_str::<statement::Statement>(&text).ok());
+    let config = config.and_then(|text| serde_json::from_str::<statement::Statement>(text).ok());
     let (language, code) = match config.map(|config| config.action) {
         Some(statement::Action::Run { kind, code, .. }) => (Some(kind), code),
         _ => (None, String::new()),
@@ -375,16 +461,20 @@ async fn output_of(
     })
 }
 
-/// A driver keeps no result above its limit, so this fits into memory.
+/// For a result that is short as a rule: it takes no share of the memory.
 async fn result_of(service: &Service, job: &JobRecord) -> Result<Option<String>, Error> {
     Ok(match jobs::result(service, job).await? {
         None => None,
         Some(JobResult::Small(text)) => Some(text.to_owned()),
-        Some(JobResult::Large(content)) => {
-            let bytes = content.map_ok(Vec::from).try_concat().await;
-            let bytes = bytes.map_err(|error| Error::StoreUnavailable(error.to_string()))?;
-            String::from_utf8(bytes).ok()
-        }
+        Some(JobResult::Large(content)) => match gather(content, COMPLETION_BYTES_MAX).await {
+            Ok(Gathered::Short(bytes)) => String::from_utf8(bytes).ok(),
+            Ok(Gathered::Long(_)) => {
+                return Err(Error::Invalid(
+                    "there are too many candidates: type more of the name".to_owned(),
+                ));
+            }
+            Err(error) => return Err(Error::StoreUnavailable(error.to_string())),
+        },
     })
 }
 
@@ -399,6 +489,17 @@ fn failed(error: &JobError) -> String {
     let name = name.unwrap_or("Error");
     json!({"status": "error", "ename": name, "evalue": error.message, "traceback": traceback})
         .to_string()
+}
+
+/// As [`numbered`].
+fn numbered_stream(output: TextStream, number: u32) -> TextStream {
+    let head = Bytes::from(format!("{{\"execution_count\":{number},"));
+    let mut has_brace = true;
+    let fields = output.map_ok(move |piece| {
+        let skips = !piece.is_empty() && std::mem::take(&mut has_brace);
+        piece.slice(usize::from(skips)..)
+    });
+    stream::iter([Ok(head)]).chain(fields).boxed()
 }
 
 /// Adds `execution_count` without parsing the output into a tree.

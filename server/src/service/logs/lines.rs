@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 /// A longer line is cut.
 const LINE_BYTES_MAX: usize = 64 * 1024;
-/// A read ends early after so many bytes.
-const READ_BYTES_MAX: usize = 16 << 20;
+/// A read ends early after so many bytes. Ten lines always fit.
+const READ_BYTES_MAX: usize = 10 * LINE_BYTES_MAX;
 /// What an empty line counts against that limit.
 const LINE_OVERHEAD: usize = size_of::<String>();
 
@@ -70,6 +70,9 @@ impl Lines {
             let bytes = bytes_at(service, &self.owner, &self.view, offset).await?;
             offset += bytes.len() as u64;
             for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+                if bytes_read >= READ_BYTES_MAX {
+                    break;
+                }
                 let (text, is_wanted) = (piece.strip_suffix(b"\n"), number >= first);
                 if is_wanted && number < wanted.end {
                     line.push(text.unwrap_or(piece));
@@ -81,7 +84,10 @@ impl Lines {
                 number += u64::from(text.is_some());
             }
         }
-        if offset >= end && (first..wanted.end.min(self.total)).contains(&number) {
+        if offset >= end
+            && bytes_read < READ_BYTES_MAX
+            && (first..wanted.end.min(self.total)).contains(&number)
+        {
             lines.push(line.into_text());
         }
         if let Some(partial) = lines

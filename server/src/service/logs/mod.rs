@@ -60,7 +60,7 @@ pub(crate) async fn of_job(
     let job = service
         .patiently(service.settings.short_timeout, find)
         .await?;
-    let log = open(service, Owner::Job(job.id), range).await?;
+    let log = open(service, caller, Owner::Job(job.id), range).await?;
     Ok(match caller.may_access(&job.user) {
         true => log,
         false => log.while_granted(service, caller, job.context),
@@ -78,7 +78,7 @@ pub(crate) async fn of_context(
     let (context, _) = service
         .patiently(service.settings.short_timeout, find)
         .await?;
-    let log = open(service, Owner::Context(context.id.clone()), range).await?;
+    let log = open(service, caller, Owner::Context(context.id.clone()), range).await?;
     Ok(match caller.may_access(&context.user) {
         true => log,
         false => log.while_granted(service, caller, context.id),
@@ -97,10 +97,15 @@ impl Log {
     }
 }
 
-async fn open(service: &Arc<Service>, owner: Owner, range: Range) -> Result<Log, Error> {
+async fn open(
+    service: &Arc<Service>,
+    caller: &Caller,
+    owner: Owner,
+    range: Range,
+) -> Result<Log, Error> {
     let following = match range.follow {
         true => Some((
-            service.extras.followers.admit()?,
+            service.extras.followers.admit(caller)?,
             service.logs.follow(&owner),
         )),
         false => None,

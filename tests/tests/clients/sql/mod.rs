@@ -120,7 +120,13 @@ fn refused(reply: &Reply, status: u16, words: &str) {
 }
 
 async fn check_all(python: PathBuf) -> Site {
-    let site = Site::start(python, 1, "", &[("doyen.sql.max-result-size", "8m")]).await;
+    let site = Site::start(
+        python,
+        1,
+        "doyen.request-memory = 56m",
+        &[("doyen.sql.max-result-size", "8m")],
+    )
+    .await;
     checks::values(&site).await;
     checks::parameters(&site).await;
     checks::statements(&site).await;

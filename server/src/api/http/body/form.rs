@@ -1,9 +1,13 @@
 //! Configurations that arrive as an HTML form, as `python-sjsclient` sends a `dict`.
 
+use crate::support::allowance;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+/// The memory for a field, or for a part of its key.
+const PART_BYTES: usize = 200;
 
 /// The body as HOCON, if it is a form that HOCON could not read.
 ///
@@ -20,6 +24,8 @@ pub(crate) fn as_hocon(headers: &HeaderMap, text: &str) -> Option<String> {
     if !is_form {
         return None;
     }
+    let separators = text.bytes().filter(|byte| b"&.%".contains(byte)).count();
+    allowance::spend(separators * PART_BYTES).ok()?;
     let mut fields: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for pair in text.split('&') {
         let (key, value) = pair.split_once('=')?;

@@ -1,48 +1,85 @@
-//! Request bodies: limited in size and time, with one budget of memory for the texts of all requests.
+//! Request bodies: limited in size and time, and parsed within the memory budget.
 
 mod form;
 
 use super::reply::{self, Failure};
-use super::settings::HttpSettings;
+use super::request::ApiRequest;
 use crate::api::App;
 use crate::config::{BODY_MAX, Hidden, body_to_json, hidden_in_body};
-use crate::service::Overload;
+use crate::service::Error;
+use crate::service::limits::Parsed;
+use crate::support::allowance;
 use crate::support::encoding::Encoding;
 use axum::body::{Body, Bytes};
 use axum::http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING,
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use futures_util::{Stream, stream};
+use doyen_core::input::RequestKey;
+use futures_util::{Stream, StreamExt, stream};
 use http_body_util::BodyExt;
 use serde::Deserializer;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
-use tokio::sync::OwnedSemaphorePermit;
 
-/// Memory for text bodies of all requests together.
-const TEXTS_KIB_MAX: u64 = 64 * 1024;
-/// A parse of more bytes than this is taken off the I/O threads.
-const PARSE_INLINE_BYTES: usize = 16 * 1024;
 /// The slowest rate at which a body may arrive once the idle timeout has passed.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
 const CONTENT_LENGTH_KEY: &str = "akka.http.server.parsing.max-content-length";
 
-/// How many kibibytes of texts may be in memory at once; at least one whole body fits.
-pub(crate) fn budget_kib(settings: &HttpSettings) -> usize {
-    let one = settings.max_text_length.div_ceil(1024) + 1;
-    usize::try_from(one.max(TEXTS_KIB_MAX))
-        .unwrap_or(usize::MAX)
-        .min(tokio::sync::Semaphore::MAX_PERMITS)
+/// The default of that key.
+pub(super) const CONTENT_BYTES_DEFAULT: u64 = 30 << 20;
+
+/// How large a kind of text may be.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit {
+    bytes: u64,
+    /// What a 413 says about it.
+    name: &'static str,
+    /// How many copies of the text its request may hold at once.
+    copies: usize,
+}
+
+impl Limit {
+    /// Its arguments must fit on a command line, and its settings into a record.
+    pub(crate) const APPLICATION: Self =
+        Self::new(128 << 10, "for an application: pass data in a file", 8);
+    /// The default of Livy's `livy.rsc.rpc.max.size`.
+    pub(crate) const CODE: Self = Self::new(50 << 20, "for a statement", 3);
+    const CONTEXT: Self = Self::new(BODY_MAX as u64, "for the settings of a context", 8);
+    pub(crate) const JOB: Self = Self::new(u64::MAX, CONTENT_LENGTH_KEY, 4);
+    pub(crate) const LAUNCH: Self = Self::new(BODY_MAX as u64, "for Livy's API", 8);
+    /// Spark's parser needs some hundred times the size of a query.
+    pub(crate) const QUERY: Self = Self::new(1 << 20, "for a query", 10);
+
+    const fn new(bytes: u64, name: &'static str, copies: usize) -> Self {
+        Self {
+            bytes,
+            name,
+            copies,
+        }
+    }
+
+    /// The server's limit applies to a text with a limit of its own only if it was lowered.
+    fn at(self, app: &App) -> Self {
+        let configured = app
+            .settings
+            .max_content_length
+            .min(app.settings.max_text_length);
+        let applies = self.bytes == u64::MAX || configured < self.bytes.min(CONTENT_BYTES_DEFAULT);
+        match applies {
+            true => Self::new(configured, CONTENT_LENGTH_KEY, self.copies),
+            false => self,
+        }
+    }
 }
 
 /// A body that is read piece by piece, within its bound of bytes and of time between pieces.
 pub(crate) struct Bounded {
     body: Body,
     left: u64,
-    limit: u64,
+    limit: Limit,
     idle: Duration,
     since: Instant,
 }
@@ -55,26 +92,20 @@ pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
 impl Bounded {
     /// A body that is stored as it comes.
     pub(crate) fn upload(app: &App, headers: &HeaderMap, body: Body) -> Result<Self, Failure> {
-        let limit = app.settings.max_content_length;
+        let limit = Limit::new(app.settings.max_content_length, CONTENT_LENGTH_KEY, 0);
         Self::new(app, headers, body, limit)
     }
 
-    /// A body that is held in memory and parsed.
-    fn text(app: &App, headers: &HeaderMap, body: Body) -> Result<Self, Failure> {
-        let settings = &app.settings;
-        let limit = settings.max_content_length.min(settings.max_text_length);
-        Self::new(app, headers, body, limit)
-    }
-
-    /// Refuses a body that is compressed or announced as too long, before any of it is read.
-    fn new(app: &App, headers: &HeaderMap, body: Body, limit: u64) -> Result<Self, Failure> {
+    /// Refuses a body that is a form, compressed or announced as too long, before any of it is read.
+    fn new(app: &App, headers: &HeaderMap, body: Body, limit: Limit) -> Result<Self, Failure> {
         refuse_compressed(headers)?;
-        if announced(headers).is_some_and(|length| length > limit) {
-            return Err(reply::too_large(limit, CONTENT_LENGTH_KEY).into());
+        refuse_multipart(headers)?;
+        if announced(headers).is_some_and(|length| length > limit.bytes) {
+            return Err(reply::too_large(limit.bytes, limit.name).into());
         }
         Ok(Self {
             body,
-            left: limit,
+            left: limit.bytes,
             limit,
             idle: app.settings.idle_timeout,
             since: Instant::now(),
@@ -90,7 +121,8 @@ impl Bounded {
     /// The next piece; `None` at the end.
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
-            let slowest = Duration::from_secs((self.limit - self.left) / BYTES_PER_SECOND_MIN);
+            let slowest =
+                Duration::from_secs((self.limit.bytes - self.left) / BYTES_PER_SECOND_MIN);
             let left = (self.idle + slowest).saturating_sub(self.since.elapsed());
             let frame = match tokio::time::timeout(left.min(self.idle), self.body.frame()).await {
                 Err(_) => {
@@ -110,7 +142,7 @@ impl Bounded {
             };
             let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             let Some(left) = self.left.checked_sub(length) else {
-                return Err(reply::too_large(self.limit, CONTENT_LENGTH_KEY).into());
+                return Err(reply::too_large(self.limit.bytes, self.limit.name).into());
             };
             self.left = left;
             return Ok(Some(bytes));
@@ -143,63 +175,63 @@ fn refuse_compressed(headers: &HeaderMap) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A text body.
-pub(crate) struct TextBody {
-    /// Its bytes, for digests.
-    pub(crate) bytes: Vec<u8>,
-    /// Its text.
-    pub(crate) text: String,
-    /// Its share of the budget.
-    share: Option<OwnedSemaphorePermit>,
-}
-
-impl TextBody {
-    /// Only its share of the budget, for a text that was made of it.
-    pub(crate) fn into_share(self) -> Option<OwnedSemaphorePermit> {
-        self.share
+/// The envelope of a form would be stored or parsed with the file.
+fn refuse_multipart(headers: &HeaderMap) -> Result<(), Failure> {
+    let label = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let label = String::from_utf8_lossy(label.unwrap_or_default()).to_ascii_lowercase();
+    // Without a boundary there is no envelope, only a wrong label.
+    if label.starts_with("multipart/form-data") && label.contains("boundary") {
+        let text = "multipart/form-data is not supported: send the file itself as the body, with \
+                    curl --data-binary @FILE instead of -F";
+        return Err(reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, text).into());
     }
+    Ok(())
 }
 
-/// A posted configuration, to be dropped before anything is waited for: its tree may take a hundred
-/// times as much memory as its text.
+/// A posted configuration.
 pub(crate) struct Configuration {
     pub(crate) settings: Map<String, Value>,
     /// What HOCON dropped of the keys below `spark`.
     pub(crate) hidden: Vec<Hidden>,
-    /// No other large text is read while the tree of this one is there.
-    _turn: Option<OwnedSemaphorePermit>,
+    pub(crate) key: Option<RequestKey>,
 }
 
-/// Reads a text body whole, within the budget.
-pub(crate) async fn text(app: &App, headers: &HeaderMap, body: Body) -> Result<TextBody, Failure> {
-    let encoding = encoding(headers)?;
-    let mut bounded = Bounded::text(app, headers, body)?;
-    let mut bytes = Vec::new();
-    let mut permit: Option<OwnedSemaphorePermit> = None;
-    while let Some(piece) = bounded.next().await? {
-        bytes.extend_from_slice(&piece);
-        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let missing = bytes.len().div_ceil(1024).saturating_sub(held);
-        let missing = u32::try_from(missing).unwrap_or(u32::MAX);
-        let Ok(more) = app.body_budget.clone().try_acquire_many_owned(missing) else {
-            return Err(Overload::Memory.retry_after(1).into());
-        };
-        match &mut permit {
-            Some(held) => held.merge(more),
-            None => permit = Some(more),
-        }
-    }
-    let text = encoding.decode(&bytes);
-    let text = form::as_hocon(headers, &text).unwrap_or(text);
-    Ok(TextBody {
-        bytes,
-        text,
-        share: permit,
+/// Reads a text body whole, and parses it within the memory budget. `read` may run several times,
+/// and on another thread.
+pub(crate) async fn parse<T: Send + 'static>(
+    app: &App,
+    request: &ApiRequest,
+    body: Body,
+    limit: Limit,
+    read: impl Fn(&ApiRequest, Vec<u8>) -> Result<T, Failure> + Send + Sync + 'static,
+) -> Result<Parsed<T>, Failure> {
+    encoding(&request.headers)?;
+    // The request timeout begins when this is dropped, so the wait for memory does not shorten it.
+    let mut bounded = Bounded::new(app, &request.headers, body, limit.at(app))?;
+    let pieces = stream::try_unfold(&mut bounded, |body| async move {
+        Ok(body.next().await?.map(|piece| (piece, body)))
     })
+    .boxed();
+    let head = request.clone();
+    let read = move |bytes| read(&head, bytes);
+    Box::pin(
+        app.service
+            .limits
+            .parse(&request.caller, pieces, limit.copies, read),
+    )
+    .await
+}
+
+/// Decodes a body and frees it. Announces the memory of a text that has grown on the way.
+pub(crate) fn decode(encoding: Encoding, bytes: Vec<u8>) -> Result<String, Error> {
+    let text = encoding.decode(&bytes);
+    allowance::spend(Limit::JOB.copies * text.len().saturating_sub(bytes.len()))?;
+    drop(bytes);
+    Ok(text)
 }
 
 /// The charset of the content type, otherwise UTF-8.
-fn encoding(headers: &HeaderMap) -> Result<Encoding, Failure> {
+pub(crate) fn encoding(headers: &HeaderMap) -> Result<Encoding, Failure> {
     let content_type = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let charset = content_type
         .into_iter()
@@ -214,19 +246,24 @@ fn encoding(headers: &HeaderMap) -> Result<Encoding, Failure> {
     })
 }
 
-/// The whole posted configuration, as a context needs it. An empty body is an empty one.
-pub(crate) async fn configuration(app: &App, body: &TextBody) -> Result<Configuration, Failure> {
-    if body.text.len() > BODY_MAX {
-        return Err(reply::too_large(BODY_MAX as u64, "for the settings of a context").into());
-    }
-    let parse = app.settings.parse_body;
-    let (configuration, ()) = parsed(app, body, move |text| {
-        let settings = parse(text)?;
-        let hidden = hidden_in_body(text, None).map_err(|error| error.to_string())?;
-        Ok((settings, hidden, ()))
-    })
-    .await?;
-    Ok(configuration)
+/// The whole posted configuration, as a context needs it.
+pub(crate) async fn configuration(
+    app: &App,
+    request: &ApiRequest,
+    body: Body,
+) -> Result<Parsed<Configuration>, Failure> {
+    let parse_body = app.settings.parse_body;
+    let read = move |request: &ApiRequest, bytes: Vec<u8>| {
+        let key = request.key("POST /contexts", &bytes)?;
+        let text = hocon_text(&request.headers, bytes)?;
+        let hidden = hidden_in_body(&text, None);
+        Ok(Configuration {
+            settings: object(parse_body(&text).map_err(unreadable)?)?,
+            hidden: hidden.map_err(unreadable)?,
+            key,
+        })
+    };
+    parse(app, request, body, Limit::CONTEXT, read).await
 }
 
 /// The keys of a job's configuration that the server reads, and all of it as JSON for the job.
@@ -235,69 +272,69 @@ pub(crate) async fn configuration(app: &App, body: &TextBody) -> Result<Configur
 /// they were posted.
 pub(crate) async fn job_configuration(
     app: &App,
-    body: &TextBody,
-) -> Result<(Configuration, String), Failure> {
-    let parse = app.settings.parse_body;
+    request: &ApiRequest,
+    body: Body,
+) -> Result<Parsed<(Configuration, String)>, Failure> {
+    let parse_body = app.settings.parse_body;
     let defaults = app.extras.job_defaults.clone();
-    parsed(app, body, move |text| {
+    let read = move |request: &ApiRequest, bytes: Vec<u8>| {
+        let key = request.key("POST /jobs", &bytes)?;
+        let text = hocon_text(&request.headers, bytes)?;
         let json = defaults
             .as_ref()
-            .map_or_else(|| body_to_json(text), |defaults| defaults.resolve(text));
-        let json = json.map_err(|error| error.to_string())?;
+            .map_or_else(|| body_to_json(&text), |defaults| defaults.resolve(&text));
+        let json = json.map_err(unreadable)?;
         let mut reader = serde_json::Deserializer::from_str(&json);
-        let own = reader
-            .deserialize_map(ServerKeys)
-            .map_err(|error| error.to_string())?;
+        let own = reader.deserialize_map(ServerKeys).map_err(unreadable)?;
         if own.len() > BODY_MAX {
-            return Err(format!(
+            return Err(unreadable(format!(
                 "`spark` and the class path may have at most {BODY_MAX} bytes: put the job's data \
                  under another key"
-            ));
+            )));
         }
         // It takes two more passes over a text that may be large.
         let hidden = if own.contains("context-settings") {
             let defaults = defaults.as_ref().map(|defaults| &*defaults.0);
-            hidden_in_body(text, defaults).map_err(|error| error.to_string())?
+            hidden_in_body(&text, defaults).map_err(unreadable)?
         } else {
             Vec::new()
         };
-        Ok((parse(&own)?, hidden, json))
-    })
-    .await
+        let settings = object(parse_body(&own).map_err(unreadable)?)?;
+        Ok((
+            Configuration {
+                settings,
+                hidden,
+                key,
+            },
+            json,
+        ))
+    };
+    parse(app, request, body, Limit::JOB, read).await
 }
 
-async fn parsed<T: Send + 'static>(
-    app: &App,
-    body: &TextBody,
-    parse: impl FnOnce(&str) -> Result<(Value, Vec<Hidden>, T), String> + Send + 'static,
-) -> Result<(Configuration, T), Failure> {
-    let text = if body.text.trim().is_empty() {
-        "{}"
-    } else {
-        &body.text
-    };
-    // Substitutions may stand for far more than is written.
-    let refers = text.contains('$') || text.contains("+=");
-    let (parsed, turn) = if text.len() <= PARSE_INLINE_BYTES && !refers {
-        (parse(text), None)
-    } else {
-        app.large_texts.parse(parse, text.to_owned()).await
-    };
-    match parsed {
-        Ok((Value::Object(settings), hidden, more)) => {
-            let _turn = turn;
-            Ok((
-                Configuration {
-                    settings,
-                    hidden,
-                    _turn,
-                },
-                more,
-            ))
-        }
-        Ok(_) => Err(cannot_parse("the body must be an object of settings")),
-        Err(message) => Err(cannot_parse(&message)),
+/// An empty body is an empty configuration.
+fn hocon_text(headers: &HeaderMap, bytes: Vec<u8>) -> Result<String, Failure> {
+    let text = decode(encoding(headers)?, bytes)?;
+    if text.trim().is_empty() {
+        return Ok("{}".to_owned());
     }
+    if text.contains("\"\"\"") {
+        // Such a string may have control characters, for which JSON takes six bytes.
+        let controls = text.bytes().filter(|byte| *byte < b' ').count();
+        allowance::spend(5 * controls).map_err(Error::from)?;
+    }
+    Ok(form::as_hocon(headers, &text).unwrap_or(text))
+}
+
+fn object(value: Value) -> Result<Map<String, Value>, Failure> {
+    match value {
+        Value::Object(settings) => Ok(settings),
+        _ => Err(cannot_parse("the body must be an object of settings")),
+    }
+}
+
+fn unreadable(why: impl std::fmt::Display) -> Failure {
+    cannot_parse(&why.to_string())
 }
 
 /// Copies the fields of a JSON object that are meant for the server.

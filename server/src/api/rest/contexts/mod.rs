@@ -230,13 +230,13 @@ pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let (service, caller) = (&app.service, &request.caller);
     let name = contexts::check_name(service, caller, request.segment(1)).await?;
-    let posted = body::text(app, &request.headers, body).await?;
-    let key = request.key("POST /contexts", &posted.bytes)?;
-    let configuration = body::configuration(app, &posted).await?;
+    let posted = body::configuration(app, request, body).await?;
+    let mut configuration = posted.value;
+    let key = configuration.key.take();
     let query = Layer::of_query(request.query.iter().filter(|(name, _)| *name != "_method"))?;
     let settings = Layer::of_body(&configuration.settings)?;
     let settings = settings.with_hidden(&configuration.hidden).over(query);
-    drop((configuration, posted));
+    drop(configuration);
     Ok(
         match contexts::create(service, caller, name, settings, key).await {
             Ok(warnings) => {

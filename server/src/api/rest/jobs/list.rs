@@ -18,12 +18,22 @@ const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
 
 /// How many jobs are listed without `limit`.
 const LIMIT_DEFAULT: usize = 50;
+/// A longer list is encoded off the thread that serves HTTP.
+const ENCODED_IN_PLACE_MAX: usize = 1_000;
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
-    let page = list::list(&app.service, &request.caller, &parse(&request.query)?).await?;
-    let reports: Vec<_> = page.jobs.iter().map(JobReport::of).collect();
-    let mut response = reply::json(StatusCode::OK, &reports);
-    if let Some(cursor) = &page.next {
+    let mut page = list::list(&app.service, &request.caller, &parse(&request.query)?).await?;
+    let next = page.next.take();
+    let is_long = page.jobs.len() > ENCODED_IN_PLACE_MAX;
+    let encode = move || {
+        let reports: Vec<_> = page.jobs.iter().map(JobReport::of).collect();
+        reply::holding(reply::json(StatusCode::OK, &reports), Some(page.memory))
+    };
+    let mut response = match is_long {
+        true => app.service.limits.compute(&request.caller, encode).await?,
+        false => encode(),
+    };
+    if let Some(cursor) = &next {
         link_next(&mut response, request, cursor);
     }
     if request.query.get("cursor").is_some() {

@@ -13,7 +13,8 @@ use crate::api::http::reply::{self, Exception, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::jobs::application::{is_application, spark_application};
-use crate::service::jobs::{self, Killed};
+use crate::service::jobs::{self, JobConfig, Killed};
+use crate::support::gather::{Gathered, gather};
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use doyen_core::records::job::JobState;
@@ -80,13 +81,22 @@ pub(super) async fn kill(app: &App, request: &ApiRequest) -> Outcome {
 
 pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {
     let id = request.segment(1);
-    let mut text = jobs::config(&app.service, &request.caller, id).await?;
+    let (mut text, memory) = match jobs::config(&app.service, &request.caller, id).await? {
+        JobConfig::Masked(masked) => (masked.value, masked.memory),
+        JobConfig::Stored(text) => match gather(text, PRETTY_MAX).await? {
+            Gathered::Short(bytes) => (String::from_utf8_lossy(&bytes).into_owned(), None),
+            Gathered::Long(text) => return Ok(reply::json_stream(text).await?),
+        },
+    };
     if text.len() <= PRETTY_MAX {
         text = indented(&text).map_err(|error| {
             Error::Internal(format!("the configuration of {id} cannot be read: {error}"))
         })?;
     }
-    Ok(reply::json_bytes(StatusCode::OK, Bytes::from(text)))
+    Ok(reply::holding(
+        reply::json_bytes(StatusCode::OK, Bytes::from(text)),
+        memory,
+    ))
 }
 
 /// The same JSON with a line for each value.

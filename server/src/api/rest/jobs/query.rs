@@ -2,12 +2,12 @@
 
 use super::submit::respond;
 use crate::api::App;
-use crate::api::http::body::{self, TextBody};
-use crate::api::http::reply::{self, Outcome};
+use crate::api::http::body::{self, Limit};
+use crate::api::http::reply::{Failure, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
 use crate::service::jobs::submit::{self, Callback, Submission, Target};
-use crate::support::encoding;
+use crate::support::{allowance, encoding};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
@@ -18,9 +18,6 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// Spark's parser needs some hundred times the size of a query.
-const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -73,18 +70,25 @@ struct Parameter {
 pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let query = &request.query;
     query.allow_only(&["sync", "timeout", "callbackUrl"])?;
-    let posted = body::text(app, &request.headers, body).await?;
-    if posted.bytes.len() > BODY_BYTES_MAX {
-        return Err(reply::too_large(BODY_BYTES_MAX as u64, "for a query").into());
-    }
+    let posted = body::parse(app, request, body, Limit::QUERY, |request, bytes| {
+        let text = text_of(&request.headers, &bytes)?;
+        if text.trim_start().starts_with('{') {
+            // Each parameter becomes an object.
+            allowance::spend_on_json(&text.replace(':', "{")).map_err(Error::from)?;
+        }
+        let config = config(&text).map_err(Error::Invalid)?;
+        Ok((config, request.key("POST /contexts/sql", &bytes)?))
+    });
+    let posted = posted.await?;
+    let (config, key) = posted.value;
     let callback = query.get("callbackUrl");
     let callback = callback.map(|url| Callback::check(&app.service, url));
     let submission = Submission {
         main_class: QUERY_CLASS,
         class_path: &[],
-        config: config(&text_of(&request.headers, &posted)).map_err(Error::Invalid)?,
-        key: request.key("POST /contexts/sql", &posted.bytes)?,
-        memory: posted.into_share(),
+        config,
+        key,
+        memory: posted.memory,
         context: Target::Context(request.segment(1)),
         sync: query.boolean("sync")?.unwrap_or(false),
         timeout: query.seconds("timeout")?,
@@ -95,12 +99,14 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
 }
 
 /// Without a charset the body is read like a file, also if curl has labelled it as a form.
-fn text_of(headers: &HeaderMap, body: &TextBody) -> String {
+fn text_of(headers: &HeaderMap, bytes: &[u8]) -> Result<String, Failure> {
     let label = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let label = label.unwrap_or_default().to_ascii_lowercase();
     match label.contains("charset") && !label.contains("urlencoded") {
-        true => encoding::text(body.text.as_bytes()),
-        false => encoding::text(&body.bytes),
+        true => Ok(encoding::text(
+            body::encoding(headers)?.decode(bytes).as_bytes(),
+        )),
+        false => Ok(encoding::text(bytes)),
     }
 }
 

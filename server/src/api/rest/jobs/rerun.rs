@@ -4,7 +4,7 @@ use super::submit::respond;
 use crate::api::App;
 use crate::api::description::common::name;
 use crate::api::description::{Description, boolean, schema, string};
-use crate::api::http::body;
+use crate::api::http::body::{self, Limit};
 use crate::api::http::reply::Outcome;
 use crate::api::http::request::ApiRequest;
 use crate::service::Error;
@@ -21,11 +21,10 @@ const HAS_URIS: HeaderValue = HeaderValue::from_static(
 pub(crate) async fn rerun(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let query = &request.query;
     query.allow_only(&["context", "sync", "timeout", "callbackUrl"])?;
-    if !body::text(app, &request.headers, body)
-        .await?
-        .bytes
-        .is_empty()
-    {
+    let is_empty = body::parse(app, request, body, Limit::JOB, |_, bytes| {
+        Ok(bytes.is_empty())
+    });
+    if !is_empty.await?.value {
         let text = "a job runs again with its own configuration: send no body, or use POST /jobs";
         return Err(Error::Invalid(text.to_owned()).into());
     }

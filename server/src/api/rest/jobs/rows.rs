@@ -43,5 +43,9 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         let download = HeaderValue::from_static("attachment; filename=\"rows.csv\"");
         headers.insert(CONTENT_DISPOSITION, download);
     }
-    Ok(response)
+    // Each piece has its own share.
+    Ok(reply::holding(
+        response,
+        Some(app.service.limits.memory.empty_share(None)),
+    ))
 }

@@ -42,9 +42,8 @@ pub(crate) struct JobOutcome<'a> {
 
 pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let query = &request.query;
-    let posted = body::text(app, &request.headers, body).await?;
-    let key = request.key("POST /jobs", &posted.bytes)?;
-    let (parsed, config) = body::job_configuration(app, &posted).await?;
+    let posted = body::job_configuration(app, request, body).await?;
+    let (mut parsed, config) = posted.value;
     let callback = query.get("callbackUrl");
     let callback = callback
         .map(|url| Callback::check(&app.service, url))
@@ -58,7 +57,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
         main_class: &wanted.main_class,
         class_path: &wanted.entries,
         config,
-        memory: posted.into_share(),
+        memory: posted.memory,
         sync: query.boolean("sync")?.unwrap_or(false),
         timeout: query.seconds("timeout")?,
         context: match named {
@@ -68,7 +67,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
                 Target::AdHoc(block.over(Layer::of_query(settings())?))
             }
         },
-        key,
+        key: parsed.key.take(),
         callback,
     };
     drop(parsed);

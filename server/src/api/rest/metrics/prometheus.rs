@@ -83,6 +83,15 @@ fn overload(out: &mut Exposition, app: &App) {
     for cause in Overload::ALL {
         out.sample(&[("cause", cause.name())], counts.get(cause).unwrap_or(&0));
     }
+    let memory = &app.service.limits.memory;
+    let help = "Memory that bodies and responses have reserved at this server.";
+    out.gauge("doyen_request_memory_bytes", help)
+        .value(memory.used());
+    out.gauge(
+        "doyen_request_memory_limit_bytes",
+        "The budget for that memory.",
+    )
+    .value(memory.capacity());
 }
 
 fn stores(out: &mut Exposition, app: &App) {

@@ -22,6 +22,10 @@ const DEPTH_MAX: usize = 32;
 /// The most bytes of a context's settings as records hold them, quotes escaped: some transactions of
 /// 256 KiB carry them twice, with an error (rule W6).
 const SETTINGS_BYTES_MAX: usize = 96 * 1024;
+/// The least that a key adds to those bytes: two escaped quotes and a colon.
+const KEY_OVERHEAD: usize = 5;
+/// The dotted names of all settings together. Each repeats the keys above it.
+const NAMES_BYTES_MAX: usize = 1024 * 1024;
 /// How many ignored keys a warning names.
 const NAMED_MAX: usize = 10;
 /// How much of a key a warning shows.
@@ -73,6 +77,11 @@ impl Layer {
         let mut layer = Self::default();
         for block in blocks(body) {
             bounded(block).map_err(Error::Invalid)?;
+            if names_bytes(block, 0) > NAMES_BYTES_MAX {
+                return Err(Error::Invalid(format!(
+                    "context settings are too large: their dotted names have more than {NAMES_BYTES_MAX} bytes"
+                )));
+            }
             layer.add_all(block, &mut Vec::new());
         }
         Ok(layer)
@@ -149,6 +158,7 @@ impl Layer {
                 )));
             }
             let earlier = layer.set(path, value.into());
+            refuse_beyond_record(layer.values.len() * KEY_OVERHEAD)?;
             if earlier.is_some_and(|earlier| earlier != value) && layer.warnings.len() < NAMED_MAX {
                 let warning = format!("{path} is given more than once, and the last value is used");
                 layer.warnings.push(warning);
@@ -190,6 +200,25 @@ impl Layer {
         values
             .map(|(path, (_, value))| (path.as_str(), value))
             .collect()
+    }
+
+    /// The least that its keys take in a record, where neighbours share their common beginning.
+    fn keys_bytes(&self) -> usize {
+        let mut previous: &[String] = &[];
+        let mut bytes = 0;
+        for (keys, _) in self.values.values() {
+            let shared = keys
+                .iter()
+                .zip(previous)
+                .take_while(|(a, b)| a == b)
+                .count();
+            bytes += keys[shared..]
+                .iter()
+                .map(|key| key.len() + KEY_OVERHEAD)
+                .sum::<usize>();
+            previous = keys;
+        }
+        bytes
     }
 
     /// Warns of settings that are probably mistakes.
@@ -288,6 +317,7 @@ pub(crate) fn has_block(body: &Map<String, Value>) -> bool {
 /// # Errors
 /// A setting is invalid, or the store is unavailable.
 pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved, Error> {
+    refuse_beyond_record(asked.keys_bytes())?;
     let asked = asked.reviewed();
     class_path::refuse_resolved(service, &asked)?;
     let mut settings = merged(&asked, &service.settings.context_defaults);
@@ -378,6 +408,23 @@ fn insert(map: &mut Map<String, Value>, keys: &[String], value: &Value) -> bool 
                 .is_some_and(|inner| insert(inner, rest, value))
         }
     }
+}
+
+/// Refuses settings before they are reviewed, copied and nested, which costs far more than their text.
+fn refuse_beyond_record(keys_bytes: usize) -> Result<(), Error> {
+    if keys_bytes > SETTINGS_BYTES_MAX {
+        return Err(Error::Invalid(format!(
+            "context settings are too large: their keys alone have more than {SETTINGS_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// The length of all dotted names in a value whose own name has `above` bytes.
+fn names_bytes(value: &Value, above: usize) -> usize {
+    let fields = value.as_object().into_iter().flatten();
+    let below = fields.map(|(key, inner)| names_bytes(inner, above + key.len() + 1));
+    below.sum::<usize>().max(above)
 }
 
 /// The settings as text, if they fit into a record.

@@ -122,6 +122,9 @@ async fn count(service: &Service) -> Result<Count, Error> {
         limit: RECORDS_PER_READ,
         jobs: BTreeMap::new(),
         finals: 0,
+        memory: service.limits.memory.empty_share(None),
+        uncharged: 0,
+        is_out_of_memory: false,
         census: Some(census),
     };
     history::add_final(service, &mut page, &live).await?;

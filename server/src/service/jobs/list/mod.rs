@@ -14,8 +14,9 @@ pub(crate) use prefix::IdPrefix;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::grants::SharedContexts;
+use crate::service::limits::Share;
 use crate::service::selection::{Criteria, Search};
-use crate::service::{Error, Service};
+use crate::service::{Error, Overload, Service};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
@@ -29,6 +30,11 @@ use uuid::Uuid;
 
 /// The most jobs of one answer, whatever `limit` says.
 const LIMIT_MAX: usize = 10_000;
+/// The memory of a listed job and of each entry of its class path, without their texts.
+const JOB_BYTES: usize = 1_500;
+const ENTRY_BYTES: usize = 200;
+/// The door has reserved so much for any list.
+const UNCHARGED_BYTES_MAX: usize = 1 << 20;
 
 /// Which jobs to list.
 #[derive(Default)]
@@ -52,6 +58,7 @@ pub(crate) struct JobList {
     pub(crate) jobs: Vec<JobRecord>,
     /// The cursor of the next page.
     pub(crate) next: Option<String>,
+    pub(crate) memory: Share,
 }
 
 /// The jobs that run and that wait.
@@ -74,6 +81,9 @@ pub(crate) async fn list(
         jobs: BTreeMap::new(),
         finals: 0,
         census: None,
+        memory: service.limits.memory.empty_share(caller.name()),
+        uncharged: 0,
+        is_out_of_memory: false,
     };
     page.filter.selection.shared = SharedContexts::of(service, caller).await?;
     let reads_history = page.filter.admits_final_jobs();
@@ -92,12 +102,19 @@ pub(crate) async fn list(
     if reads_history {
         history::add_final(service, &mut page, &live).await?;
     }
+    if page.is_out_of_memory {
+        return Err(Overload::Memory.retry_after(1));
+    }
     let mut jobs: Vec<_> = page.jobs.into_iter().rev().take(page.limit).collect();
     let last = jobs.last().filter(|_| jobs.len() == page.limit);
     let next = last.map(|(position, _)| position.clone());
     jobs.sort_by(|(_, a), (_, b)| (b.started, &b.id).cmp(&(a.started, &a.id)));
     let jobs = jobs.into_iter().map(|(_, job)| job).collect();
-    Ok(JobList { jobs, next })
+    Ok(JobList {
+        jobs,
+        next,
+        memory: page.memory,
+    })
 }
 
 /// The load of the jobs that the caller's list has.
@@ -140,12 +157,33 @@ struct JobPage {
     finals: usize,
     /// For a count: every job that was passed, wanted or not.
     census: Option<BTreeMap<Uuid, Arc<JobClass>>>,
+    /// For the final jobs, once they are more than a usual page.
+    memory: Share,
+    uncharged: usize,
+    is_out_of_memory: bool,
 }
 
 impl JobPage {
     /// History is read backwards, so no job that is unread now can be on the page.
     const fn is_full(&self) -> bool {
-        self.finals >= self.limit
+        self.finals >= self.limit || self.is_out_of_memory
+    }
+
+    /// Counts a job twice, since it is also encoded.
+    fn charge(&mut self, job: &JobRecord) {
+        let entries = job
+            .class_path
+            .iter()
+            .map(|entry| ENTRY_BYTES + entry.name.len());
+        let error = job
+            .error
+            .iter()
+            .map(|error| error.message.len() + error.stack.len());
+        self.uncharged +=
+            JOB_BYTES + 2 * (job.main_class.len() + entries.chain(error).sum::<usize>());
+        if self.uncharged > UNCHARGED_BYTES_MAX {
+            self.is_out_of_memory |= !self.memory.try_grow(std::mem::take(&mut self.uncharged));
+        }
     }
 
     /// Takes a final job if it is wanted, in place of what it was a moment ago. Returns its class.
@@ -159,6 +197,7 @@ impl JobPage {
             && let Some(job) = record::<JobRecord>(found, key, "a job")
             && self.filter.admits(&job.value)
         {
+            self.charge(&job.value);
             let position = key.name().to_owned();
             self.jobs.insert(position, without_payloads(job.value));
             self.finals += 1;

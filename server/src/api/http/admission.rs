@@ -1,0 +1,118 @@
+//! What a request holds from its login until its response is sent: a place among the open requests,
+//! and memory.
+
+use super::held;
+use super::operation::Operation;
+use super::reply::{Outcome, Remembered};
+use super::request::ApiRequest;
+use crate::api::App;
+use crate::service::Error;
+use crate::service::limits::{SMALL_BYTES, Share, charge};
+use axum::http::Method;
+use axum::response::Response;
+use hyper::body::Body as _;
+
+/// The records that a list reads at once. A list that keeps more adds that itself.
+const LIST_BYTES: usize = 2 << 20;
+/// A segment of a log, or a chunk of the binary store.
+const STREAM_BYTES: usize = 512 << 10;
+
+/// What an operation needs before its handler runs. Bodies and rows reserve their own memory.
+#[derive(Clone, Copy)]
+pub(crate) enum Demand {
+    /// Nothing, so it is never refused.
+    Probe,
+    /// It counts among the followers instead.
+    Follower,
+    /// It may use the places that are kept for ending work.
+    Stop,
+    Plain,
+    List,
+    Download,
+}
+
+impl Demand {
+    #[rustfmt::skip]
+    pub(crate) fn of(operation: Operation, request: &ApiRequest) -> Self {
+        use Operation::*;
+        let follows = || matches!(request.query.boolean("follow"), Ok(Some(true)));
+        match operation {
+            Health | Live | Ready | Metrics | Metricz | OpenApi | LivyVersion | GetCluster
+            | Leave => Self::Probe,
+            Events => Self::Follower,
+            GetJobLog | GetContextLog if follows() => Self::Follower,
+            GetJobLog | GetContextLog | GetData => Self::Download,
+            KillJob | DeleteContext | ResetContexts | DeleteBatch | DeleteSession | StopSession
+            | InterruptSession | CancelStatement | UnshareBinary | UnshareContext
+            | UnshareData => Self::Stop,
+            ListBinaries | ListContexts | ListSpares | ListJobs | ListData | ListQuotas
+            | ListBatches | ListSessions | ListStatements | GetBatchLog | GetSessionLog
+            | GetContextConfig => Self::List,
+            GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
+            | CreateContext | ListNamedObjects | DropNamedObject | SubmitJob | GetJob | RerunJob
+            | GetJobConfig | SubmitApplication | UploadApplicationFile | SubmitQuery | GetJobRows
+            | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary
+            | ListContextGrants | ShareContext | ListDataGrants | ShareData | CreateBatch
+            | GetBatch | GetBatchState | CreateSession | GetSession | GetSessionState
+            | PostStatement | GetStatement | CompleteCode => Self::Plain,
+        }
+    }
+}
+
+/// Marks a response that holds its place until it is sent, so its connection is not idle.
+#[derive(Clone, Copy)]
+pub(super) struct HoldsPlace;
+
+pub(crate) struct Admission {
+    place: Option<Share>,
+    memory: Option<Share>,
+}
+
+impl Admission {
+    pub(crate) async fn begin(
+        app: &App,
+        request: &ApiRequest,
+        demand: Demand,
+    ) -> Result<Self, Error> {
+        let limits = &app.service.limits;
+        let caller = &request.caller;
+        let place = match demand {
+            Demand::Probe | Demand::Follower => None,
+            Demand::Stop => Some(limits.admit_stop(caller)?),
+            Demand::Plain | Demand::List | Demand::Download => Some(limits.admit(caller)?),
+        };
+        let memory = match demand {
+            Demand::List => Some(limits.reserve(caller.name(), LIST_BYTES).await?),
+            Demand::Download => Some(limits.reserve(Some(caller.owner()), STREAM_BYTES).await?),
+            Demand::Probe | Demand::Follower | Demand::Stop | Demand::Plain => None,
+        };
+        Ok(Self { place, memory })
+    }
+
+    /// Charges a large response until it is sent. That of a read is dropped if there is no room.
+    pub(crate) fn finish(self, app: &App, request: &ApiRequest, mut response: Response) -> Outcome {
+        let memory = response.extensions_mut().remove::<Share>().or(self.memory);
+        let length = response.body().size_hint().exact();
+        let length = length.map(|length| usize::try_from(length).unwrap_or(usize::MAX));
+        if self.place.is_none() || length.is_some_and(|length| length <= SMALL_BYTES) {
+            return Ok(response);
+        }
+        let is_reserved = memory.is_some();
+        let memory = memory.unwrap_or_else(|| {
+            app.service
+                .limits
+                .memory
+                .empty_share(Some(request.caller.owner()))
+        });
+        match (is_reserved, length) {
+            (true, None) => {}
+            (false, _) if request.method == Method::GET => {
+                charge(&memory, length.unwrap_or(STREAM_BYTES))?
+            }
+            _ => memory.correct(length.unwrap_or(STREAM_BYTES)),
+        }
+        response.extensions_mut().remove::<Remembered>();
+        response.extensions_mut().insert(HoldsPlace);
+        Ok(response.map(|body| held::until_sent(body, (self.place, memory))))
+    }
+}

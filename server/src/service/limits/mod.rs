@@ -1,0 +1,98 @@
+//! What the requests at one server share: their number, memory, disk, and a thread for parsing.
+
+mod parsing;
+mod pool;
+mod spool;
+mod worker;
+
+pub(crate) use parsing::Parsed;
+pub(crate) use pool::{Pool, Share};
+pub(super) use spool::SpoolFile;
+
+use super::{Error, Overload, Settings};
+use crate::auth::caller::Caller;
+use crate::config::features::memory::{REQUEST_MEMORY, RequestMemory};
+use std::path::PathBuf;
+use std::time::Duration;
+use worker::Worker;
+
+/// A body or a response up to this size needs no share of the memory, so it never waits for one.
+pub(crate) const SMALL_BYTES: usize = 32 * 1024;
+/// Open requests, without probes and followers.
+const REQUESTS_MAX: usize = 1_024;
+/// Further ones that stop or delete something.
+const STOPS_MAX: usize = 64;
+const SPOOL_BYTES_MIN: usize = 4_000 << 20;
+
+pub(crate) struct Limits {
+    requests: Pool,
+    stops: Pool,
+    pub(crate) memory: Pool,
+    disk: Pool,
+    spool_dir: PathBuf,
+    worker: Worker,
+    /// How long a request waits for memory or disk.
+    timeout: Duration,
+}
+
+impl Limits {
+    pub(super) fn new(settings: &Settings, memory: RequestMemory) -> Self {
+        Self {
+            requests: Pool::new(REQUESTS_MAX),
+            stops: Pool::new(STOPS_MAX),
+            memory: Pool::new(memory.bytes()),
+            disk: Pool::new(settings.payload_bytes_max.max(SPOOL_BYTES_MIN)),
+            spool_dir: settings.spool_dir.clone(),
+            worker: Worker::start(),
+            timeout: settings.request_timeout / 2,
+        }
+    }
+
+    /// A place among the open requests.
+    pub(crate) fn admit(&self, caller: &Caller) -> Result<Share, Error> {
+        (self.requests.try_take(caller.name(), 1)).ok_or(Overload::Requests.retry_after(1))
+    }
+
+    /// The same for a request that stops or deletes something, which may be what ends the others.
+    pub(crate) fn admit_stop(&self, caller: &Caller) -> Result<Share, Error> {
+        (self.admit(caller)).or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
+    }
+
+    /// Waits for memory. Transfers name [`Caller::owner`] and lists [`Caller::name`], so that without
+    /// logins the transfers count as one user, and leave room for lists.
+    pub(crate) async fn reserve(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
+        self.check_size(bytes)?;
+        let share = self.memory.take(user, bytes, self.timeout).await;
+        share.ok_or(Overload::Memory.retry_after(1))
+    }
+
+    /// Runs long work off the thread that serves HTTP. It must own the share of the memory that it
+    /// uses, since it goes on if the client leaves.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        self.worker.run(caller.owner(), work).await
+    }
+
+    /// Refuses what could wait for ever.
+    fn check_size(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.memory.claim_max() {
+            return Err(Error::Invalid(format!(
+                "this request needs more than the {} MiB of memory that this server has for one: \
+                 make it smaller, or raise {REQUEST_MEMORY}",
+                self.memory.claim_max() >> 20
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Adds to a share of the memory, without a wait.
+pub(crate) fn charge(memory: &Share, bytes: usize) -> Result<(), Error> {
+    memory
+        .try_grow(bytes)
+        .then_some(())
+        .ok_or(Overload::Memory.retry_after(1))
+}
