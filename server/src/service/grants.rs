@@ -203,7 +203,13 @@ impl GrantWatch {
         service: Arc<Service>,
         content: BoxStream<'static, Result<T, Error>>,
     ) -> BoxStream<'static, Result<T, Error>> {
-        let revoked = Box::pin(async move { self.revoked(&service).await });
+        // A task of its own, so that a stalled client leaves no read of the store half done.
+        let mut check = tokio::task::JoinSet::new();
+        check.spawn(async move { self.revoked(&service).await });
+        let revoked = Box::pin(async move {
+            let ended = check.join_next().await.and_then(Result::ok);
+            ended.unwrap_or_else(|| Error::Internal("the check of a grant has failed".to_owned()))
+        });
         let guarded = stream::unfold(Some(content.take_until(revoked)), |content| async move {
             let mut content = content?;
             match content.next().await {

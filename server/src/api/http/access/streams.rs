@@ -13,6 +13,7 @@ use futures_util::{StreamExt, stream};
 use hyper::body::Body as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,10 +56,14 @@ pub(crate) fn while_logged_in(
     }
     let (app, caller) = (Arc::clone(app), request.caller.clone());
     let (headers, connection) = (request.headers.clone(), connection.clone());
-    let logged_out = Box::pin(async move {
+    // A task of its own: the body of a stalled client is not polled, and a check that stood still in
+    // the queue for the token file would hold up every login.
+    let mut check = JoinSet::new();
+    check.spawn(async move {
         let access = &app.extras.access;
         access.logged_out(&caller, &headers, &connection).await;
     });
+    let logged_out = Box::pin(async move { drop(check.join_next().await) });
     response.map(|body| {
         let chunks = body.into_data_stream().take_until(logged_out);
         Body::from_stream(stream::unfold(Some(chunks), |chunks| async move {
