@@ -3,7 +3,10 @@
 
 mod container;
 mod stores;
+mod throttled;
 mod upkeep;
+
+pub use throttled::ThrottledCluster;
 
 use crate::api::{Api, ClusterState};
 use crate::hosts::Host;
@@ -161,12 +164,16 @@ impl Cluster {
     /// A server ends or is not Up in time; the failure shows the ends of the logs.
     pub async fn start(options: Options) -> Outcome<Self> {
         let mut cluster = Self::prepare(options)?;
-        for index in 0..cluster.servers.len() {
-            cluster.start_server(index)?;
-        }
-        let all: Vec<usize> = (0..cluster.servers.len()).collect();
-        cluster.wait_up(&all).await?;
+        cluster.start_all().await?;
         Ok(cluster)
+    }
+
+    async fn start_all(&mut self) -> Outcome<()> {
+        let all: Vec<usize> = (0..self.len()).collect();
+        for index in &all {
+            self.start_server(*index)?;
+        }
+        self.wait_up(&all).await
     }
 
     fn write_config(&mut self, index: usize) -> Outcome<()> {
@@ -475,6 +482,19 @@ impl Cluster {
             text.push_str(&format!("--- server {index}\n{}\n", tail(&log, lines)));
         }
         text
+    }
+
+    /// Copies the servers' logs into a folder, which it creates.
+    ///
+    /// # Errors
+    /// The folder cannot be written.
+    pub fn save_logs(&self, folder: &Path) -> Outcome<()> {
+        fs::create_dir_all(folder)?;
+        for index in 0..self.len() {
+            let log = format!("server-{index}.err");
+            fs::copy(self.path.join(&log), folder.join(&log))?;
+        }
+        Ok(())
     }
 
     /// Leaves everything as it is: processes and folder stay. Returns the folder.

@@ -111,6 +111,13 @@ impl Reply {
         }
     }
 
+    /// The header `Doyen-Error`, or `other`.
+    #[must_use]
+    pub fn code(&self) -> &str {
+        let code = self.headers.get("doyen-error");
+        code.and_then(|code| code.to_str().ok()).unwrap_or("other")
+    }
+
     /// Status and the beginning of the body, for messages.
     #[must_use]
     pub fn brief(&self) -> String {
@@ -243,7 +250,10 @@ impl Client {
         };
         match tokio::time::timeout(limit, exchange).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(trouble(format!("{what}: no answer within {limit:?}"))),
+            Err(_) => Err(std::io::Error::new(
+                std::io::ErrorKind::TimedOut,
+                format!("{what}: no answer within {limit:?}"),
+            )),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod auditor;
 mod figures;
+pub mod flood;
 mod journal;
 mod orders;
 mod stream;

@@ -115,6 +115,9 @@ enum Bench {
     /// `drain` is the same while it drains, and `calm` before the shutdown. Any transport error or
     /// unexpected response, including 503, counts as a failure.
     Failover(bench::failover::Options),
+    /// Goodput at up to ten times the capacity of a small store, recovery after a pause of the store,
+    /// and what a modest user gets beside another's flood.
+    Overload(bench::overload::Options),
     /// How long the embedded store is unavailable when it is killed or paused under load, and whether
     /// an acknowledged write is lost.
     Store(bench::store::Options),
@@ -209,6 +212,7 @@ fn main() -> ExitCode {
         Verb::Book => book::main(),
         Verb::BareHolder => bench::bare::hold().map(|()| Verdict::Good),
         Verb::Bench(Bench::Failover(options)) => block_on(bench::failover::run(options)),
+        Verb::Bench(Bench::Overload(options)) => block_on(bench::overload::run(options)),
         Verb::Bench(Bench::Store(options)) => block_on(bench::store::run(options)),
         Verb::Bench(Bench::Flap(options)) => block_on(bench::flap::run(options)),
         Verb::Bench(Bench::Idle(options)) => block_on(bench::idle::run(options)),

@@ -16,6 +16,7 @@ pub mod monit;
 pub mod postgres;
 pub mod proxy;
 pub mod spark;
+pub mod throttle;
 pub mod yarn;
 pub mod zookeeper;
 

@@ -6,7 +6,7 @@ use super::machine::Machine;
 use super::shared::{Beside, Ground, StoreKind, name};
 use super::spin::Spinners;
 use super::stats::{Times, rounded};
-use super::{bare, report, start_cluster_on, stop_cluster};
+use super::{bare, keep_logs, report, start_cluster_on, stop_cluster};
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict};
 use clap::{Args, ValueEnum};
@@ -124,7 +124,7 @@ impl Totals {
         self.rounds.push((round.gap_ms, number, parts.0, parts.1));
         let summary = sum_up(&round.samples);
         for failure in &summary.failures {
-            say::note(format!("failed request: {failure}"));
+            say::note(format!("failed request in round {number}: {failure}"));
         }
         self.gaps.add(round.gap_ms);
         for (times, value) in [
@@ -171,8 +171,13 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
         name(&options.fault)
     ));
     for number in 0..options.rounds {
-        let round = round(&mut cluster, &mut beside, options.fault, number).await?;
+        let round = round(&mut cluster, &mut beside, options.fault, number).await;
+        let round = round.inspect_err(|_| keep_logs(&cluster, "failover"))?;
+        let failures = totals.failed + totals.downed;
         totals.add(number, &round);
+        if totals.failed + totals.downed > failures {
+            keep_logs(&cluster, "failover");
+        }
         if totals.limits.len() < BARE_ROUNDS_MAX {
             let folder = cluster.path().to_path_buf();
             let phase = Duration::from_micros(number * 3_700 % 10_000);

@@ -11,6 +11,7 @@ pub(crate) mod growth;
 pub(crate) mod idle;
 pub(crate) mod list;
 mod machine;
+pub(crate) mod overload;
 pub(crate) mod rest;
 pub(crate) mod restart;
 pub(crate) mod scale;
@@ -28,7 +29,7 @@ use crate::BenchCommon;
 use crate::say::{self, Step};
 use doyen_tests::Outcome;
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::program::{Profile, build_doyen};
+use doyen_tests::program::{Profile, build_doyen, target};
 use serde_json::{Map, Value};
 use shared::{Beside, Ground, StoreKind};
 
@@ -62,6 +63,16 @@ async fn stop_cluster(mut cluster: Cluster) -> Outcome<()> {
     cluster.remove()?;
     step.done("");
     Ok(())
+}
+
+/// Copies the servers' logs to a folder of their own under `target/bench`, and says where.
+fn keep_logs(cluster: &Cluster, bench: &str) {
+    let run = cluster.path().file_name().unwrap_or_default();
+    let folder = target().join("bench").join(bench).join(run);
+    say::note(match cluster.save_logs(&folder) {
+        Ok(()) => format!("the servers' logs: {}", folder.display()),
+        Err(error) => format!("cannot keep the logs in {}: {error}", folder.display()),
+    });
 }
 
 /// The table for people and, if asked for, the line for programs.

@@ -9,6 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use std::io::Error;
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -23,19 +24,10 @@ pub(super) struct Secure {
 }
 
 impl Secure {
-    /// The token lacks `all-users`, so that the server checks owners as it does for ordinary users.
     pub(super) fn turn_on(servers: &mut Options) -> Outcome<Self> {
         let folder = tempfile::tempdir()?;
         let tokens = folder.path().join("tokens");
-        let mut create = Command::new(&servers.program);
-        create.args([
-            "token",
-            "create",
-            "bench",
-            "-p",
-            "binaries,contexts,jobs,cluster:read",
-        ]);
-        let authorization = format!("Bearer {}", run(create.arg("--file").arg(&tokens))?.trim());
+        let authorization = create_token(&servers.program, &tokens, "bench")?;
         let authority = Authority::new(folder.path(), "ca")?;
         servers.extra += &authority.issue("server")?.https_settings();
         servers.extra += &format!("doyen.token-file = {tokens:?}\n");
@@ -65,4 +57,13 @@ impl Secure {
             ClientConnection::new(Arc::clone(&self.tls), name).map_err(Error::other)?;
         Ok(StreamOwned::new(connection, stream))
     }
+}
+
+/// Adds a token to a file, and returns the `Authorization` header. The token lacks `all-users`, so
+/// that the server checks owners as it does for ordinary users.
+pub(super) fn create_token(program: &Path, file: &Path, user: &str) -> Outcome<String> {
+    let mut create = Command::new(program);
+    create.args(["token", "create", user, "--file"]).arg(file);
+    create.args(["-p", "binaries,contexts,jobs,cluster:read"]);
+    Ok(format!("Bearer {}", run(&mut create)?.trim()))
 }
