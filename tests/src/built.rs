@@ -1,7 +1,7 @@
 //! The workspace's programs other than `doyen`.
 
 use crate::Outcome;
-use crate::program::{find_doyen, root, target};
+use crate::program::{root, target};
 use crate::running::run;
 use std::path::PathBuf;
 use std::process::Command;
@@ -13,18 +13,19 @@ use std::process::Command;
 /// It cannot be built.
 #[must_use]
 pub fn built(name: &str) -> PathBuf {
-    let beside = find_doyen().with_file_name(name);
-    if std::env::var_os("DOYEN_BIN").is_some() && beside.is_file() {
-        return beside;
-    }
     build_package(name).unwrap_or_else(|error| panic!("no {name} program: {error}"))
 }
 
-/// Builds the program of the package `name`, without optimisation.
+/// Builds the program of the package `name`, without optimisation, unless it is beside `DOYEN_BIN`.
 ///
 /// # Errors
 /// Cargo fails.
 pub fn build_package(name: &str) -> Outcome<PathBuf> {
+    let beside =
+        std::env::var_os("DOYEN_BIN").map(|doyen| PathBuf::from(doyen).with_file_name(name));
+    if let Some(program) = beside.filter(|program| program.is_file()) {
+        return Ok(program);
+    }
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet", "--package", name, "--target-dir"]);
     run(cargo.arg(target()).current_dir(root()))?;

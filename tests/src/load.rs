@@ -294,7 +294,10 @@ async fn timed(
     let submitted = reply.as_ref().ok().filter(|_| kind == Kind::Submit);
     let job = submitted.and_then(job_of);
     let outcome = reply
-        .and_then(|reply| reply.expect(expected))
+        .and_then(|reply| match reply.code() {
+            "overloaded" => Err(trouble(orders::OVERLOADED)),
+            _ => reply.expect(expected),
+        })
         .and_then(|reply| {
             // A 404 of a router or a proxy is none of ours: ours are JSON.
             if reply.status == 404 && reply.json()["status"] != "ERROR" {

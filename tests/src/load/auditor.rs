@@ -2,11 +2,13 @@
 //!
 //! Its requests go only into the history, not into the samples of availability.
 
+use super::flood::{Answer, Exchange, offer};
 use super::journal::Journal;
-use super::orders::{read_ledger, runs_in};
+use super::orders::{Form, create_again, read_ledger, runs_in};
 use super::ticker;
 use crate::Outcome;
 use crate::api::Api;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -18,27 +20,76 @@ const REPEAT_EVERY: usize = 5;
 const REPEAT_WITHIN: usize = 1_000;
 /// With more requests in flight it skips its turns, so as not to fill the servers' limit (rule C6).
 const IN_FLIGHT_MAX: usize = 50;
+/// The clients of a flood's context operations hang up after this.
+const FLOOD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads jobs and repeats submissions beside [`super::Orders`], and completes their history.
 #[derive(Debug)]
 pub struct Auditor {
     journal: Journal,
     ledger: PathBuf,
+    form: Form,
     /// Dropping it stops the task.
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Auditor {
-    pub(super) fn start(api: Api, journal: Journal, ledger: PathBuf, every: Duration) -> Self {
+    pub(super) fn start(
+        api: Api,
+        journal: Journal,
+        ledger: PathBuf,
+        form: Form,
+        every: Duration,
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(audit(api, journal.clone(), every, stopped));
         Self {
             journal,
             ledger,
+            form,
             stop,
             task,
         }
+    }
+
+    /// Floods these servers with context operations and orders, which go into the history. `name`
+    /// must differ between floods.
+    pub async fn flood(
+        &self,
+        servers: &[Api],
+        name: &str,
+        per_second: f64,
+        time: Range<Instant>,
+    ) -> Vec<Exchange> {
+        // Few enough that they cannot take all slots of the context.
+        let order_every = match self.form {
+            Form::Executable => 10,
+            Form::Scala { .. } => 100,
+        };
+        let request = |number: usize| {
+            let server = servers[number % servers.len()].clone();
+            let journal = self.journal.clone();
+            let order = format!("{name}-{number}");
+            let submission = number
+                .is_multiple_of(order_every)
+                .then(|| self.form.submission(&order));
+            async move {
+                match submission {
+                    Some(call) => {
+                        Answer::of(&journal.submit_once(&server, &order, call).await, 202)
+                    }
+                    None => Answer::of(
+                        &server
+                            .client()
+                            .call_within(create_again(), FLOOD_TIMEOUT)
+                            .await,
+                        400,
+                    ),
+                }
+            }
+        };
+        offer(per_second, time, request).await
     }
 
     /// Stops, reads every acknowledged job at this server, and returns the text of the history for

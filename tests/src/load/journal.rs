@@ -43,16 +43,40 @@ impl Journal {
 
     /// Submits an order. Its name is also its idempotency key.
     pub(super) async fn submit(self, api: Api, order: String, call: Call) -> Outcome<Reply> {
+        let reply = self
+            .send_order(&api, &order, call.clone(), submit_outcome)
+            .await;
+        let mut record = self.record();
+        if record.known_orders.insert(order.clone()) {
+            record.orders.push((order, call));
+        }
+        reply
+    }
+
+    /// Submits an order to a server itself. It is never repeated, so it must not run if it is refused.
+    pub(super) async fn submit_once(
+        &self,
+        server: &Api,
+        order: &str,
+        call: Call,
+    ) -> Outcome<Reply> {
+        self.send_order(server, order, call, direct_outcome).await
+    }
+
+    async fn send_order(
+        &self,
+        api: &Api,
+        order: &str,
+        call: Call,
+        known: fn(&Reply) -> Option<Value>,
+    ) -> Outcome<Reply> {
         let entry = json!({"type": "submit", "context": ORDERS, "name": order, "key": order});
-        let (reply, outcome) = self.send(&api, call.clone(), entry, submit_outcome).await;
+        let (reply, outcome) = self.send(api, call, entry, known).await;
         let mut record = self.record();
         if let Some(job) = outcome["job"].as_str()
             && record.known_jobs.insert(job.to_owned())
         {
             record.jobs.push(job.to_owned());
-        }
-        if record.known_orders.insert(order.clone()) {
-            record.orders.push((order, call));
         }
         reply
     }
@@ -113,6 +137,14 @@ fn submit_outcome(reply: &Reply) -> Option<Value> {
         400..500 if is_doyens(reply) => Some(refused()),
         503 if reply.result().starts_with(&restarting) => Some(refused()),
         _ => None,
+    }
+}
+
+/// Without a proxy there was one attempt, and `overloaded` promises that it wrote nothing.
+fn direct_outcome(reply: &Reply) -> Option<Value> {
+    match reply.code() {
+        "overloaded" => Some(json!({"is": "refused", "reason": "503 overloaded"})),
+        _ => submit_outcome(reply),
     }
 }
 
@@ -178,6 +210,17 @@ mod tests {
             outcome(&Err(trouble("reset")), submit_outcome)["is"],
             "unknown"
         );
+    }
+
+    #[test]
+    fn overloaded_is_a_refusal_unless_a_proxy_may_have_tried_before() {
+        let mut reply = reply(503, &error("too much"));
+        assert_eq!(outcome(&Ok(reply.clone()), direct_outcome)["is"], "unknown");
+        reply
+            .headers
+            .insert("doyen-error", HeaderValue::from_static("overloaded"));
+        assert_eq!(outcome(&Ok(reply.clone()), direct_outcome)["is"], "refused");
+        assert_eq!(outcome(&Ok(reply), submit_outcome)["is"], "unknown");
     }
 
     #[test]

@@ -27,15 +27,44 @@ const SPARK_WITHIN: Duration = Duration::from_secs(360);
 pub(super) const RETRIED_WITHIN: Duration = Duration::from_secs(4 * 40);
 /// The failure of a call that succeeded after an ordinary client's deadline.
 const LATE: &str = "succeeded only after";
+/// The failure of a call that got 503 `overloaded`.
+pub(super) const OVERLOADED: &str = "refused with 503 overloaded";
 const KEY: &str = "idempotency-key";
 
 /// Orders that are being given.
 #[derive(Debug)]
 pub struct Orders {
     load: Load,
+    form: Form,
     ledger: PathBuf,
     /// Jobs that were seen at their end.
     finished: BTreeSet<String>,
+}
+
+/// The job of an order.
+#[derive(Clone, Debug)]
+pub(super) enum Form {
+    Executable,
+    Scala { ledger: PathBuf },
+}
+
+impl Form {
+    pub(super) fn submission(&self, order: &str) -> Call {
+        let (class, config) = match self {
+            Self::Executable => (order, String::new()),
+            Self::Scala { ledger } => (
+                "orders.Order",
+                json!({"order": order, "ledger": ledger}).to_string(),
+            ),
+        };
+        let query = [("cp", ORDERS), ("mainClass", class), ("context", ORDERS)];
+        Call::post(path("/jobs", &query), config).header(KEY, order)
+    }
+}
+
+/// A request that the singleton holder refuses with 400.
+pub(super) fn create_again() -> Call {
+    Call::post(format!("/contexts/{ORDERS}?doyen.engine=process"), "")
 }
 
 /// What became of them.
@@ -54,6 +83,14 @@ impl Account {
     pub fn excuse_outage(&mut self, time: &Range<Instant>) {
         self.samples
             .retain(|sample| sample.failure.is_none() || !sample.overlaps(time));
+    }
+
+    /// Leaves out the calls that got `overloaded` during a flood, and counts them.
+    pub fn excuse_flood(&mut self, time: &Range<Instant>) -> usize {
+        let is_refused = |sample: &mut Sample| {
+            sample.failure.as_deref() == Some(OVERLOADED) && sample.overlaps(time)
+        };
+        self.samples.extract_if(.., is_refused).count()
     }
 
     /// While the context restarts, a submission may wait, or get the refusal that the book documents.
@@ -107,7 +144,13 @@ impl Orders {
         let journal = Journal::new();
         let orders = Self::start_with(proxy, folder, every, jar, Some(journal.clone())).await?;
         let api = Api::new(Client::new(proxy));
-        let auditor = Auditor::start(api, journal, orders.ledger.clone(), every);
+        let auditor = Auditor::start(
+            api,
+            journal,
+            orders.ledger.clone(),
+            orders.form.clone(),
+            every,
+        );
         Ok((orders, auditor))
     }
 
@@ -120,45 +163,36 @@ impl Orders {
     ) -> Outcome<Self> {
         let api = Api::new(Client::new(proxy));
         let ledger = folder.join("ledger");
-        let Some(jar) = jar else {
+        let form = if let Some(jar) = jar {
+            api.upload_jar(ORDERS, jar).await?;
+            create_spark_context(&api, ORDERS, &[], SPARK_WITHIN).await?;
+            Form::Scala {
+                ledger: ledger.clone(),
+            }
+        } else {
             let note = format!("echo \"$1 $DOYEN_JOB\" >>'{}'", ledger.display());
             let job = format!("#!/bin/sh\n{note}\necho true >&3\n");
             api.upload_executable(ORDERS, job).await?;
             api.create_process_context(ORDERS).await?;
-            return Ok(Self::give(api, ledger, every, journal, |order| {
-                (order.to_owned(), String::new())
-            }));
+            Form::Executable
         };
-        api.upload_jar(ORDERS, jar).await?;
-        create_spark_context(&api, ORDERS, &[], SPARK_WITHIN).await?;
-        Ok(Self::give(
-            api,
-            ledger.clone(),
-            every,
-            journal,
-            move |order| {
-                let config = json!({"order": order, "ledger": ledger});
-                ("orders.Order".to_owned(), config.to_string())
-            },
-        ))
+        Ok(Self::give(api, ledger, every, journal, form))
     }
 
-    /// `job` gives the main class and the configuration of an order.
     fn give(
         api: Api,
         ledger: PathBuf,
         every: Duration,
         journal: Option<Journal>,
-        job: impl Fn(&str) -> (String, String) + Send + 'static,
+        form: Form,
     ) -> Self {
         let mut load = Load::idle();
         let start = Instant::now();
         let client = api.clone();
+        let job = form.clone();
         load.call_often(start, every, move |number| {
             let order = format!("order-{number}");
-            let (class, config) = job(&order);
-            let query = [("cp", ORDERS), ("mainClass", &class), ("context", ORDERS)];
-            let call = Call::post(path("/jobs", &query), config).header(KEY, &order);
+            let call = job.submission(&order);
             let (api, journal) = (client.clone(), journal.clone());
             sample(Kind::Submit, &[202], async move {
                 match journal {
@@ -169,9 +203,7 @@ impl Orders {
         });
         let client = api.clone();
         load.call_often(start + every / 3, every, move |number| {
-            let query = [("doyen.engine", "process")];
-            let call = Call::post(path(&format!("/contexts/{ORDERS}"), &query), "");
-            let call = call.header(KEY, format!("again-{number}"));
+            let call = create_again().header(KEY, format!("again-{number}"));
             send(&client, Kind::Deciding, &[400], call)
         });
         load.call_often(start + every * 2 / 3, every, move |_| {
@@ -184,6 +216,7 @@ impl Orders {
         });
         Self {
             load,
+            form,
             ledger,
             finished: BTreeSet::new(),
         }

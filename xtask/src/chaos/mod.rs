@@ -1,5 +1,6 @@
 //! `chaos`: a whole site, one fault after the other, and a customer who notices or does not.
 
+mod floods;
 mod history;
 mod plan;
 mod report;
@@ -8,12 +9,13 @@ mod scene;
 use crate::say::{self, Step};
 use crate::{BenchCommon, Verdict, bench};
 use clap::Args;
-use doyen_tests::Outcome;
 use doyen_tests::built::build_package;
 use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
 use doyen_tests::program::{build_doyen, target};
 use doyen_tests::site::Past;
-use plan::{Mode, Plan, SERVERS};
+use doyen_tests::{Outcome, trouble};
+use floods::Floods;
+use plan::{Mode, Plan};
 use scene::Scene;
 use serde_json::{Map, Value};
 use std::fs;
@@ -29,6 +31,9 @@ pub(crate) struct Options {
     /// Which faults; the same seed gives the same.
     #[arg(long, default_value_t = 0)]
     seed: u64,
+    /// Requests each second in the floods between the faults; 0 for no floods.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(..=2_000))]
+    flood_rate: u32,
     /// Add Spark in cluster mode, with Scala jobs and a stream in a supervised context. Also kills
     /// all servers at once, and powers off the driver's host.
     #[arg(long)]
@@ -59,34 +64,22 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let mut scene = Scene::start(&program, options.mode()).await?;
     let start = Instant::now();
     let step = Step::begin(format!("{} minutes of faults", options.minutes));
-    let (mut past, mut stuck) = (Vec::new(), None);
-    for turn in Plan::new(options.seed, options.mode()) {
-        if start.elapsed() > Duration::from_secs(options.minutes * 60) {
-            break;
-        }
-        let fault = match scene.suffer(turn).await {
-            Ok(fault) => fault,
-            Err(error) => {
-                stuck = Some(format!("after {}: {error}", turn.fault));
-                break;
-            }
-        };
-        let took = fault.up.duration_since(fault.over).as_secs_f64();
-        let at = fault.from.duration_since(start).as_secs_f64();
-        say::note(format!(
-            "{at:7.1} s  {}; up again after {took:.1} s",
-            fault.what
-        ));
-        past.push(fault);
-    }
+    let mut past = Vec::new();
+    let mut floods = Floods::default();
+    let stuck = inject(&options, &mut scene, &mut floods, &mut past)
+        .await
+        .err();
     let restarts = scene.restarts();
-    let (site, account, history) = scene.finish().await?;
+    let (site, mut account, history) = scene.finish().await?;
+    let of_floods = floods.settle(&mut account);
     step.done(format!("{} faults", past.len()));
     let mut wrong = site.double_holders()?;
     let (mut result, doubles) = (lines(start, &past, &account), wrong.len());
     result.insert("double_holders".to_owned(), doubles.into());
     result.insert("restarts".to_owned(), restarts.into());
-    wrong.extend(stuck);
+    result.extend(of_floods);
+    wrong.extend(floods.wrong);
+    wrong.extend(stuck.map(|error| error.to_string()));
     wrong.extend(account.lost.iter().chain(&account.doubled).cloned());
     wrong.extend(failures(start, &account.samples));
 
@@ -103,14 +96,42 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     fs::write(&page, report::html(start, &past, &account.samples))?;
     say::note(format!("availability over time: {}", page.display()));
     if !wrong.is_empty() {
-        for index in 0..SERVERS {
-            let log = format!("server-{index}.err");
-            fs::copy(site.cluster.path().join(&log), folder.join(&log))?;
-        }
+        site.cluster.save_logs(&folder)?;
         say::note(format!("the servers' logs: {}", folder.display()));
     }
     bench::report(&options.common, result);
     Ok(Verdict::of(wrong.is_empty()))
+}
+
+/// Faults and floods, until the time is over or the site does not come back.
+async fn inject(
+    options: &Options,
+    scene: &mut Scene,
+    floods: &mut Floods,
+    past: &mut Vec<Past>,
+) -> Outcome<()> {
+    let start = Instant::now();
+    let mut note = |fault: Past| {
+        let took = fault.up.duration_since(fault.over).as_secs_f64();
+        let at = fault.from.duration_since(start).as_secs_f64();
+        say::note(format!(
+            "{at:7.1} s  {}; up again after {took:.1} s",
+            fault.what
+        ));
+        past.push(fault);
+    };
+    for (faults, turn) in Plan::new(options.seed, options.mode()).enumerate() {
+        if start.elapsed() > Duration::from_secs(options.minutes * 60) {
+            break;
+        }
+        if options.flood_rate > 0 && Floods::is_due(faults) {
+            let flood = scene.flood(floods, options.flood_rate).await;
+            note(flood.map_err(|error| trouble(format!("after a flood: {error}")))?);
+        }
+        let fault = scene.suffer(turn).await;
+        note(fault.map_err(|error| trouble(format!("after {}: {error}", turn.fault)))?);
+    }
+    Ok(())
 }
 
 /// Each call that failed, and when it was sent.

@@ -1,5 +1,6 @@
 //! The site under test with its customer, on hosts, in containers or with Spark in cluster mode.
 
+use super::floods::Floods;
 use super::plan::{Mode, SERVERS, Turn, ZOOKEEPERS};
 use crate::{python, say};
 use doyen_tests::api::Api;
@@ -108,6 +109,12 @@ impl Scene {
         }
         tokio::time::sleep(turn.rest).await;
         Ok(past)
+    }
+
+    pub(super) async fn flood(&mut self, floods: &mut Floods, per_second: u32) -> Outcome<Past> {
+        floods
+            .run(&mut self.site.cluster, &self.auditor, per_second)
+            .await
     }
 
     /// How often the stream has moved to another driver.
