@@ -186,7 +186,10 @@ fn secret(flag: Option<&Path>, name: &str) -> Result<Option<String>, Error> {
     let text = named_file::read_text(&path);
     let text =
         text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))?;
-    match text.trim_end_matches('\n') {
+    // Blank lines after it are dropped. Spaces on its own line may belong to a password.
+    let end = text.trim_end().len();
+    let end = text[end..].find('\n').map_or(text.len(), |at| end + at);
+    match &text[..end] {
         "" => Err(Error::Usage(format!("{} is empty", path.display()))),
         secret => Ok(Some(secret.to_owned())),
     }

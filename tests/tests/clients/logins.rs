@@ -117,7 +117,7 @@ async fn tokens_and_passwords_come_from_files_or_the_environment() {
     let token = user.run_with(create, &[&tokens]).await;
     let token = token.ok();
     user.write("token", format!("\u{feff}{token}\r\n"));
-    user.write("password", format!("{PASSWORD}\n"));
+    user.write("password", format!("{PASSWORD}\r\n  \n"));
     user.write(
         "shiro.ini",
         format!("[users]\nann = {PASSWORD}, admin\n[roles]\nadmin = *\n"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import ipaddress
 import os
+import re
 import ssl
 from collections.abc import Sequence
 from pathlib import Path
@@ -74,7 +75,7 @@ def _secret(name: str) -> str | None:
         return value or None
     data = Path(path).read_bytes()
     try:
-        return data.decode(_encoding(data)).rstrip("\r\n")
+        return re.sub(r"[\r\n]\s*\Z", "", data.decode(_encoding(data)))
     except UnicodeDecodeError:
         # The exception would show the secret.
         raise ValueError(f"{path} is not valid UTF-8 (is it Latin-1?): save it as UTF-8") from None
