@@ -8,6 +8,7 @@ mod livy_batches;
 mod livy_sessions;
 mod logins;
 mod openapi;
+mod overload;
 mod python;
 mod rerun;
 mod sql;

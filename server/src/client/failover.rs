@@ -11,6 +11,9 @@ use url::Url;
 
 const BACKOFF: RetryPolicy =
     RetryPolicy::backoff(Duration::from_millis(100), Duration::from_secs(2));
+/// The shortest pauses after refusals for overload.
+const OVERLOAD_BACKOFF: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_secs(1), Duration::from_secs(8));
 
 /// A failed attempt that may be retried.
 #[derive(Clone, Debug)]
@@ -20,6 +23,7 @@ pub(crate) struct Failure {
     is_permanent: bool,
     /// Whether the server may have carried the request out.
     may_have_effect: bool,
+    is_overload: bool,
     retry_after: Duration,
 }
 
@@ -29,6 +33,7 @@ impl Failure {
             reason,
             is_permanent: false,
             may_have_effect: true,
+            is_overload: false,
             retry_after: Duration::ZERO,
         }
     }
@@ -72,7 +77,10 @@ impl Failure {
         let seconds = response.header("retry-after").and_then(|s| s.parse().ok());
         let server = response.url.origin().ascii_serialization();
         let (status, message) = (response.status.as_u16(), response.message());
+        let is_overload = response.code() == "overloaded";
         Self {
+            is_overload,
+            may_have_effect: !is_overload,
             retry_after: Duration::from_secs(seconds.unwrap_or(0)),
             ..Self::new(format!("{server}: {message} (HTTP {status})"))
         }
@@ -107,20 +115,22 @@ pub(crate) fn verdict(response: &Response, has_key: bool) -> Verdict {
 }
 
 /// The failures of one request. Each moves on to the next server; a round of all servers is
-/// followed by a pause.
+/// followed by a pause. So is each refusal for overload, since all servers share one store.
 pub(crate) struct Retries<'a> {
     client: &'a Client,
     /// Starts with the first failure.
     retry: Option<Retry>,
+    overload: Retry,
     round: Vec<Failure>,
     may_have_effect: bool,
 }
 
 impl<'a> Retries<'a> {
-    pub(crate) const fn new(client: &'a Client) -> Self {
+    pub(crate) fn new(client: &'a Client) -> Self {
         Self {
             client,
             retry: None,
+            overload: OVERLOAD_BACKOFF.start(),
             round: Vec::new(),
             may_have_effect: false,
         }
@@ -129,6 +139,7 @@ impl<'a> Retries<'a> {
     /// The request has made progress, so the time for retries starts again.
     pub(crate) fn reset(&mut self) {
         self.retry = None;
+        self.overload = OVERLOAD_BACKOFF.start();
         self.round.clear();
     }
 
@@ -142,15 +153,18 @@ impl<'a> Retries<'a> {
         let ends_round = self.is_last_of_round();
         let policy = BACKOFF.within(self.client.retry_for);
         let retry = self.retry.get_or_insert_with(|| policy.start());
-        self.round.push(failure);
+        let left = retry.time_left();
         self.client.use_next_server();
+        if failure.is_overload {
+            return self.back_off(&failure, left).await;
+        }
+        self.round.push(failure);
         if !ends_round {
             return Ok(());
         }
         let round = std::mem::take(&mut self.round);
         let reasons: Vec<&str> = round.iter().map(|f| f.reason.as_str()).collect();
         let reasons = reasons.join("\ndoyen: ");
-        let left = retry.time_left();
         if left.is_zero() || round.iter().all(|failure| failure.is_permanent) {
             return Err(Error::Unavailable(reasons));
         }
@@ -160,6 +174,22 @@ impl<'a> Retries<'a> {
         let asked = round.iter().map(|failure| failure.retry_after).max();
         let pause = jittered(retry.next_pause()).max(asked.unwrap_or_default());
         tokio::time::sleep(pause.min(left)).await;
+        Ok(())
+    }
+
+    async fn back_off(&mut self, refusal: &Failure, left: Duration) -> Result<(), Error> {
+        self.round.clear();
+        let seconds = self.client.retry_for.as_secs();
+        if left <= refusal.retry_after {
+            return Err(Error::Unavailable(format!(
+                "{}\ndoyen: the servers are overloaded: try again later, or raise --retry-for ({seconds} s)",
+                refusal.reason
+            )));
+        }
+        let note = format!("the servers are overloaded; backing off for up to {seconds} s");
+        self.client.progress.note(&note);
+        let shortest = self.overload.next_pause().max(refusal.retry_after);
+        tokio::time::sleep(jittered(shortest.saturating_mul(2)).min(left)).await;
         Ok(())
     }
 
@@ -176,5 +206,5 @@ impl<'a> Retries<'a> {
 /// Between half and all of it, so that the clients of a failed server do not return together.
 fn jittered(pause: Duration) -> Duration {
     let share = getrandom::u32().unwrap_or(0) % 512;
-    pause * (512 + share) / 1_024
+    pause.saturating_mul(512 + share) / 1_024
 }

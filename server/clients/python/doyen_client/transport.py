@@ -34,6 +34,8 @@ READ_TIMEOUT = 15.0
 WRITE_TIMEOUT = 60.0
 PAUSE_MIN = 0.1
 PAUSE_MAX = 2.0
+OVERLOAD_PAUSE_MIN = 1.0
+OVERLOAD_PAUSE_MAX = 8.0
 IN_PROGRESS_PAUSE = 0.5
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
@@ -131,6 +133,10 @@ class Response:
     def is_pending(self) -> bool:
         """Whether the server still works on the request."""
         return self.status >= 500 and self.code() in ("in-progress", "wait-timeout")
+
+    def retry_after(self) -> float:
+        seconds = self.headers.get("Retry-After", "")
+        return float(seconds) if seconds.isdecimal() else 0.0
 
     def is_retryable(self) -> bool:
         if self.status == 500:
@@ -262,6 +268,7 @@ class Retries:
         self._deadline: float | None = None
         self._round: list[tuple[str, Exception | Response]] = []
         self._pause = PAUSE_MIN
+        self._overload_pause = OVERLOAD_PAUSE_MIN
 
     def is_last_of_round(self) -> bool:
         return len(self._round) + 1 >= len(self._transport.servers)
@@ -273,19 +280,32 @@ class Retries:
         reason = failure.error() if isinstance(failure, Response) else failure
         text = f"{self.server.geturl()}: {reason}"
         log.debug("an attempt failed: %s", text)
+        self._index = self._transport.preferred = (self._index + 1) % len(self._transport.servers)
+        left = self._deadline - time.monotonic()
+        if isinstance(failure, Response) and failure.code() == "overloaded":
+            self._back_off(text, failure.retry_after(), left)
+            return
         self.may_have_effect |= not isinstance(failure, ConnectError)
         ends_round = self.is_last_of_round()
         self._round.append((text, failure))
-        self._index = self._transport.preferred = (self._index + 1) % len(self._transport.servers)
         if not ends_round:
             return
         failures, self._round = self._round, []
         reasons = "; ".join(text for text, _ in failures)
-        left = self._deadline - time.monotonic()
         if left <= 0 or all(_is_permanent(failure) for _, failure in failures):
             raise UnavailableError(reasons, self._key)
         log.info("retrying for up to %.0f s: %s", left, reasons)
-        asked = (f.headers.get("Retry-After", "") for _, f in failures if isinstance(f, Response))
-        pauses = [float(seconds) for seconds in asked if seconds.isdecimal()]
+        pauses = [f.retry_after() for _, f in failures if isinstance(f, Response)]
         time.sleep(min(max([self._pause * random.uniform(0.5, 1), *pauses]), left))
         self._pause = min(self._pause * 2, PAUSE_MAX)
+
+    def _back_off(self, reason: str, retry_after: float, left: float) -> None:
+        """Pauses after each refusal for overload, since all servers share one store."""
+        self._round = []
+        if left <= retry_after:
+            remedy = f"try again later, or raise retry_for ({self._transport.retry_for:g} s)"
+            raise UnavailableError(f"{reason}; the servers are overloaded: {remedy}", self._key)
+        if self._overload_pause == OVERLOAD_PAUSE_MIN:
+            log.warning("the servers are overloaded; backing off for up to %.0f s", left)
+        time.sleep(min(max(self._overload_pause, retry_after) * random.uniform(1, 2), left))
+        self._overload_pause = min(self._overload_pause * 2, OVERLOAD_PAUSE_MAX)

@@ -7,6 +7,7 @@ const REFRESH_GAP_MS = 700;
 const REFRESH_GAP_FACTOR = 4;
 const REFRESH_GAP_MAX_MS = document.getElementById("filter") && location.search ? 60000 : 5000;
 const RETRY_MS = 2000;
+const OVERLOAD_PAUSE_MAX_MS = 30000;
 const LOG_TAIL_BYTES = 65536;
 const LOG_CHARS_MAX = 500000;
 
@@ -20,12 +21,29 @@ function show(id, text) {
   byId(id).hidden = !text;
 }
 
+// A `fetch` for one loop. After a refusal for overload, the error has the pause before the next request.
+function politeFetch() {
+  let refusals = 0;
+  return async (path, options) => {
+    const response = await fetch(own(path), options);
+    refusals = response.headers.get("doyen-error") === "overloaded" ? refusals + 1 : 0;
+    if (!refusals) return response;
+    response.body?.cancel();
+    const asked = 1000 * Number(response.headers.get("retry-after")) || 0;
+    const pauseMs = Math.max(asked, Math.min(POLL_MS * 2 ** (refusals - 1), OVERLOAD_PAUSE_MAX_MS)) * (1 + Math.random());
+    throw Object.assign(new Error(`the servers are overloaded; next try in ${Math.round(pauseMs / 1000)} s`), { pauseMs });
+  };
+}
+const fetchPage = politeFetch();
+const fetchLog = politeFetch();
+
 // Live regions
 
 const rendered = new Map([...document.querySelectorAll("[data-live]")].map((e) => [e.id, e.innerHTML]));
 let isOutdated = false;
 let isRefreshing = false;
 let isRefused = false;
+let overloadPauseMs = 0;
 
 function setLive(isLive) {
   show("live", isLive ? "live" : "offline");
@@ -47,7 +65,7 @@ function replaceRegion(fresh) {
 }
 
 async function load() {
-  const response = await fetch(own(location.pathname + location.search), { signal: AbortSignal.timeout(20000) });
+  const response = await fetchPage(location.pathname + location.search, { signal: AbortSignal.timeout(20000) });
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   // Repeating a refused login would lock the user out.
   isRefused = [401, 403, 429].includes(response.status);
@@ -69,12 +87,14 @@ async function refresh() {
       await load();
       show("outage", "");
       setLive(true);
+      overloadPauseMs = 0;
     } catch (error) {
       if (!byId("failure")) show("outage", `This page is out of date: ${error.message}`);
       setLive(false);
+      overloadPauseMs = error.pauseMs ?? 0;
     }
     const gap = (performance.now() - begun) * REFRESH_GAP_FACTOR;
-    await sleep(Math.min(Math.max(gap, REFRESH_GAP_MS), REFRESH_GAP_MAX_MS));
+    await sleep(Math.max(Math.min(gap, REFRESH_GAP_MAX_MS), REFRESH_GAP_MS, overloadPauseMs));
   }
   isRefreshing = false;
 }
@@ -84,7 +104,7 @@ async function watch(signal) {
   signal.addEventListener("abort", () => events?.close());
   while (!signal.aborted && !isRefused) {
     const path = document.body.dataset.events;
-    if (path && !byId("failure") && (!events || events.readyState === EventSource.CLOSED)) {
+    if (path && !overloadPauseMs && !byId("failure") && (!events || events.readyState === EventSource.CLOSED)) {
       events = new EventSource(own(path));
       for (const name of ["ready", "job", "context", "missed"]) events.addEventListener(name, refresh);
     }
@@ -163,7 +183,7 @@ function appendLog(piece) {
 
 async function readLog(signal) {
   const from = log.offset ?? -LOG_TAIL_BYTES;
-  const response = await fetch(own(`${log.element.dataset.source}?follow=true&from=${from}`), { signal });
+  const response = await fetchLog(`${log.element.dataset.source}?follow=true&from=${from}`, { signal });
   if (!response.ok) throw new Error(explain(response.status, await response.text()));
   const header = (name) => response.headers.get(`doyen-log-${name}`);
   const skipped = Number(header("offset")) - (log.offset ?? 0);
@@ -186,7 +206,7 @@ async function followLog(signal) {
       await sleep(100);
     } catch (error) {
       if (!signal.aborted) show("log-state", `reconnecting: ${error.message}`);
-      await sleep(RETRY_MS);
+      await sleep(error.pauseMs ?? RETRY_MS);
     }
   }
 }
