@@ -43,6 +43,11 @@ pub trait MetaDataDao: Send + Sync + 'static {
     fn trouble(&self) -> Option<String> {
         None
     }
+
+    /// If the store is known to have no space for new records: where, and the remedy. Cheap.
+    fn full_disk(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Where binaries and large results lie, by name. Names are chosen by the caller: a content hash

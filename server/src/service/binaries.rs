@@ -290,7 +290,12 @@ pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Re
             }
             Error::InUse(format!("Binary is in use by job(s): {}", ids.join(", ")))
         }
-        ChangeError::Unreadable(reason) => Error::StoreUnavailable(reason),
+        ChangeError::Unreadable(reason) | ChangeError::Uncommitted(reason) => {
+            match failed.is_in_doubt {
+                true => Error::unavailable(format!("unknown: it may have been deleted: {reason}")),
+                false => Error::StoreUnavailable(reason),
+            }
+        }
         _ => {
             tracing::error!(name, "the store did not commit the deletion of a binary");
             Error::Internal("Failed to delete binary due to internal error. Check logs.".to_owned())

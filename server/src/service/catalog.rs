@@ -46,6 +46,7 @@ pub(super) async fn charged_change(
     account: Option<Account>,
     timeout: Duration,
 ) -> Result<Result<Changed, FailedChange>, Error> {
+    let timeout = service.write_timeout(timeout);
     let change = Change::new(service.layout()?, edit, transaction_id(service), timeout);
     let (outcome, change) = quotas::run(service, change, account).await?;
     if let Err(ChangeError::Damaged(error)) = &outcome {

@@ -14,6 +14,7 @@ pub(crate) mod data;
 mod error;
 pub(crate) mod events;
 mod followers;
+mod full_disk;
 mod gateway;
 pub(crate) mod grants;
 pub(crate) mod idempotency;

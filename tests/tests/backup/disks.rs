@@ -4,13 +4,15 @@ use super::support::{
     assert_answers, command, doyen, empty_site, golden, populate, run, start, submission,
     until_status,
 };
+use doyen_tests::api::Api;
 use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::running;
+use doyen_tests::{running, wait};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 const INSIDE: &str = "DOYEN_TEST_OWN_MOUNTS";
 
@@ -110,7 +112,9 @@ async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowled
     let disk = Disk::mount(&site.data_dir());
     start(&mut site).await;
     let api = site.api(0);
+    upload_printer(&api).await;
     let answers = populate(&api).await;
+    let printers = start_printers(&api, site.path()).await;
     disk.fill(0);
     let upload = Call::post("/binaries/job", "#!/bin/sh\n# later\n");
     let upload = upload.header("content-type", "application/x-executable");
@@ -122,20 +126,30 @@ async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowled
             reply.brief()
         );
     }
+    let job = submission(CONTEXT, "echo", &[]);
+    for call in [
+        job.clone(),
+        Call::post("/contexts/late?doyen.engine=process", ""),
+    ] {
+        assert_refused(&api, call).await;
+    }
+    for name in ["ends", "resumes"] {
+        fs::write(site.path().join(name), "").unwrap();
+        let printed = site.path().join(format!("{name}.printed"));
+        let exists = async || printed.exists().then_some(()).ok_or_else(String::new);
+        wait::until("the job has printed", SOON, exists)
+            .await
+            .unwrap();
+    }
     // The store takes writes until the space that its log already has is used up.
-    let (job, mut acknowledged) = (submission(CONTEXT, "echo", &[]), Vec::new());
-    let refusal = loop {
-        let reply = api.call(job.clone()).await.unwrap();
-        match reply.json()["jobId"].as_str() {
-            Some(id) if reply.status < 300 => acknowledged.push(id.to_owned()),
-            _ => break reply,
-        }
+    let rejects = async || {
+        let logs = site.logs(1_000);
+        logs.contains("rejects writes").then_some(()).ok_or(logs)
     };
-    assert!(
-        refusal.status == 503 && refusal.text().contains("disk is full"),
-        "{}",
-        refusal.brief()
-    );
+    wait::until("the store is full", SOON, rejects)
+        .await
+        .unwrap();
+    assert_refused(&api, Call::delete("/binaries/unused")).await;
     assert_answers(&api, &answers).await;
 
     disk.make_room();
@@ -144,10 +158,56 @@ async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowled
     api.wait_job(late["jobId"].as_str().unwrap(), "FINISHED", SOON)
         .await
         .unwrap();
-    for id in acknowledged {
-        // It could not write its files, or it could.
-        let finished = api.wait_job(&id, "FINISHED", SOON).await.is_ok();
-        assert!(finished || api.job(&id).await.unwrap()["status"] == "ERROR");
+    fs::write(site.path().join("resumes.again"), "").unwrap();
+    for (id, note) in printers
+        .iter()
+        .zip(["the last output was lost", "bytes of output were lost"])
+    {
+        api.wait_job(id, "FINISHED", SOON).await.unwrap();
+        let is_noted = async || {
+            let log = api.get(format!("/jobs/{id}/log")).await.unwrap().text();
+            log.contains(note).then_some(()).ok_or(log)
+        };
+        wait::until(note, SOON, is_noted).await.unwrap();
     }
     stop_clean(site, &[CONTEXT]).await;
+}
+
+/// A job that prints more than a pipe holds once its file exists, and can print again later.
+async fn upload_printer(api: &Api) {
+    let script = r#"#!/bin/sh
+await() { while [ ! -e "$1" ]; do sleep 0.1; done; }
+await "$1"; seq 100000; touch "$1.printed"
+case "$1" in *resumes) await "$1.again"; echo again;; esac
+"#;
+    for name in ["printer", "unused"] {
+        api.upload_executable(name, script).await.unwrap();
+    }
+}
+
+async fn start_printers(api: &Api, folder: &Path) -> Vec<String> {
+    let mut jobs = Vec::new();
+    for name in ["ends", "resumes"] {
+        let file = folder.join(name).display().to_string();
+        jobs.push(
+            api.start_job(CONTEXT, "printer", &file, &().into())
+                .await
+                .unwrap(),
+        );
+    }
+    jobs
+}
+
+/// Sooner than the shortest wait for a store that is unavailable.
+async fn assert_refused(api: &Api, call: Call) {
+    let reply = api
+        .client()
+        .call_within(call, Duration::from_secs(9))
+        .await
+        .unwrap();
+    assert!(
+        reply.status == 503 && reply.text().contains("disk is full"),
+        "{}",
+        reply.brief()
+    );
 }

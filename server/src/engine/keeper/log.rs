@@ -1,9 +1,10 @@
 //! The output of a child: its head and its end on disk, the very end in memory.
 
+use crate::storage::logs::log::note;
 use std::collections::VecDeque;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// How much of a child's first output is kept.
@@ -16,17 +17,25 @@ pub(in crate::engine) const LAST_BYTES: usize = 4 * 1024;
 /// A tail file begins with this, the offset of its content in 20 digits, and `]\n`.
 const TAIL_HEADER: &str = "[doyen: from byte ";
 const TAIL_HEADER_BYTES: usize = TAIL_HEADER.len() + 22;
+const LOSS_CAUSE: &str = "the driver's disk was full or failed";
+/// Set in the mode of the head while the last output is lost: a full disk has no room for a note.
+const LOSS_MARK: u32 = 0o100;
 
 /// The bounded log of one child: `<name>.log`, then in turn `<name>.log.tail-a` and `-b`.
 ///
-/// What cannot be written (a full disk) is dropped: a child must not stop for its log.
+/// What cannot be written (a full disk) is dropped, since a child must not stop for its log. A note
+/// precedes the next output that fits.
 pub(in crate::engine) struct BoundedLog {
     path: PathBuf,
-    file: Option<File>,
+    head: File,
+    /// The current tail, once it has its header.
+    tail: Option<File>,
     part: Part,
     /// The offset of this part in the whole output.
     start: u64,
     written: u64,
+    /// Bytes that were dropped since the last successful write.
+    lost: usize,
     bounds: Bounds,
     last: VecDeque<u8>,
 }
@@ -67,10 +76,12 @@ impl BoundedLog {
             .map_err(|e| crate::support::errors::named(&e, "cannot write the log", path))?;
         Ok(Self {
             path: path.to_owned(),
-            file: Some(file),
+            head: file,
+            tail: None,
             part: Part::Head,
             start: 0,
             written: 0,
+            lost: 0,
             bounds,
             last: VecDeque::with_capacity(LAST_BYTES),
         })
@@ -79,6 +90,29 @@ impl BoundedLog {
     /// Takes output.
     pub(in crate::engine) fn write(&mut self, bytes: &[u8]) {
         self.remember(bytes);
+        if self.lost > 0 {
+            let text = format!("{} bytes of output were lost: {LOSS_CAUSE}", self.lost);
+            if self.append(&note(&text)) > 0 {
+                self.lost = self.lost.saturating_add(bytes.len());
+                return;
+            }
+            self.change_mode(|mode| mode & !LOSS_MARK);
+        }
+        self.lost = self.append(bytes);
+        if self.lost > 0 {
+            self.change_mode(|mode| mode | LOSS_MARK);
+        }
+    }
+
+    fn change_mode(&self, change: fn(u32) -> u32) {
+        if let Ok(data) = self.head.metadata() {
+            let mode = change(data.permissions().mode());
+            let _ = self.head.set_permissions(Permissions::from_mode(mode));
+        }
+    }
+
+    /// Returns how many bytes could not be written.
+    fn append(&mut self, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() {
             let bound = match self.part {
@@ -90,13 +124,14 @@ impl BoundedLog {
                 self.next_part();
                 continue;
             }
-            let (now, later) = rest.split_at(room.min(rest.len()));
-            if let Some(file) = &mut self.file {
-                let _ = file.write_all(now);
-            }
-            self.written = self.written.saturating_add(now.len() as u64);
-            rest = later;
+            let now = &rest[..room.min(rest.len())];
+            let Some(Ok(written @ 1..)) = self.file().map(|mut file| file.write(now)) else {
+                break;
+            };
+            self.written = self.written.saturating_add(written as u64);
+            rest = &rest[written..];
         }
+        rest.len()
     }
 
     /// The end of the output as text.
@@ -122,9 +157,9 @@ impl BoundedLog {
     }
 
     fn next_part(&mut self) {
-        if let (Part::Head, Some(file)) = (self.part, &mut self.file) {
+        if self.part == Part::Head {
             let _ = write!(
-                file,
+                self.head,
                 "\n[doyen: more than {} bytes; the middle is dropped, the end is in {} and {}]\n",
                 self.bounds.head,
                 path_of(&self.path, Part::TailA).display(),
@@ -136,12 +171,24 @@ impl BoundedLog {
             Part::TailA => Part::TailB,
         };
         self.start += std::mem::take(&mut self.written);
+        self.tail = None;
+    }
+
+    fn file(&mut self) -> Option<&File> {
+        if self.part == Part::Head {
+            return Some(&self.head);
+        }
+        self.tail = self.tail.take().or_else(|| self.create_tail());
+        self.tail.as_ref()
+    }
+
+    fn create_tail(&self) -> Option<File> {
         // A new file, since a reader may have the old one open.
         let path = path_of(&self.path, self.part);
         let _ = std::fs::remove_file(&path);
         let header = format!("{TAIL_HEADER}{:020}]\n", self.start);
         let file = File::create(path).ok();
-        self.file = file.filter(|mut file| file.write_all(header.as_bytes()).is_ok());
+        file.filter(|mut file| file.write_all(header.as_bytes()).is_ok())
     }
 }
 
@@ -165,6 +212,13 @@ pub(in crate::engine) fn open_at(path: &Path, offset: u64) -> Option<(u64, impl 
     let skip = TAIL_HEADER_BYTES as u64 + offset.saturating_sub(start);
     tail.seek(SeekFrom::Start(skip)).ok()?;
     Some((start.max(offset), tail.take(TAIL_FILE_BYTES)))
+}
+
+/// The note that a finished log needs if its last output could not be written.
+pub(in crate::engine) fn lost_end(path: &Path) -> Option<Vec<u8>> {
+    let mode = std::fs::metadata(path).ok()?.permissions().mode();
+    // A file system without modes shows all files as executable for everybody.
+    (mode & 0o111 == LOSS_MARK).then(|| note(&format!("the last output was lost: {LOSS_CAUSE}")))
 }
 
 /// The file of a log that was written last: its head, or one of its tails.

@@ -1,6 +1,6 @@
 //! Follows the log files of a driver while other processes write them.
 
-use crate::engine::keeper::log::open_at;
+use crate::engine::keeper::log::{lost_end, open_at};
 use crate::engine::paths::DriverFolder;
 use crate::storage::logs::log::{SEGMENT_BYTES, note};
 use std::fs::{self, File};
@@ -35,6 +35,14 @@ impl ChildOutput {
             is_done: false,
         }
     }
+
+    /// What follows the last byte on the disk.
+    fn end(&mut self, is_over: bool) -> Vec<u8> {
+        if !is_over || std::mem::replace(&mut self.is_done, true) {
+            return Vec::new();
+        }
+        lost_end(&self.path).unwrap_or_default()
+    }
 }
 
 impl Source for ChildOutput {
@@ -44,12 +52,15 @@ impl Source for ChildOutput {
             let is_deleted = self.offset > 0 && !self.is_done && !self.path.exists();
             self.is_done |= is_deleted;
             let text = "the rest may be missing: its file was deleted before it could be stored";
-            return if is_deleted { note(text) } else { Vec::new() };
+            return if is_deleted {
+                note(text)
+            } else {
+                self.end(is_over)
+            };
         };
         let output = read_some(file);
         if output.is_empty() {
-            self.is_done = is_over;
-            return output;
+            return self.end(is_over);
         }
         let skipped = start - self.offset;
         self.offset = start + output.len() as u64;

@@ -191,6 +191,7 @@ pub(crate) async fn create(
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
     let has_pools = !service.extras.spares.pools.is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
+    service.check_space()?;
     let answer = match quotas::account(service, caller).await? {
         Some(account) => service.gateway.call_charged(call, account).await,
         None => service.gateway.call(call).await,
@@ -247,7 +248,8 @@ pub(crate) async fn stop(
     caller.require(Permission::ContextsDelete)?;
     let named = names::resolve(service, caller, name, Usage::Stop).await?;
     let call = deletion(service, caller.owner(), &named.name, how);
-    match service.gateway.call_pinned(call, named.pin()).await {
+    let answer = service.gateway.call_pinned(call, named.pin());
+    match service.unless_full(answer).await {
         Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),
         Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {
             Ok(Stopped::InProgress)

@@ -68,7 +68,8 @@ async fn stop(service: &Service, context: &ContextRecord, user: String) -> Resul
     let pin = Some(context.id.clone());
     let mut call = super::deletion(service, &user, &context.name, DeletionMode::Graceful);
     Stop::RESET_ROUTE.clone_into(&mut call.route);
-    match service.gateway.call_pinned(call, pin).await {
+    let answer = service.gateway.call_pinned(call, pin);
+    match service.unless_full(answer).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
         }

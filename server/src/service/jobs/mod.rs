@@ -218,10 +218,11 @@ pub(crate) async fn kill(service: &Service, caller: &Caller, id: &str) -> Result
     if job.state.is_final() {
         return Ok(Killed::TooLate(Box::new(job)));
     }
-    let mut answer = service.gateway.kill(job.id.clone()).await;
+    let kill = || service.unless_full(service.gateway.kill(job.id.clone()));
+    let mut answer = kill().await;
     for _ in 1..KILL_WAITS {
         if matches!(answer, Answer::JobWaiting { .. }) {
-            answer = service.gateway.kill(job.id.clone()).await;
+            answer = kill().await;
         }
     }
     match answer {

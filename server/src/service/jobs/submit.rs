@@ -163,6 +163,7 @@ pub(in crate::service) async fn send(
         key: job.key,
         wait,
     };
+    service.check_space()?;
     let answer = match job.account {
         Some(account) => service.gateway.submit_charged(new, pin, account).await,
         None => service.gateway.submit_pinned(new, pin).await,

@@ -74,4 +74,8 @@ impl MetaDataDao for MeteredStore {
     fn trouble(&self) -> Option<String> {
         self.store.trouble()
     }
+
+    fn full_disk(&self) -> Option<String> {
+        self.store.full_disk()
+    }
 }

@@ -1,6 +1,7 @@
 //! Where the embedded store lies, and whether it may lie there.
 
 use super::StoreError;
+use doyen_core::store::transaction::TRANSACTION_BYTES_MAX;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -86,6 +87,16 @@ impl StoreFolder {
             .open(&path)
             .map_err(StoreError::file(&path, "opening for writing"))
     }
+}
+
+/// Whether this process has less space there than the largest transaction takes.
+pub(super) fn is_full(path: &Path) -> bool {
+    rustix::fs::statvfs(path).is_ok_and(|disk| {
+        let is_root = rustix::process::geteuid().is_root();
+        let blocks = if is_root { disk.f_bfree } else { disk.f_bavail };
+        // A file system without a size, such as ramfs, reports no blocks at all.
+        disk.f_blocks > 0 && blocks.saturating_mul(disk.f_frsize) < TRANSACTION_BYTES_MAX as u64
+    })
 }
 
 /// Refuses a data directory that several hosts may share.

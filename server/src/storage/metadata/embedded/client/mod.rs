@@ -11,7 +11,7 @@ mod conversation;
 mod tests;
 
 use super::StoreError;
-use super::folder::StoreFolder;
+use super::folder::{StoreFolder, is_full};
 use super::link::{Dialled, Dialler, pause};
 use crate::storage::metadata::refusal::Refusal;
 use crate::storage::metadata::watched::Watched;
@@ -41,6 +41,7 @@ pub struct EmbeddedStore {
     changes: broadcast::Sender<Change>,
     state: watch::Receiver<State>,
     refusal: Arc<Refusal>,
+    folder: PathBuf,
     store_call: Duration,
 }
 
@@ -138,6 +139,7 @@ impl EmbeddedStore {
         };
         let (asks, waiting) = mpsc::channel(ASKS_MAX);
         let changes = broadcast::Sender::new(EVENTS_MAX);
+        let path = folder.path().to_owned();
         let dialler = Dialler::new(folder, program, watched != Watched::All);
         let (tell, state) = watch::channel(State::Away {
             reason: dialler.reason.clone(),
@@ -149,6 +151,7 @@ impl EmbeddedStore {
             changes,
             state,
             refusal: Arc::new(Refusal::new("embedded")),
+            folder: path,
             store_call: STORE_CALL,
         })
     }
@@ -225,6 +228,12 @@ impl MetaDataDao for EmbeddedStore {
             State::Here { store_id } => Some(store_id.clone()),
             State::Away { .. } => None,
         }
+    }
+
+    fn full_disk(&self) -> Option<String> {
+        let folder = self.folder.display();
+        is_full(&self.folder)
+            .then(|| format!("the embedded store's disk is full: free some space for `{folder}`"))
     }
 
     fn trouble(&self) -> Option<String> {
