@@ -344,12 +344,17 @@ async fn connect(
     let mut start = submission.start_message().await?;
     let rendezvous = Rendezvous::open(&base.folder.temporary()).await;
     let rendezvous = rendezvous.map_err(|e| failed(format!("cannot listen for the JVM: {e}")))?;
+    // The file is deleted once Spark has started.
+    let secrets;
     let child = match placed {
         Some(placed) => {
             placed.complete(&mut start);
             placed.stand_in(base, rendezvous.file())
         }
-        None => submission.child(rendezvous.file())?,
+        None => {
+            secrets = submission.secrets_file()?;
+            submission.child(rendezvous.file(), secrets.as_deref())?
+        }
     };
     let jvm = base.keeper.child(child).await;
     Host::connect(rendezvous, jvm, start, &base.folder).await

@@ -89,6 +89,12 @@ pub(super) fn is_late(key: &str, value: &str) -> bool {
     is_hidden || !key.starts_with("spark.")
 }
 
+/// Whether `spark-submit` may need a late setting all the same: in client mode it opens the URIs of
+/// jars and files itself, with Hadoop's file systems.
+pub(super) fn is_file_system_secret(key: &str, value: &str) -> bool {
+    key.starts_with("spark.hadoop.") && is_late(key, value)
+}
+
 /// A warning if Spark itself puts this setting's secret on a command line.
 pub(super) fn exposure(key: &str, value: &str) -> Option<String> {
     let is_shown = is_needed_early(key) || key.ends_with("JavaOptions");

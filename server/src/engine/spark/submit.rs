@@ -6,14 +6,16 @@ use super::context_files::{self, StoredFile};
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::python::Python;
-use super::secrets::{REDACTION, check_in_client_mode, is_late};
+use super::secrets::{REDACTION, check_in_client_mode, is_file_system_secret, is_late};
 use super::site_files::SiteDefaults;
 use super::{JAR, context_config, failed, is_for_application};
+use crate::auth::engine_user::{Access, share};
 use crate::config::spark_settings::DEFAULTED;
 use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
 use crate::engine::java_options::{java_property, kerberos_option};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
+use crate::engine::managers::spark_submit::properties_text;
 use crate::engine::result::RESULT_BYTES_MAX;
 use crate::support::hex::hex;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
@@ -21,8 +23,10 @@ use doyen_core::store::key::escape;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tempfile::{NamedTempFile, TempPath};
 
 /// The master of a context for which neither Doyen's nor Spark's files name one.
 pub(super) const DEFAULT_MASTER: &str = "local[4]";
@@ -48,8 +52,36 @@ pub(super) struct Submission<'a> {
 }
 
 impl Submission<'_> {
+    /// A private properties file with the secrets that `spark-submit` itself needs, if there are any.
+    pub(super) fn secrets_file(&self) -> Result<Option<TempPath>, JobError> {
+        let secrets: Vec<_> = (self.conf.explicit.iter())
+            .filter(|(key, explicit)| is_file_system_secret(key, &explicit.value))
+            .map(|(key, explicit)| (key.clone(), explicit.value.clone()))
+            .collect();
+        if secrets.is_empty() {
+            return Ok(None);
+        }
+        // Spark reads it instead of `spark-defaults.conf`.
+        let site = SiteDefaults::read(&self.spark.home, &self.base.environment);
+        let mut properties = site.map_err(failed)?.properties;
+        properties.extend(secrets);
+        let write = || -> io::Result<TempPath> {
+            let mut file = NamedTempFile::new_in(self.base.folder.temporary())?;
+            file.write_all(properties_text(&properties).as_bytes())?;
+            share(file.path(), Access::Use)?;
+            Ok(file.into_temp_path())
+        };
+        let file =
+            write().map_err(|error| failed(format!("cannot write Spark's settings: {error}")));
+        file.map(Some)
+    }
+
     /// The JVM as a child of the keeper. `address` is the file that tells it where the driver is.
-    pub(super) fn child(&self, address: &Path) -> Result<ChildSpec, JobError> {
+    pub(super) fn child(
+        &self,
+        address: &Path,
+        secrets: Option<&Path>,
+    ) -> Result<ChildSpec, JobError> {
         let (base, conf) = (self.base, self.conf);
         if let Some(mode) = conf
             .get("spark.submit.deployMode")
@@ -62,6 +94,7 @@ impl Submission<'_> {
         let mut arguments = ["--class", "doyen.host.Main", "--deploy-mode", "client"]
             .map(str::to_owned)
             .to_vec();
+        arguments.extend(secrets.map(|file| format!("--properties-file={}", file.display())));
         // Spark reports a file that cannot be read.
         let site = SiteDefaults::read(&self.spark.home, &base.environment).unwrap_or_default();
         let site_master = site
