@@ -7,6 +7,7 @@ import java.nio.file.{Files, Paths}
 
 import scala.collection.JavaConverters._
 
+import com.fasterxml.jackson.core.StreamReadConstraints
 import com.fasterxml.jackson.databind.{JsonNode, ObjectMapper}
 
 /**
@@ -21,6 +22,9 @@ private[doyen] final class Channel(addressFile: String) {
   private val address = Files.readAllLines(Paths.get(addressFile))
   private val socket = new Socket(InetAddress.getByName("127.0.0.1"), address.get(0).toInt)
   private val input = new BufferedReader(new InputStreamReader(socket.getInputStream, UTF_8))
+  // The server limits the code of a statement, and allows more than Jackson's default.
+  mapper.getFactory.setStreamReadConstraints(
+    StreamReadConstraints.builder().maxStringLength(Int.MaxValue).build())
   socket.setTcpNoDelay(true)
   write(address.get(1).getBytes(UTF_8))
 

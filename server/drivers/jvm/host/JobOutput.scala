@@ -11,6 +11,7 @@ import org.apache.logging.log4j.core.{LogEvent, Logger}
 import org.apache.logging.log4j.core.appender.AbstractAppender
 import org.apache.logging.log4j.core.config.Property
 import org.apache.logging.log4j.core.layout.PatternLayout
+import org.apache.spark.sql.doyen.ThreadInternals
 
 /**
  * Sends what a JVM job prints or logs to that job's log. All else goes to the engine's log. It must
@@ -22,12 +23,13 @@ private[doyen] final class JobOutput(channel: Channel) {
   /** The jobs whose logs are open, each with whether it has the pointer to the context's log. */
   private val captured = new ConcurrentHashMap[String, java.lang.Boolean]
   private val (engineOut, engineLog) = (System.out, System.err)
-  private val stream = new PrintStream(new Router, true, "UTF-8") {
-    // A job that closes a writer on `System.out` would silence all others.
-    override def close(): Unit = flush()
-  }
+  private val stream = printStream(new Router(isConsole = false))
+
+  /** `Console.out` of all threads: whose output it is, is decided at each write. */
+  private val console = printStream(new Router(isConsole = true))
 
   setStreams(stream, stream)
+  ThreadInternals.setDefaultConsole(console)
   private val logging = LogManager.getRootLogger match {
     case root: Logger => Some(new JobLogging(root.getContext, () => new Appender, withOwnStreams))
     case _ => None // The site has replaced Log4j.
@@ -36,7 +38,7 @@ private[doyen] final class JobOutput(channel: Channel) {
   /** Runs the job's code. */
   def capture[T](job: Job)(work: => T): T = {
     captured.put(job.id, false)
-    try Console.withOut(stream)(Console.withErr(stream)(work))
+    try Console.withOut(console)(Console.withErr(stream)(work))
     finally captured.remove(job.id)
   }
 
@@ -54,6 +56,11 @@ private[doyen] final class JobOutput(channel: Channel) {
     setStreams(stream, stream)
     try logging.foreach(_.restore(ended))
     catch { case NonFatal(error) => engineLog.println(s"cannot restore the logging: $error") }
+  }
+
+  private def printStream(router: Router): PrintStream = new PrintStream(router, true, "UTF-8") {
+    // A job that closes a writer on `System.out` would silence all others.
+    override def close(): Unit = flush()
   }
 
   private def setStreams(out: PrintStream, err: PrintStream): Unit = {
@@ -93,12 +100,16 @@ private[doyen] final class JobOutput(channel: Channel) {
       channel.send("output", "job" -> job, "bytes" -> text)
     }
 
-  private final class Router extends OutputStream {
+  private final class Router(isConsole: Boolean) extends OutputStream {
     override def write(byte: Int): Unit = write(Array(byte.toByte), 0, 1)
 
-    override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = target() match {
-      case Some(job) => send(job, bytes, offset, length)
-      case None => engineLog.write(bytes, offset, length)
+    override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = {
+      val cell = CellOutput.current
+      if (isConsole) cell.foreach(_.write(bytes, offset, length))
+      cell.map(_.job).orElse(target()) match {
+        case Some(job) => send(job, bytes, offset, length)
+        case None => engineLog.write(bytes, offset, length)
+      }
     }
   }
 

@@ -92,6 +92,7 @@ private final class Host(channel: Channel, start: Message) {
   private val inspection = new Inspection(shared)
   private val connect = new ConnectService(shared)
   SparkSettings.addPythonFiles(context)
+  ContextFiles.link(context.getConf, start.optional("work"), warnings += _)
 
   def serve(): Unit = {
     watch()

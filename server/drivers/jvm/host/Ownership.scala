@@ -58,6 +58,7 @@ private[doyen] object Owner {
  */
 private[doyen] object Ownership {
   private val TagsKey = "spark.job.tags"
+  private val SessionTag = (Session.TagPrefix + """(\d{1,18})""").r
   private val GroupKeys = Seq("spark.jobGroup.id", "spark.job.description")
   private val Plumbing = Seq("java.", "jdk.", "sun.", "scala.", "doyen.host.")
   private val TaskRunners = Seq(
@@ -100,6 +101,12 @@ private[doyen] object Ownership {
     case Some(task) => Option(task.getLocalProperty(JobProperty)).map(Owner.parse)
     case None => Owner.of(states.get.refreshed())
   }
+
+  /** The notebook session whose work the calling thread has inherited. */
+  def session: Option[Long] =
+    states.get.refreshed().getProperty(TagsKey, "").split(',').collectFirst {
+      case SessionTag(number) => number.toLong
+    }
 
   /** The jobs that may own the calling thread's work, if that is in doubt. Its creator is first. */
   def suspects: List[Job] = current match {

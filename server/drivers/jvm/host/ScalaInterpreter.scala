@@ -5,7 +5,7 @@ import java.net.URLClassLoader
 import java.util.concurrent.atomic.AtomicInteger
 
 import scala.annotation.tailrec
-import scala.collection.mutable
+import scala.collection.concurrent.TrieMap
 import scala.tools.nsc.Settings
 import scala.tools.nsc.interpreter.{IMain, Results => Outcomes}
 import scala.util.Try
@@ -16,12 +16,11 @@ import com.fasterxml.jackson.databind.node.ObjectNode
  * The Scala interpreter of one session: Spark's REPL without its prompt. Its classes differ between
  * Scala 2.12 and 2.13, so some are called by name. Use it on one thread, with an active session.
  */
-private[doyen] final class ScalaInterpreter(jars: JarSet) {
+private[doyen] final class ScalaInterpreter(session: Long, jars: JarSet, loader: ClassLoader) {
   import ScalaInterpreter._
 
   /** What the REPL itself prints: echoes and errors. */
   private val messages = new StringWriter
-  private val blocks = mutable.Set.empty[Int]
   private val main = create()
 
   for (line <- Prelude if interpret(line) != Outcomes.Success) {
@@ -36,7 +35,7 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
    * @return
    *   the output, unless it is what was printed
    */
-  def run(code: String, isCancelled: () => Boolean): Option[ObjectNode] = {
+  def run(code: String, json: CellJson, isCancelled: () => Boolean): Option[ObjectNode] = {
     @tailrec
     def next(pending: String, lines: List[String], last: Option[ObjectNode]): Option[ObjectNode] =
       lines match {
@@ -45,7 +44,7 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
         case Nil if isBlank(pending) => last
         case Nil => Some(CellValues.error("Error", "incomplete statement"))
         case line :: rest if isBlank(pending) && line.startsWith("%") =>
-          next("", rest, Some(magic(line)))
+          next("", rest, Some(magic(line, json)))
         case line :: _ if isBlank(pending) && line.matches(":[a-z].*") =>
           Some(CellValues.error("Error", s"${line.trim}: a session has no commands of the prompt"))
         case line :: rest if isBlank(pending + line) || continues(rest) =>
@@ -59,7 +58,7 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
               next("", rest, None)
           }
       }
-    next("", code.split("\r?\n").toList, None)
+    next("", code.trim.split("\r?\n").toList, None)
   }
 
   /** The names that continue the end of the code. */
@@ -86,17 +85,19 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
 
   def close(): Unit = {
     main.close()
+    val blocks = sessionsByBlock.filter(_._2 == session).keySet
     jars.cells.release(line => blocks(line / LinesPerStep))
+    sessionsByBlock --= blocks
   }
 
-  private def magic(line: String): ObjectNode = line.tail.trim.split("\\s+", 2) match {
+  private def magic(line: String, json: CellJson) = line.tail.trim.split("\\s+", 2) match {
     case Array(name @ ("json" | "table"), argument) =>
       val outcome = interpret(s"_root_.doyen.host.CellGuard.keep($argument)")
       val said = takeMessages()
       if (outcome == Outcomes.Incomplete) CellValues.error("Error", "incomplete statement")
       else if (outcome == Outcomes.Error) CellValues.error("Error", said)
-      else if (name == "json") CellValues.ok(CellValues.Json, CellValues.json(CellGuard.take()))
-      else CellValues.ok(CellValues.Table, CellValues.table(CellGuard.take()))
+      else if (name == "json") CellValues.ok(CellValues.Json, json(CellGuard.take()))
+      else CellValues.ok(CellValues.Table, json.table(CellGuard.take()))
     case _ =>
       CellValues.error("UnknownMagic", s"unknown magic $line: there are %json NAME and %table NAME")
   }
@@ -109,7 +110,7 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
   /** The number of a line names its classes, which must differ from those of all other sessions. */
   private def reserveLines(): Unit = {
     val block = nextBlock.incrementAndGet()
-    blocks += block
+    sessionsByBlock(block) = session
     while (main.naming.freshLineId() < block * LinesPerStep) {}
   }
 
@@ -130,7 +131,7 @@ private[doyen] final class ScalaInterpreter(jars: JarSet) {
     settings.processArguments(List("-Wconf:cat=deprecation:s"), true)
     settings.usejavacp.value = true
     settings.classpath.value = files.mkString(File.pathSeparator)
-    settings.embeddedDefaults(jars.view)
+    settings.embeddedDefaults(loader)
     val loop = Class.forName("org.apache.spark.repl.SparkILoop")
       .getConstructor(classOf[BufferedReader], classOf[PrintWriter])
       .newInstance(new BufferedReader(new StringReader("")), new PrintWriter(messages, true))
@@ -148,6 +149,8 @@ private object ScalaInterpreter {
   /** One step of the REPL takes a few numbers: for its code, and to bind an exception. */
   private val LinesPerStep = 10
   private val nextBlock = new AtomicInteger
+  private val sessionsByBlock = TrieMap.empty[Int, Long]
+  private val LineClass = """\$line(\d+)\..*""".r
 
   private val Prelude = List(
     "@transient val spark = org.apache.spark.sql.SparkSession.active; " +
@@ -155,13 +158,32 @@ private object ScalaInterpreter {
     "import org.apache.spark.SparkContext._, spark.implicits._, spark.sql, " +
       "org.apache.spark.sql.functions._")
 
-  private val Continuation = """\s*(\.[^\d]|(else|catch|finally|extends|with|yield)\b).*""".r.pattern
+  private val Continuation = """\.(?!\d)|(else|catch|finally|extends|with|yield|match)\b""".r.pattern
 
-  private def isBlank(code: String) = code.replaceAll("""(?s)//[^\n]*|/\*.*?\*/""", "").trim.isEmpty
+  /** The open session whose statement has defined this class. */
+  def sessionOf(className: String): Option[Long] = className match {
+    case LineClass(line) => sessionsByBlock.get(line.toInt / LinesPerStep)
+    case _ => None
+  }
+
+  private def isBlank(code: String) = firstCode(code.split('\n').toList).isEmpty
 
   /** Whether the next line belongs to a statement that would be complete without it. */
   private def continues(lines: List[String]) =
-    lines.find(!isBlank(_)).exists(Continuation.matcher(_).matches)
+    firstCode(lines).exists(Continuation.matcher(_).lookingAt)
+
+  /** The rest of the line after spaces and comments, which nest. An open comment counts as code. */
+  @tailrec
+  private def firstCode(lines: List[String], at: Int = 0, depth: Int = 0): Option[String] =
+    lines match {
+      case Nil => if (depth > 0) Some("") else None
+      case line :: rest =>
+        if (at >= line.length || depth == 0 && line.startsWith("//", at)) firstCode(rest, 0, depth)
+        else if (line.startsWith("/*", at)) firstCode(lines, at + 2, depth + 1)
+        else if (depth > 0 && line.startsWith("*/", at)) firstCode(lines, at + 2, depth - 1)
+        else if (depth > 0 || line.charAt(at) <= ' ') firstCode(lines, at + 1, depth)
+        else Some(line.substring(at))
+    }
 
   private def call(owner: AnyRef, name: String, arguments: (Class[_], AnyRef)*): AnyRef =
     owner.getClass.getMethod(name, arguments.map(_._1): _*).invoke(owner, arguments.map(_._2): _*)

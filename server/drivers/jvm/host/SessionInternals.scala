@@ -1,13 +1,15 @@
 package org.apache.spark.sql.doyen
 
 import java.io.{File, InputStream}
+import java.net.{URI, URLClassLoader}
 import java.nio.channels.Channels
 
 import scala.util.Try
 
 import org.apache.spark.{SparkContext, SparkEnv}
-import org.apache.spark.sql.{Dataset, SparkSession}
+import org.apache.spark.sql.{Dataset, Encoders, Row, SparkSession}
 import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
+import org.apache.spark.sql.internal.SQLConf
 import org.apache.spark.util.Utils
 
 /** What notebook sessions need of Spark beyond its public API. */
@@ -20,6 +22,19 @@ object SessionInternals {
   }
 
   def open(uri: String): InputStream = Channels.newInputStream(SparkEnv.get.rpcEnv.openChannel(uri))
+
+  /** An entry of `spark.files` or its like, as Spark reads it. */
+  def uriOf(entry: String): URI = Utils.resolveURI(entry)
+
+  /** The loader to which `ADD JAR` and `CREATE FUNCTION … USING JAR` add. */
+  def addedJars(session: SparkSession): URLClassLoader = session.sharedState.jarClassLoader
+
+  /** Its rows hold `java.time`'s days and times. Those of `java.sql` lack ten days of 1582. */
+  def withJavaTime(frame: Dataset[Row]): Dataset[Row] = {
+    val conf = frame.sparkSession.sessionState.conf.clone()
+    conf.setConf(SQLConf.DATETIME_JAVA8API_ENABLED, true)
+    frame.as(SQLConf.withExistingConf(conf)(Encoders.row(frame.schema)))
+  }
 
   /** The same data in another session. Spark 4 has moved the method. */
   def inSession(frame: Dataset[_], session: SparkSession): Dataset[_] = {

@@ -1,5 +1,6 @@
 package doyen.host
 
+import java.net.{URL, URLClassLoader}
 import java.util.concurrent.ConcurrentHashMap
 
 import scala.collection.mutable
@@ -33,6 +34,8 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   /** The definitions of those views. One that its user has made under such a name stays. */
   private val definitions = mutable.Map.empty[String, AnyRef]
 
+  private val loaders = mutable.Map.empty[ClassLoader, AddedJars]
+
   lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
 
   /** Starts a statement on the calling thread. */
@@ -47,6 +50,21 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
     shared.join(job)
     shared.context.addJobTag(tag)
     SparkSession.setActiveSession(spark)
+    showAddedJars()
+  }
+
+  /** Spark gives the classes of `ADD JAR` only to the thread that ran it. */
+  private[host] def showAddedJars(): Unit = {
+    val thread = Thread.currentThread
+    val hasJars = SessionInternals.addedJars(spark).getURLs.nonEmpty
+    if (hasJars && !thread.getContextClassLoader.isInstanceOf[AddedJars]) {
+      thread.setContextClassLoader(withAddedJars(thread.getContextClassLoader))
+    }
+  }
+
+  /** The same loader for the same parent: Spark 4 caches generated code by it. */
+  private[host] def withAddedJars(parent: ClassLoader): ClassLoader = loaders.synchronized {
+    loaders.getOrElseUpdate(parent, new AddedJars(parent, SessionInternals.addedJars(spark)))
   }
 
   private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
@@ -76,6 +94,17 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
     }
     views = frames
   }
+}
+
+/** Finds in the jars that SQL has added what its parent lacks. */
+private final class AddedJars(parent: ClassLoader, added: URLClassLoader) extends ClassLoader(parent) {
+  override def findClass(name: String): Class[_] =
+    if (findResource(name.replace('.', '/') + ".class") != null) added.loadClass(name)
+    else throw new ClassNotFoundException(name)
+
+  override def findResource(name: String): URL = added.findResource(name)
+
+  override def findResources(name: String): java.util.Enumeration[URL] = added.findResources(name)
 }
 
 private[doyen] object Session {

@@ -47,8 +47,11 @@ private[doyen] object SparkSettings {
     classPath.foreach(jar => loader.addURL(jar.toURI.toURL))
     Conflicts.ofSettings(conf, loader).foreach(warn)
     append(conf, "spark.jars", classPath.map(_.toURI.toString))
-    for ((key, paths) <- start.map("files")) append(conf, key, paths.split(',').toSeq)
+    for ((key, paths) <- start.map("files")) {
+      append(conf, key, paths.split(',').toSeq.map(ContextFiles.entryOf))
+    }
     if (runsJobs) {
+      append(conf, "spark.submit.pyFiles", ContextFiles.pythonPackages(conf, loader))
       append(conf, "spark.plugins", Seq(classOf[HostPlugin].getName))
       val listeners = "spark.sql.streaming.streamingQueryListeners"
       append(conf, listeners, Seq(classOf[StreamOwners].getName))
@@ -129,7 +132,7 @@ private[doyen] object SparkSettings {
     files.filter(_.isFile)
   }
 
-  private def list(conf: SparkConf, key: String): Seq[String] =
+  private[host] def list(conf: SparkConf, key: String): Seq[String] =
     conf.get(key, "").split(',').toSeq.map(_.trim).filter(_.nonEmpty)
 
   private def append(conf: SparkConf, key: String, values: Seq[String]): Unit =

@@ -1,12 +1,13 @@
 package doyen.host
 
-import java.io.{ByteArrayOutputStream, FileOutputStream, OutputStream, PrintStream, StringReader}
+import java.io.{FileOutputStream, StringReader}
 import java.util.concurrent.{ConcurrentHashMap, Executors}
 
 import scala.collection.JavaConverters._
 import scala.collection.mutable
 
 import com.fasterxml.jackson.databind.node.ObjectNode
+import org.apache.spark.sql.doyen.SessionInternals
 
 /** Runs Scala and SQL statements, those of each session on one thread. Only the host calls it. */
 private[doyen] final class Statements(shared: Shared, output: JobOutput) {
@@ -39,7 +40,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     shared.sessions.close(number)
   }
 
-  private final class Worker(number: Long, val session: Session) {
+  private final class Worker(val number: Long, val session: Session) {
     val thread = Executors.newSingleThreadExecutor { (work: Runnable) =>
       val made = new Thread(null, work, s"session-$number", StackBytes)
       made.setDaemon(true)
@@ -48,7 +49,10 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     var started = Option.empty[ScalaInterpreter]
 
     def interpreter: ScalaInterpreter = {
-      if (started.isEmpty) started = Some(new ScalaInterpreter(shared.jars))
+      if (started.isEmpty) {
+        val loader = session.withAddedJars(shared.jars.view)
+        started = Some(new ScalaInterpreter(number, shared.jars, loader))
+      }
       started.get
     }
   }
@@ -57,6 +61,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     val job: Job = Jobs.begin(request.text("job"), None, shared.jars)
 
     private val isSql = request.text("kind") == "sql"
+    private val isExact = request.flag("exact")
     @volatile private var isKilled = false
     private var thread = Option.empty[Thread]
     private var hasReturned = false
@@ -91,11 +96,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
       synchronized { thread = Some(Thread.currentThread) }
       val result = output.capture(job) {
         try outcome()
-        catch {
-          case error: Throwable =>
-            val described = Errors.describe(error, CellClasses.isCell)
-            CellValues.error("Error", s"${described("message")}\n${described("stack")}")
-        }
+        catch { case error: Throwable => CellValues.thrown(error) }
       }
       synchronized { hasReturned = true }
       CellGuard.reset()
@@ -113,25 +114,27 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     private def outcome(): ObjectNode = {
       worker.session.begin(job.id)
       shared.jobJars.enter(job)
+      worker.session.showAddedJars()
       val code = request.text("code")
       if (isKilled) throw new InterruptedException
       else if (request.text("action") == "complete") {
         CellValues.fields("candidates" -> (if (isSql) Nil else worker.interpreter.complete(code)))
       } else if (isSql) query(code)
       else {
-        val printed = new Printed(job, request.number("printed_max").toInt)
-        val stream = new PrintStream(printed, true, "UTF-8")
+        val printed = new CellOutput(job.id, request.number("printed_max").toInt)
         val result = Console.withIn(new StringReader("")) {
-          Console.withOut(stream)(worker.interpreter.run(code, () => isKilled))
+          CellOutput.collect(worker.number, printed) {
+            worker.interpreter.run(code, new CellJson(isExact), () => isKilled)
+          }
         }
-        result.getOrElse(printed.output)
+        result.getOrElse(printed.result)
       }
     }
 
     private def query(code: String): ObjectNode = {
       val rowsMax = request.number("rows_max").toInt
       val frame = worker.session.spark.sql(code)
-      val rows = frame.take(rowsMax + 1)
+      val rows = SessionInternals.withJavaTime(frame).take(rowsMax + 1)
       if (rows.length > rowsMax) {
         val note = s"the result of job ${job.id} has more than $rowsMax rows; the rest is not shown"
         output.note(job.id, note)
@@ -139,7 +142,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
       }
       val schema = CellValues.mapper.readTree(frame.schema.json)
       val data = Map("schema" -> schema, "data" -> rows.take(rowsMax).map(_.toSeq))
-      CellValues.ok(CellValues.Json, data, rows.length > rowsMax)
+      CellValues.ok(CellValues.Json, new SqlCellJson(isExact)(data), rows.length > rowsMax)
     }
 
     private def keep(result: ObjectNode): Unit =
@@ -159,28 +162,5 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
           val why = Errors.plain("doyen.ResultRefused", s"the output cannot be written: $error")
           shared.channel.send("failed", "job" -> job.id, "error" -> why)
       }
-  }
-}
-
-/** `Console.out` of a statement. All goes to the log; what the statement prints first is also kept. */
-private final class Printed(job: Job, bytesMax: Int) extends OutputStream {
-  private val kept = new ByteArrayOutputStream
-  private var dropped = 0L
-
-  override def write(byte: Int): Unit = write(Array(byte.toByte), 0, 1)
-
-  override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = {
-    System.out.write(bytes, offset, length)
-    // A pool's thread that has inherited this stream may work for another job by now.
-    if (job.isRunning && Jobs.current.contains(job)) synchronized {
-      val count = length.min(bytesMax - kept.size)
-      kept.write(bytes, offset, count)
-      dropped += length - count
-    }
-  }
-
-  def output: ObjectNode = synchronized {
-    val note = s"\n[doyen: $dropped more bytes are not shown; see the job's log]"
-    CellValues.ok("text/plain", kept.toString("UTF-8") + (if (dropped > 0) note else ""), dropped > 0)
   }
 }

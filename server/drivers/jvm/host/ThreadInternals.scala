@@ -1,5 +1,6 @@
 package org.apache.spark.sql.doyen
 
+import java.io.PrintStream
 import java.util.{Collections, Properties}
 import java.util.concurrent.TimeoutException
 
@@ -26,6 +27,13 @@ object ThreadInternals {
     for (owner <- Seq(ExecutionContext, ExecutionContext.Implicits)) {
       Try(Internals.field(owner, "global")).foreach(_.set(owner, replacement))
     }
+
+  /** Sets `Console.out` of the threads that inherit none. */
+  def setDefaultConsole(stream: PrintStream): Unit =
+    for {
+      variable <- Try(Internals.read[AnyRef](Console, "outVar"))
+      field <- variable.getClass.getDeclaredFields.find(_.getName.endsWith("init"))
+    } Internals.field(variable, field.getName).set(variable, stream)
 
   /** How many tasks the calling thread has completed, if it is of a `ThreadPoolExecutor`. */
   def completedPoolTasks: Option[Long] = Try {

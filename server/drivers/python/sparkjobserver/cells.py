@@ -12,8 +12,9 @@ import linecache
 import math
 import re
 import traceback
+from collections import Counter
 from contextlib import suppress
-from typing import Any
+from typing import Any, Iterable
 
 TABLE = "application/vnd.livy.table.v1+json"
 _CANDIDATES_MAX = 1000
@@ -47,18 +48,18 @@ class Cells:
         self._namespace = namespace
         self._count = 0
 
-    def run(self, code: str) -> dict[str, Any] | None:
+    def run(self, code: str, *, is_exact: bool) -> dict[str, Any]:
         """The data by MIME type if the cell ends with a magic. Raises what the code raises."""
         self._count += 1
         name = f"<cell {self._count}>"
         linecache.cache[name] = (len(code), None, code.splitlines(True), name)
-        data = None
+        data: dict[str, Any] = {}
         for part in _parts(code, name):
             if isinstance(part, str):
                 data = self._magic(part)
             elif part.body:
-                data = None
-                self._execute(part, name)
+                data = {}
+                self._execute(part, name, is_exact)
         return data
 
     def complete(self, code: str) -> list[str]:
@@ -77,9 +78,9 @@ class Cells:
         matching = (name for name in names if name.startswith(prefix))
         return sorted(name for name in matching if prefix or name[:1] != "_")[:_CANDIDATES_MAX]
 
-    def _execute(self, module: ast.Module, name: str) -> None:
-        """Prints the value of a last expression, as Python's prompt does."""
-        echoed = [module.body.pop()] if isinstance(module.body[-1], ast.Expr) else []
+    def _execute(self, module: ast.Module, name: str, is_exact: bool) -> None:
+        """Prints the value of a last expression. Livy also prints those inside a last block."""
+        echoed = [module.body.pop()] if is_exact or isinstance(module.body[-1], ast.Expr) else []
         compiled = [compile(module, name, "exec", dont_inherit=True)]
         if echoed:
             compiled.append(compile(ast.Interactive(echoed), name, "single", dont_inherit=True))
@@ -154,6 +155,8 @@ def _plain(value: Any, depth: int = 0) -> Any:
     if value is None or isinstance(value, (bool, int, float, str)):
         return value
     if isinstance(value, dict):
+        if len({str(key) for key in value}) < len(value):
+            return _plain(list(value.items()), depth)
         return {str(key): _plain(item, depth + 1) for key, item in value.items()}
     if isinstance(value, (list, tuple, set, frozenset)):
         return [_plain(item, depth + 1) for item in value]
@@ -170,18 +173,27 @@ def _table(value: Any) -> dict[str, Any]:
             found = next((word for kind, word in _COLUMN_TYPES if isinstance(item, kind)), None)
             found, known = found or "STRING_TYPE", types.get(name, "NULL_TYPE")
             if "NULL_TYPE" not in (found, known) and found != known:
-                raise TypeError(f"the column {name} has both {known} and {found}")
+                raise TypeError(f"the column {name[0]} has both {known} and {found}")
             types[name] = found if known == "NULL_TYPE" else known
     names = sorted(types)
     return {
-        "headers": [{"name": str(name), "type": types[name]} for name in names],
+        "headers": [{"name": str(name[0]), "type": types[name]} for name in names],
         "data": [[_plain(row.get(name)) for name in names] for row in rows],
     }
 
 
-def _columns(row: Any) -> dict[Any, Any]:
-    if hasattr(row, "asDict"):
-        return dict(row.asDict())
-    if isinstance(row, dict):
-        return row
-    return dict(enumerate(row if isinstance(row, (list, tuple)) else [row]))
+def _columns(row: Any) -> dict[tuple[Any, int], Any]:
+    """By name and repetition: the rows of a join have columns of one name."""
+    entries: Iterable[tuple[Any, Any]]
+    if isinstance(row, tuple) and hasattr(row, "__fields__"):
+        entries = zip(row.__fields__, row)
+    elif isinstance(row, dict):
+        entries = row.items()
+    else:
+        entries = enumerate(row if isinstance(row, (list, tuple)) else [row])
+    columns = {}
+    counts: Counter[Any] = Counter()
+    for name, item in entries:
+        columns[name, counts[name]] = item
+        counts[name] += 1
+    return columns

@@ -82,10 +82,9 @@ class Session:
         self._streams = [_Copy(sys.stdout), _Copy(sys.stderr)]
         for stream in (sys.stdout, sys.stderr):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # type: ignore[union-attr]
+        _divert_py4j_logging(sys.stderr)
         sys.stdout, sys.stderr = self._streams
         os.environ.setdefault("MPLBACKEND", "agg")
-        # Py4J logs an interrupt on the root logger, which would thereby be configured.
-        vars(sys.modules["py4j.java_gateway"])["logging"] = _WithoutRootLogger("logging")
         # Pickling finds the classes of cells here. The fork server's module must stay alive.
         self._fork_server, main = sys.modules["__main__"], types.ModuleType("__main__")
         sys.modules["__main__"] = main
@@ -118,7 +117,7 @@ class Session:
                 events.send("running")
                 if task["action"] == "complete":
                     return {"candidates": self._cells.complete(task["code"])}
-                data = self._cells.run(task["code"])
+                data = self._cells.run(task["code"], is_exact=task["exact"])
             finally:
                 self._is_running = False
         except BaseException as error:
@@ -131,9 +130,9 @@ class Session:
             if getattr(sys.stdin, "closed", False):
                 sys.stdin = io.StringIO()
             printed = "".join(stream.end() for stream in self._streams)
-        if data is not None:
-            return {"status": "ok", "data": data}
-        output: dict[str, Any] = {"status": "ok", "data": {"text/plain": printed.rstrip()}}
+        if printed.rstrip() or not data:
+            data["text/plain"] = printed.rstrip()
+        output: dict[str, Any] = {"status": "ok", "data": data}
         if any(stream.was_cut for stream in self._streams):
             output["truncated"] = True
         return output
@@ -150,15 +149,34 @@ class _WithoutRootLogger(types.ModuleType):
         return (lambda *_, **__: None) if name == "exception" else getattr(logging, name)
 
 
+def _divert_py4j_logging(log: TextIO) -> None:
+    """Clients parse what a cell prints, so a cell's logging must not show each call of the JVM."""
+    logger = logging.getLogger("py4j")
+    logger.propagate = False
+    logger.setLevel(logging.WARNING)
+    logger.addHandler(logging.StreamHandler(log))
+    # Py4J logs an interrupt on the root logger, which would thereby be configured.
+    vars(sys.modules["py4j.java_gateway"])["logging"] = _WithoutRootLogger("logging")
+
+
 def _predefined(context: Any, jvm_session: Any) -> dict[str, Any]:
-    from pyspark.sql import SparkSession, SQLContext
+    from pyspark import cloudpickle
+    from pyspark.sql import HiveContext, SparkSession, SQLContext
+    from pyspark.streaming import StreamingContext
 
     classes: Any = SparkSession
     spark = classes(context, jvm_session)
     classes._instantiatedSession = classes._activeSession = spark
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        return {"spark": spark, "sc": context, "sqlContext": SQLContext(context, spark)}
+        return {
+            "spark": spark,
+            "sc": context,
+            "sqlContext": SQLContext(context, spark),
+            "HiveContext": HiveContext,
+            "StreamingContext": StreamingContext,
+            "cloudpickle": cloudpickle,
+        }
 
 
 def _keep(output: dict[str, Any], task: dict[str, Any]) -> bool:

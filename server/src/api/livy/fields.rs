@@ -76,6 +76,13 @@ impl Fields {
         Ok(texts?.unwrap_or_default())
     }
 
+    /// Hue makes `[""]` of an empty field, and Livy skips such entries.
+    fn files(&mut self, name: &'static str) -> Result<Vec<String>, Error> {
+        let mut files = self.texts(name)?;
+        files.retain(|file| !file.trim().is_empty());
+        Ok(files)
+    }
+
     /// The fields that batches and sessions share.
     pub(super) fn launch(&mut self) -> Result<Launch, Error> {
         let conf = self.take("conf", "an object", |value| match value {
@@ -100,10 +107,10 @@ impl Fields {
             executor_memory: self.text("executorMemory")?,
             executor_cores: self.count("executorCores")?,
             num_executors: self.count("numExecutors")?,
-            jars: self.texts("jars")?,
-            py_files: self.texts("pyFiles")?,
-            files: self.texts("files")?,
-            archives: self.texts("archives")?,
+            jars: self.files("jars")?,
+            py_files: self.files("pyFiles")?,
+            files: self.files("files")?,
+            archives: self.files("archives")?,
         })
     }
 

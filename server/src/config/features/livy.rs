@@ -8,9 +8,16 @@ use std::time::Duration;
 
 pub(crate) const LOCAL_FOLDERS: &str = "doyen.livy.local-folders";
 pub(crate) const RETENTION: &str = "doyen.livy.retention";
+const EXACT: &str = "doyen.livy.exact";
 const IDLE_TIMEOUT: &str = "doyen.livy.session-idle-timeout";
 
 pub(super) const KEYS: &[KeyDoc] = &[
+    key(
+        EXACT,
+        Kind::Switch,
+        "false",
+        "Give Livy's own responses for ended sessions, structs, tuples and cancelled statements. Zeppelin, Hue and NiFi need it.",
+    ),
     key(
         LOCAL_FOLDERS,
         Kind::Any,
@@ -37,6 +44,7 @@ pub(crate) struct LivySettings {
     pub(crate) local_folders: Vec<PathBuf>,
     pub(crate) retention: Duration,
     pub(crate) idle_timeout: Duration,
+    pub(crate) is_exact: bool,
 }
 
 pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
@@ -53,5 +61,6 @@ pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
         local_folders,
         retention: context.values.time(RETENTION),
         idle_timeout: context.values.time(IDLE_TIMEOUT),
+        is_exact: context.values.switch(EXACT),
     }
 }

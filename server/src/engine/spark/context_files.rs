@@ -55,8 +55,14 @@ pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>,
     let files: Vec<StoredFile> =
         (entries.into_iter().flatten().filter_map(StoredFile::of)).collect();
     let mut lists = BTreeMap::<String, Vec<String>>::new();
-    for file in files {
+    for mut file in files {
         check_name(&file.file).map_err(failed)?;
+        if file.setting == ARCHIVES
+            && *file.alias.get_or_insert_with(|| file.file.clone()) == file.file
+        {
+            // The folder with its content gets this name.
+            file.file.insert_str(0, "packed-");
+        }
         let entry = ClassPathEntry {
             name: file.name,
             binary_type: BinaryType::Uri,

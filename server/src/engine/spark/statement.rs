@@ -56,6 +56,9 @@ pub(crate) enum Action {
         code: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rows: Option<u32>,
+        /// Whether the output has Livy's form where Doyen's own differs.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        exact: bool,
     },
     /// Lists the names that continue the end of the code.
     Complete { kind: Kind, code: String },
@@ -276,7 +279,9 @@ fn task_of(
     session: u64,
 ) -> Option<(Kind, Value)> {
     let (action, kind, code, rows) = match &statement.action {
-        Action::Run { kind, code, rows } => ("run", *kind, code, *rows),
+        Action::Run {
+            kind, code, rows, ..
+        } => ("run", *kind, code, *rows),
         Action::Complete { kind, code } => ("complete", *kind, code, None),
         Action::Close => return None,
     };
@@ -289,6 +294,7 @@ fn task_of(
         "kind": kind,
         "code": code,
         "rows_max": rows.unwrap_or(ROWS_DEFAULT),
+        "exact": matches!(statement.action, Action::Run { exact: true, .. }),
         "printed_max": PRINTED_MAX,
         "result": files.result,
         "result_bytes_max": RESULT_BYTES_MAX,

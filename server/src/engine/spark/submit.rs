@@ -181,6 +181,7 @@ impl Submission<'_> {
             "job_api_missing": self.part.libraries.is_empty().then_some(missing),
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
             "packages": base.folder.packages(),
+            "work": base.folder.work(),
             "program": base.environment.get(PROGRAM),
             "data_files": base.environment.get(DATA_FILES),
             "warehouse": self.warehouse(),

@@ -26,7 +26,7 @@ use crate::support::retry::RetryPolicy;
 use doyen_core::jobs::livy::{
     Action, NewObject, Operation, OperationError, Policy, Report, State, Writer,
 };
-use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord};
+use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord, Outcome};
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -142,6 +142,16 @@ impl<'a> Client<'a> {
     }
 }
 
+/// Whether responses are Livy's own where Doyen's differ.
+fn is_exact(service: &Service) -> bool {
+    (service.extras.livy.as_ref()).is_some_and(|settings| settings.is_exact)
+}
+
+/// Livy deletes a session when it expires, and its clients create a new one after a 404.
+fn is_hidden(service: &Service, object: &ObjectRecord) -> bool {
+    is_exact(service) && (object.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired)
+}
+
 fn writer(service: &Service) -> Result<Writer, Error> {
     let mut policy = Policy::default();
     policy.call_timeout = service.settings.gateway_hold;
@@ -238,7 +248,14 @@ pub(crate) async fn act(
     action: Action,
 ) -> Result<Report, Error> {
     let id = object.id;
-    let report = operate(service, client, object, action).await?;
+    // The console shows every session that is stored.
+    let shows_all = matches!(action, Action::Inspect(_));
+    let report = match operate(service, client, object, action).await? {
+        Ok(report) if !shows_all && is_hidden(service, &report.object) => {
+            Err(OperationError::NotFound)
+        }
+        report => report,
+    };
     report.map_err(|error| failure(id.kind, &id.number.to_string(), error))
 }
 
@@ -285,7 +302,9 @@ pub(crate) async fn list(
 ) -> Result<Page<Report>, Error> {
     let read = || async {
         let folder = service.layout()?.livy_objects(kind);
-        let own = |object: ObjectRecord| client.may_access(&object).then_some(object.id);
+        let own = |object: ObjectRecord| {
+            (client.may_access(&object) && !is_hidden(service, &object)).then_some(object.id)
+        };
         (service.read_pages(vec![folder], "a batch or session", own)).await
     };
     let ids: Vec<ObjectId> = (client.patiently(read).await?.into_iter().flatten()).collect();

@@ -4,6 +4,7 @@ use super::Client;
 use super::launch::Launch;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::config::spark_settings::spark_key;
 use crate::engine::settings::Settings;
 use crate::engine::spark::context_files::StoredFile;
 use crate::service::contexts::names;
@@ -137,6 +138,7 @@ async fn own(
             )));
         }
     }
+    use_one_python(&mut conf);
     let class_path = add_files(service, client.caller, &application, &mut conf).await?;
     let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
     let asked = Layer::of_query(pairs)?.for_caller(client.caller);
@@ -151,6 +153,21 @@ async fn own(
         proxy_user: resolved.proxy_user,
         misfit: resolved.misfit,
     })
+}
+
+/// The session's `spark.pyspark.python` also runs its cells, unless it names another Python for them.
+/// Else the server's `python.executable` would.
+fn use_one_python(conf: &mut BTreeMap<String, String>) {
+    const OF_DRIVER: &str = "spark.pyspark.driver.python";
+    let setting = |key: &str| {
+        let is_key = |name: &str| spark_key(name).is_some_and(|found| found.key == key);
+        conf.iter()
+            .find_map(|(name, value)| is_key(name).then(|| value.clone()))
+    };
+    let names_other = conf.contains_key("python.executable") || setting(OF_DRIVER).is_some();
+    if let Some(python) = setting("spark.pyspark.python").filter(|_| !names_other) {
+        conf.insert(OF_DRIVER.to_owned(), python);
+    }
 }
 
 /// Puts URIs into Spark's settings. Returns the files of the binary store, for the context's class path.

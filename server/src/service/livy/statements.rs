@@ -67,6 +67,7 @@ pub(crate) async fn post(
         kind,
         code: code.clone(),
         rows,
+        exact: super::is_exact(service),
     };
     let config = checked_config(service, client, &session, action).await?;
     let job = JobId::new(uuid::Uuid::now_v7().to_string());
@@ -77,8 +78,12 @@ pub(crate) async fn post(
         class_path: Vec::new(),
     };
     let posted = super::operate(service, client, session, Action::Post(planned)).await?;
+    if matches!(posted, Err(OperationError::NotReady(_))) {
+        // One that has expired may count as missing.
+        sessions::act(service, client, id, Action::Get(0..0)).await?;
+    }
     let report = posted.map_err(|error| match error {
-        OperationError::NotReady(state) => not_ready(id, &state),
+        OperationError::NotReady(state) => not_ready(service, id, &state),
         other => super::failure(Kind::Session, id, other),
     })?;
     let posted = report.statements.first().map(|posted| posted.number);
@@ -252,16 +257,27 @@ async fn ready(
     let report = super::act(service, client, session, Action::Get(0..0)).await?;
     match &report.state {
         State::Idle | State::Busy => Ok(report.object),
-        state => Err(not_ready(&report.object.id.number.to_string(), state)),
+        state => Err(not_ready(
+            service,
+            &report.object.id.number.to_string(),
+            state,
+        )),
     }
 }
 
-fn not_ready(id: &str, state: &State) -> Error {
-    Error::Invalid(match state {
+fn not_ready(service: &Service, id: &str, state: &State) -> Error {
+    let why = match state {
         State::Ended(end) => format!("session {id} is dead: {}", end.cause),
         State::Stopping => format!("session {id} is shutting down"),
         _ => format!("session {id} is still starting: wait until it is idle"),
-    })
+    };
+    if !super::is_exact(service) {
+        return Error::Invalid(why);
+    }
+    // Zeppelin looks for these words in a 500.
+    let state = SessionState::of(state, true).name();
+    let message = format!("Session is in state {state} ({why})");
+    Error::ContextFailed(JobError::new("java.lang.IllegalStateException", message))
 }
 
 fn language(details: &Details, kind: Option<&str>) -> Result<Language, Error> {
@@ -314,6 +330,10 @@ async fn describe(
     };
     let job = found.job.as_ref();
     let (state, output) = match (found.state, &report.state) {
+        (StatementState::Cancelled, _) if job.is_some() && super::is_exact(service) => {
+            let error = JobError::new("", "the statement was cancelled");
+            ("cancelled", Some(failed(&error)))
+        }
         (StatementState::Cancelled, _) => ("cancelled", None),
         (StatementState::Ended, _)
             if !job.and_then(|job| job.result.as_ref()).is_none_or(is_read) =>
