@@ -114,6 +114,8 @@ define! {
     Compose,
     /// `actionlint`.
     Actionlint,
+    /// R with sparklyr.
+    Sparklyr,
 }
 
 impl Need {
@@ -174,6 +176,7 @@ impl Need {
             Self::Minio => conda::program(minio::PACKAGE, "minio", say).map(drop),
             Self::Kubernetes => kubernetes::programs(say).map(drop),
             Self::Kubectl => conda::program(conda::KUBECTL, "kubectl", say).map(drop),
+            Self::Sparklyr => conda::program(conda::SPARKLYR, "Rscript", say).map(drop),
             Self::Helm => conda::program(conda::HELM, "helm", say).map(drop),
             Self::Compose => conda::program("docker-compose", "docker-compose", say).map(drop),
             Self::Actionlint => conda::program("actionlint", "actionlint", say).map(drop),

@@ -5,6 +5,8 @@ mod data;
 mod failover;
 mod guidance;
 mod livy_batches;
+mod livy_exact;
+mod livy_outputs;
 mod livy_sessions;
 mod logins;
 mod openapi;

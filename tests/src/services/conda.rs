@@ -13,6 +13,8 @@ use std::process::Command;
 pub const HELM: &str = "kubernetes-helm=4";
 /// The package of `kubectl`.
 pub const KUBECTL: &str = "kubernetes-client=1.34";
+/// The packages of sparklyr, which bring R. With dbplyr 2.6 it writes SQL that Spark rejects.
+pub const SPARKLYR: &str = "r-sparklyr=1.9.3 r-dbplyr=2.5.2";
 /// Marks an environment whose installation finished.
 const INSTALLED: &str = ".installed";
 
@@ -46,7 +48,7 @@ pub fn has_micromamba() -> Outcome<()> {
 /// The environment that holds this package and its dependencies.
 fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     let root = target().join("services/conda");
-    let prefix = root.join(package.replace('=', "-"));
+    let prefix = root.join(package.replace(['=', ' '], "-"));
     let is_installed = || prefix.join(INSTALLED).is_file();
     if is_installed() {
         return Ok(prefix);
@@ -68,7 +70,7 @@ fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     let mut create = Command::new("micromamba");
     create.args(["create", "--yes", "--quiet", "--override-channels"]);
     create.args(["--channel", "conda-forge", "--prefix"]);
-    create.arg(&prefix).arg(package);
+    create.arg(&prefix).args(package.split(' '));
     run(create.env("MAMBA_ROOT_PREFIX", root.join(".cache")))?;
     fs::write(prefix.join(INSTALLED), "")?;
     Ok(prefix)

@@ -1,5 +1,6 @@
 //! Livy's sessions: by hand, and with sparkmagic, the `livy` package and dbt.
 
+use super::livy_outputs;
 use super::support::{Started, User, url};
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
@@ -16,7 +17,8 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-const QUICK: &str = "spark.context-settings {\n  context-init-timeout = 120s\n  \
+pub(super) const TABLE: &str = "application/vnd.livy.table.v1+json";
+pub(super) const QUICK: &str = "spark.context-settings {\n  context-init-timeout = 120s\n  \
                      spark.sql.shuffle.partitions = 2\n  \
                      spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"\n}\n";
 
@@ -25,8 +27,24 @@ async fn post(api: &Api, path: &str, body: &Value, status: u16) -> Value {
     expect(api, call, status).await.unwrap()
 }
 
+/// The data by MIME type of a statement that succeeds.
+pub(super) async fn data(session: &Session, kind: &str, code: &str) -> Value {
+    let mut output = session.run(kind, code).await.unwrap();
+    assert_eq!(output["status"], "ok", "{code}: {output:#}");
+    output["data"].take()
+}
+
+pub(super) async fn printed(session: &Session, kind: &str, code: &str) -> String {
+    let data = data(session, kind, code).await;
+    data["text/plain"].as_str().unwrap().trim().to_owned()
+}
+
+pub(super) async fn rows(session: &Session, sql: &str) -> Value {
+    data(session, "sql", sql).await["application/json"]["data"].take()
+}
+
 #[track_caller]
-fn has(value: &Value, words: &str) {
+pub(super) fn has(value: &Value, words: &str) {
     let text = value.to_string();
     assert!(text.contains(words), "no `{words}` in {value:#}");
 }
@@ -182,6 +200,8 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
     assert_eq!(found["candidates"], json!(["add"]));
     many_statements_keep_their_order(&sessions, &user).await;
     a_cancel_keeps_the_session(session).await;
+    livy_outputs::sql_loses_no_value(session).await;
+    livy_outputs::python_prints_what_clients_parse(session).await;
 
     let context = api.get("/contexts").await.unwrap().json()[0].clone();
     let request = json!({"conf": {"doyen.context": context}, "idleTimeout": "3s"});
