@@ -2,10 +2,9 @@ package doyen.host
 
 import java.util.Locale
 
-import scala.collection.JavaConverters._
 import scala.collection.mutable
 
-import org.antlr.v4.runtime.{CharStreams, Token}
+import org.antlr.v4.runtime.{CharStreams, CommonToken, Token}
 import org.apache.spark.sql.catalyst.parser.SqlBaseLexer
 
 /**
@@ -33,6 +32,7 @@ private[doyen] object SqlScript {
   /** Stands for bytes that the server or a client could not decode. */
   private val Undecodable = 0
   private val ByteOrderMark = 0xfeff.toChar.toString
+  private val CommentMarkers = Set("--", "/*")
 
   /** Throws `Refusal`. */
   def split(text: String): List[SqlStatement] = {
@@ -54,29 +54,59 @@ private[doyen] object SqlScript {
         markers.toSet)
       tokens.clear()
     }
-    for (token <- visibleTokens(upper)) {
-      if (token.getType == SqlBaseLexer.SEMICOLON && !isCompound(tokens)) endStatement()
-      // Concatenated files have byte order marks between their statements.
-      else if (tokens.nonEmpty || token.getText != ByteOrderMark) tokens += token
+    val input = CharStreams.fromString(upper)
+    val lexer = new SqlBaseLexer(input)
+    lexer.removeErrorListeners()
+    while (input.index < input.size) {
+      if (isMarkerInWord(codePoints, input.index) && takesRawText(tokens)) tokens += character(lexer)
+      else for (token <- visibleToken(lexer)) {
+        if (token.getType == SqlBaseLexer.SEMICOLON && !isCompound(tokens)) endStatement()
+        // Concatenated files have byte order marks between their statements.
+        else if (tokens.nonEmpty || token.getText != ByteOrderMark) tokens += token
+      }
     }
     endStatement()
     if (statements.isEmpty) throw Refusal.invalid("the query has no statement")
     statements.toList
   }
 
-  private def visibleTokens(text: String): List[Token] = {
-    val lexer = new SqlBaseLexer(CharStreams.fromString(text))
-    lexer.removeErrorListeners()
-    val all: List[Token] = lexer.getAllTokens.asScala.toList
+  /** Reads a token. Returns nothing for space or a comment. */
+  private def visibleToken(lexer: SqlBaseLexer): Option[Token] = {
+    val token = lexer.nextToken()
     if (lexer.has_unclosed_bracketed_comment) {
-      throw Refusal.invalid(s"the comment that begins in line ${all.last.getLine} has no */")
+      throw Refusal.invalid(s"the comment that begins in line ${token.getLine} has no */")
     }
-    val visible = all.filter(_.getChannel == Token.DEFAULT_CHANNEL)
-    for (token <- visible.find(_.getText.indexOf(Undecodable) >= 0)) {
+    val isVisible = token.getChannel == Token.DEFAULT_CHANNEL && token.getType != Token.EOF
+    if (isVisible && token.getText.indexOf(Undecodable) >= 0) {
       throw Refusal.invalid(
         s"line ${token.getLine} is not valid UTF-8 (is it Latin-1?): save the query as UTF-8")
     }
-    visible
+    Some(token).filter(_ => isVisible)
+  }
+
+  /** Reads one character as a token without a meaning. */
+  private def character(lexer: SqlBaseLexer): Token = {
+    val token = new CommonToken(SqlBaseLexer.UNRECOGNIZED, "")
+    token.setStopIndex(lexer.getInputStream.index)
+    lexer.getInputStream.consume()
+    token
+  }
+
+  /** Spark takes the rest of these statements as it is: a setting, or paths. */
+  private def takesRawText(tokens: collection.Seq[Token]): Boolean =
+    tokens.take(3).map(_.getText).toList match {
+      case List("SET", _, "." | "=" | ":") => true
+      case "SET" :: ("VAR" | "VARIABLE" | "TIME" | "CATALOG") :: _ => false
+      case ("SET" | "ADD" | "LIST") :: _ :: _ => true
+      case _ => false
+    }
+
+  /** Whether a comment's marker is here that neither stands alone nor begins its line. */
+  private def isMarkerInWord(text: Array[Int], at: Int): Boolean = {
+    def isSpace(index: Int) = index >= text.length || Character.isWhitespace(text(index))
+    def beginsLine = (at - 1 to 0 by -1).iterator.takeWhile(isSpace).exists(text(_) == '\n')
+    at > 0 && at + 1 < text.length && CommentMarkers(new String(text, at, 2)) &&
+    !(isSpace(at - 1) && isSpace(at + 2)) && !beginsLine
   }
 
   /** `BEGIN ... END`, with or without a label, has semicolons of its own: it takes all the rest. */

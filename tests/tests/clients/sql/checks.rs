@@ -129,6 +129,13 @@ pub(super) async fn parameters(site: &Site) {
     site.fails(misspelt, &["UNBOUND_SQL_PARAMETER"]).await;
 }
 
+/// Unlike `spark.sql`, a script may have comments around a setting.
+pub(super) async fn comments_in_settings(site: &Site) {
+    let script = "set a=x--y -- it's; not run\n; set b=/p/*\n--last\n; set c=1 /* one; */; \
+                  select '${a}', '${b}', '${c}'--end";
+    assert_eq!(site.rows(script).await, json!([["x--y", "/p/*", "1"]]));
+}
+
 pub(super) async fn statements(site: &Site) {
     let create = "create global temp view made as select 1;";
     let typo = format!("{create}\n-- a comment\nselect 1,\n  2 + ) 3;\nselect 3");

@@ -124,6 +124,7 @@ async fn check_all(python: PathBuf) -> Site {
     checks::values(&site).await;
     checks::parameters(&site).await;
     checks::statements(&site).await;
+    checks::comments_in_settings(&site).await;
     checks::pieces(&site).await;
     checks::limit_and_kill(&site).await;
     checks::stalled_readers(&site).await;
