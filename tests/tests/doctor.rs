@@ -31,8 +31,13 @@ impl Report {
 
     fn of_file(config: &Path, flags: &[&str], settings: &[&str]) -> Self {
         let mut command = Command::new(find_doyen());
+        command.env_remove("SPARK_HOME");
+        Self::of_command(command, config, flags, settings)
+    }
+
+    fn of_command(mut command: Command, config: &Path, flags: &[&str], settings: &[&str]) -> Self {
         command.args(["doctor", "--json", "--config"]).arg(config);
-        command.args(flags).env_remove("SPARK_HOME");
+        command.args(flags);
         command.args(settings.iter().map(|one| format!("--set={one}")));
         let output = command.output().unwrap();
         let report = serde_json::from_slice(&output.stdout);
@@ -84,6 +89,41 @@ fn spark_java_and_python_are_found() {
         .has("spark", "ok", "Spark 3.5")
         .has("java", "ok", "java: ")
         .has("python", "ok", "Python 3.");
+}
+
+#[test]
+fn a_spark_and_java_that_cannot_serve_the_site_fail() {
+    let site = site(1);
+    let check = |jars: &[&str], java: u32, settings: &[&str]| {
+        let folder = tempfile::tempdir().unwrap();
+        let home = folder.path();
+        for name in ["bin", "jars"] {
+            fs::create_dir(home.join(name)).unwrap();
+        }
+        for file in jars
+            .iter()
+            .chain(&["bin/spark-submit", "bin/java", "release"])
+        {
+            fs::write(home.join(file), format!("JAVA_VERSION=\"{java}\"")).unwrap();
+        }
+        let mut doctor = Command::new(find_doyen());
+        doctor.env("SPARK_HOME", home).env("JAVA_HOME", home);
+        Report::of_command(doctor, &site.server(0).config, &[], settings)
+    };
+    let hadoop = "jars/hadoop-client-api-3.3.4.jar";
+    let old = ["jars/spark-core_2.12-3.5.6.jar", hadoop];
+    let new = ["jars/spark-core_2.13-4.3.0.jar", hadoop];
+    let connect = format!("doyen.connect.port={}", ports::free(1).unwrap()[0]);
+    check(&old, 21, &[&connect]).has("java", "fail", "Spark Connect cannot");
+    let without = check(&old, 21, &[]);
+    without.has("spark", "warn", "pandas_udf fail");
+    assert!(!without.0.to_string().contains("Spark Connect cannot"));
+    let engine = "doyen.engine=spark";
+    check(&old[..1], 17, &[engine]).has("spark", "fail", "SPARK_DIST_CLASSPATH");
+    let newest = check(&new, 25, &[&connect]).0.to_string();
+    for complaint in ["supports Java", "is tested with", "Spark Connect cannot"] {
+        assert!(!newest.contains(complaint), "{newest}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -138,7 +138,8 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
     let of_spark = if *without_spark {
         Vec::new()
     } else {
-        spark.jars()
+        let provided = spark.provided_jars(&environment).await;
+        [spark.jars(), provided.unwrap_or_default()].concat()
     };
     let jars = [vec![part.jar], part.libraries, of_spark].concat();
     let joined = std::env::join_paths(jars).map_err(|error| error.to_string())?;

@@ -18,7 +18,7 @@ pub(crate) const UI_ADDRESS: &str = "DOYEN_SPARK_UI_ADDRESS";
 /// `<namespace>/<name>` of the server's pod, if it is in the cluster of `spark.master`.
 pub(crate) const POD: &str = "DOYEN_POD";
 
-const ALLOWED: [&str; 25] = [
+const ALLOWED: [&str; 26] = [
     "PATH",
     "HOME",
     "USER",
@@ -28,6 +28,7 @@ const ALLOWED: [&str; 25] = [
     "JAVA_HOME",
     "SPARK_HOME",
     "SPARK_CONF_DIR",
+    "SPARK_DIST_CLASSPATH",
     "PYSPARK_PYTHON",
     "PYSPARK_DRIVER_PYTHON",
     "XDG_DATA_HOME",

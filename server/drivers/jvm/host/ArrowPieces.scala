@@ -5,6 +5,7 @@ import java.nio.channels.Channels
 
 import scala.collection.JavaConverters._
 
+import org.apache.arrow.memory.ArrowBuf
 import org.apache.arrow.vector.{VectorSchemaRoot, VectorUnloader}
 import org.apache.arrow.vector.ipc.WriteChannel
 import org.apache.arrow.vector.ipc.message.MessageSerializer
@@ -79,7 +80,7 @@ final class ArrowPieces(columns: StructType, pieceBytesMax: Long, send: ArrowPie
   private def flush(isLast: Boolean): Unit = {
     writer.finish()
     output.reset()
-    val channel = new WriteChannel(Channels.newChannel(output))
+    val channel = new CopyingChannel(output)
     MessageSerializer.serialize(channel, schema)
     val batch = new VectorUnloader(root).getRecordBatch
     try MessageSerializer.serialize(channel, batch)
@@ -103,6 +104,17 @@ object ArrowPieces {
   private val TypeKey = "spark.type"
 
   final case class Piece(bytes: ByteArrayOutputStream, rows: Int, isLast: Boolean)
+
+  /** Arrow's own way to read a buffer needs, in Spark 3.5, a constructor that Java 21 lacks. */
+  private final class CopyingChannel(output: ByteArrayOutputStream)
+      extends WriteChannel(Channels.newChannel(output)) {
+
+    override def write(buffer: ArrowBuf): Unit = {
+      val bytes = new Array[Byte](Math.toIntExact(buffer.readableBytes))
+      buffer.getBytes(buffer.readerIndex, bytes)
+      write(bytes)
+    }
+  }
 
   /** The same type with other leaves. User-defined types become what Spark stores them as. */
   private def mapLeaves(column: String, dataType: DataType)(

@@ -106,6 +106,8 @@ impl Doctor {
         let uses_tls = configuration.features.tls.https.is_some();
         let servers =
             async move |settings: &Settings| servers::check(settings, uses_tls, &connection).await;
+        let has_connect = configuration.features.connect.is_some();
+        let spark = async move |settings: &Settings| spark::spark(settings, has_connect).await;
         let obstacles = self.start(async move || preflight::obstacles(&configuration));
         let folders = async |settings: &Settings| folders::check(settings);
         let checks = [
@@ -114,7 +116,7 @@ impl Doctor {
             ("data-dir", MOUNT, self.check(settings, folders)),
             ("store", STORE, self.check(settings, stores::metadata)),
             ("binaries", STORE, self.check(settings, stores::binaries)),
-            ("spark", PROGRAM, self.check(settings, spark::spark)),
+            ("spark", PROGRAM, self.check(settings, spark)),
             ("python", PROGRAM, self.check(settings, spark::python)),
         ];
         for (name, remedy, result) in checks {

@@ -16,7 +16,7 @@ const PYTHON_VERSION: &str = "import sys\n\
                               print('Python', sys.version.split()[0])\n\
                               sys.exit(sys.version_info < (3, 8))";
 
-pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
+pub(super) async fn spark(server: &Settings, has_connect: bool) -> Vec<Finding> {
     // With another default engine, only contexts that ask for Spark need it.
     let verdict = if server.engine == "spark" {
         Verdict::Fail
@@ -45,8 +45,9 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
     let (version, scala, home) = (&spark.version, &spark.scala, spark.home.display());
     let evidence = format!("Spark {version} for Scala {scala} in {home}");
     let mut findings = vec![Finding::ok("spark", evidence)];
+    findings.extend(obstacles(has_connect, &spark, verdict).await);
     for warning in spark.warnings() {
-        let remedy = "use Spark 3.5 or 4.1 with Java 17";
+        let remedy = "use Spark 3.5, 4.1 or 4.3 with Java 17";
         findings.push(Finding::warning("spark", warning, remedy));
     }
     for warning in site_files::warnings(&spark.home, &environment) {
@@ -75,6 +76,24 @@ pub(super) async fn spark(server: &Settings) -> Vec<Finding> {
     if !is_cluster_mode(&server.context_defaults.to_string()) {
         let found = Sharing::find(&context, &spark, folders.all(), &environment);
         findings.push(class_archive(found));
+    }
+    findings
+}
+
+/// What cannot work, although Spark and Java are there.
+async fn obstacles(has_connect: bool, spark: &Installation, verdict: Verdict) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Err(error) = spark.provided_jars(&environment::allowed()).await {
+        let remedy = error.remedy.as_deref().unwrap_or("install bash");
+        findings.push(Finding::new(verdict, "spark", error.problem, remedy));
+    }
+    if has_connect && !spark.has_working_arrow() {
+        let evidence = format!(
+            "Spark Connect cannot return rows on Spark {} with Java 21 or later",
+            spark.version
+        );
+        let remedy = "install Java 17 and set JAVA_HOME, or use Spark 4";
+        findings.push(Finding::failed("java", evidence, remedy));
     }
     findings
 }

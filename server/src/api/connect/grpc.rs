@@ -20,9 +20,9 @@ pub(super) struct Method {
     pub(super) is_audited: bool,
 }
 
-/// The methods of Spark 3.5 to 4.1. Each takes its user from `user_context`, field 2, and from nowhere
+/// The methods of Spark 3.5 to 4.3. Each takes its user from `user_context`, field 2, and from nowhere
 /// else; check that in the method's handler before you add one.
-const METHODS: [(&str, bool); 11] = [
+const METHODS: [(&str, bool); 12] = [
     ("AddArtifacts", true),
     ("AnalyzePlan", false),
     ("ArtifactStatus", false),
@@ -30,6 +30,7 @@ const METHODS: [(&str, bool); 11] = [
     ("Config", false),
     ("ExecutePlan", true),
     ("FetchErrorDetails", false),
+    ("GetStatus", false),
     ("Interrupt", true),
     ("ReattachExecute", false),
     ("ReleaseExecute", false),

@@ -13,6 +13,9 @@ use tokio::process::Command;
 const FIND_PYSPARK: &str = "import importlib.util as u, os\n\
                             s = u.find_spec('pyspark')\n\
                             print(os.path.dirname(s.origin) if s and s.origin else '')";
+/// As Spark's scripts find it. What `spark-env.sh` prints is not part of it.
+const PRINT_DIST_CLASS_PATH: &str =
+    r#". "$SPARK_HOME/bin/load-spark-env.sh" >&2; printf %s "$SPARK_DIST_CLASSPATH""#;
 /// The Hadoop in Spark 3.5 and 4.1 calls a method that Java 23 and later refuse.
 const JAVA_MAX: u32 = 22;
 
@@ -103,7 +106,7 @@ impl Installation {
 
     /// Whether Doyen's tests run on this line of Spark.
     pub(super) fn is_tested(&self) -> bool {
-        matches!(self.line(), (3, 5) | (4, 1))
+        matches!(self.line(), (3, 5) | (4, 1 | 3))
     }
 
     /// What starts, but is outside of what Spark's own documentation supports.
@@ -111,15 +114,19 @@ impl Installation {
         let (version, supported) = (&self.version, self.supported_java());
         let mut warnings = Vec::new();
         if let Some(java) = self.java_version.filter(|java| java > supported.end()) {
+            let effect = if self.has_working_arrow() {
+                "Arrow and pandas_udf may fail"
+            } else {
+                "Spark Connect and pandas_udf fail. Install Java 17 and set JAVA_HOME"
+            };
             warnings.push(format!(
-                "Spark {version} supports Java up to {}, and this is Java {java}: Arrow and \
-                 pandas_udf may fail",
+                "Spark {version} supports Java up to {}, and this is Java {java}: {effect}",
                 supported.end()
             ));
         }
         if !self.is_tested() {
             warnings.push(format!(
-                "Doyen is tested with Spark 3.5 and 4.1, and this is Spark {version}"
+                "Doyen is tested with Spark 3.5, 4.1 and 4.3, and this is Spark {version}"
             ));
         }
         warnings
@@ -130,11 +137,54 @@ impl Installation {
         jars_of(&self.home)
     }
 
+    /// The Arrow in Spark 3.5 needs a constructor that Java 21 has dropped. Queries avoid it.
+    pub(crate) fn has_working_arrow(&self) -> bool {
+        self.line() >= (4, 0) || self.java_version.is_none_or(|java| java < 21)
+    }
+
+    /// The jars of `SPARK_DIST_CLASSPATH` if this is a Spark "without Hadoop", else none.
+    ///
+    /// # Errors
+    /// They do not include Hadoop either.
+    pub(crate) async fn provided_jars(
+        &self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Vec<PathBuf>, InstallationError> {
+        if has_hadoop(&self.jars()) {
+            return Ok(Vec::new());
+        }
+        let mut bash = Command::new("bash");
+        bash.args(["-c", PRINT_DIST_CLASS_PATH]);
+        bash.env_clear()
+            .envs(environment)
+            .env("SPARK_HOME", &self.home);
+        let output = bash.stdin(Stdio::null()).kill_on_drop(true).output().await;
+        let output = output.map_err(|error| {
+            InstallationError::new(format!("bash cannot run spark-env.sh: {error}"))
+        })?;
+        let class_path = String::from_utf8_lossy(&output.stdout);
+        let entries = class_path.split(':').flat_map(|entry| {
+            let folder = entry.strip_suffix('*').map(Path::new);
+            folder.map_or_else(|| vec![entry.into()], jars_in)
+        });
+        let jars: Vec<PathBuf> = entries.filter(|entry| entry.is_file()).collect();
+        if has_hadoop(&jars) {
+            return Ok(jars);
+        }
+        Err(InstallationError::with_remedy(
+            format!(
+                "Hadoop's jars are neither in {}/jars nor in SPARK_DIST_CLASSPATH",
+                self.home.display()
+            ),
+            "Put `export SPARK_DIST_CLASSPATH=$(hadoop classpath)` into Spark's conf/spark-env.sh.",
+        ))
+    }
+
     fn supported_java(&self) -> RangeInclusive<u32> {
-        if self.line() < (4, 0) {
-            8..=17
-        } else {
-            17..=21
+        match self.line() {
+            (..4, _) => 8..=17,
+            (4, 0 | 1) => 17..=21,
+            _ => 17..=25,
         }
     }
 
@@ -209,7 +259,16 @@ async fn pyspark_home(
 }
 
 fn jars_of(home: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(home.join("jars")).into_iter().flatten();
+    jars_in(&home.join("jars"))
+}
+
+fn has_hadoop(jars: &[PathBuf]) -> bool {
+    let mut names = jars.iter().filter_map(|jar| jar.file_name()?.to_str());
+    names.any(|name| name.contains("hadoop-client-api") || name.contains("hadoop-common"))
+}
+
+fn jars_in(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten();
     let mut jars: Vec<PathBuf> = entries
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|ending| ending == "jar"))
