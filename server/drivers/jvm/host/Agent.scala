@@ -13,6 +13,7 @@ object Agent {
   def premain(options: String): Unit = for (file <- sys.props.remove("doyen.agent")) {
     val task = new Message(new ObjectMapper().readTree(new File(file)))
     task.texts("warnings").foreach(warning => System.err.println(s"doyen: $warning"))
+    sys.props ++= task.map("settings")
     // The application's builder may turn the UI on, so it cannot be turned off instead.
     SparkSettings.confineUi(
       new SparkConf(false).setMaster("local"),
@@ -21,7 +22,12 @@ object Agent {
         sys.exit(1)
       })
     SparkWatch.start(new File(task.text("report")))
-    sys.addShutdownHook(ScriptOutput.await())
+    val left = new LeftFiles(
+      "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours")
+    sys.addShutdownHook {
+      ScriptOutput.await()
+      left.report()
+    }
   }
 }
 

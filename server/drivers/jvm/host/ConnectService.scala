@@ -61,6 +61,8 @@ private[doyen] final class ConnectService(shared: Shared) {
     SparkSettings.setVariable("PYSPARK_PYTHON", python)
     // The service's threads inherit it, and Spark 3.5 makes its sessions from it.
     SparkSession.setActiveSession(shared.session)
+    // From here on, the cache tells the entries of clients from those of jobs.
+    shared.caches.freshSession()
     val companion = module("SparkConnectService")
     ConnectInternals.separateArtifacts(context)
     if (SPARK_VERSION.startsWith("3.")) ConnectInternals.shareJars(shared.session, jar)

@@ -22,7 +22,7 @@ final class Guest private[host] (shared: Shared, task: Message) {
   private val submitted = task.map("conf")
   private val reported = mutable.Set.empty[String]
 
-  val session: SparkSession = SubmitInternals.copyOf(shared.session)
+  val session: SparkSession = shared.caches.freshSession()
 
   /** Adds its files and applies its settings. Returns what its log should say. Throws `Refusal`. */
   def start(): java.util.List[String] = {

@@ -60,6 +60,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
         if (event != "finished" || isKilled.get) Jobs.cancel(shared.context, job.id, StreamsStopMs)
         if (isKilled.get) awaitSharedWork()
         Jobs.end(job)
+        shared.caches.release()
         output.restore(job)
         running.remove(job.id)
         val id = "job" -> job.id
@@ -120,6 +121,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       ClassCheck.check(uploads.map(upload => new File(upload.path)), mainClass)
       shared.jobJars.use(job, uploads, Some(mainClass), line => System.err.println(s"doyen: $line"))
       shared.jobJars.enter(job)
+      shared.caches.beforeJob()
       shared.application.prepare(job, uploads.map(_.path), mainClass, request.text("config"))
     }
   }

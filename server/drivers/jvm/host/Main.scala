@@ -60,6 +60,11 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
 
   lazy val session: SparkSession = ownSession.getOrElse(SparkSession.builder().getOrCreate())
 
+  val caches = new Caches(this, keepsData = setup.start.flag("keeps_caches"))
+
+  /** Unlike `session`, it makes none. */
+  def existingSession: Option[SparkSession] = ownSession.orElse(SparkSession.getDefaultSession)
+
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {
     Jobs.join(context, job)

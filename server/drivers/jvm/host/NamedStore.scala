@@ -49,6 +49,9 @@ private[doyen] final class NamedStore {
     case (name, entry) if entry.isDone && !entry.isCompletedExceptionally => name -> entry.get.value
   }
 
+  /** The data frames in the objects, which may be of a job's own classes. */
+  def frames: List[Dataset[_]] = values.flatMap(named => framesIn(named._2, depth = 3))
+
   private def remove(name: String): Option[CompletableFuture[Entry]] = {
     dropped.remove(name)
     Option(entries.remove(name))
@@ -76,6 +79,21 @@ private[doyen] final class NamedStore {
 
 private object NamedStore {
   final case class Entry(value: AnyRef, unpersist: () => Unit)
+
+  private val PartsMax = 100
+
+  private def framesIn(value: Any, depth: Int): List[Dataset[_]] = {
+    def within(parts: Iterator[Any]) = parts.take(PartsMax).toList.flatMap(framesIn(_, depth - 1))
+    value match {
+      case frame: Dataset[_] => List(frame)
+      case _ if depth == 0 => Nil
+      case map: Map[_, _] => within(map.valuesIterator)
+      case list: List[_] => within(list.iterator)
+      case vector: Vector[_] => within(vector.iterator)
+      case product: Product => within(product.productIterator)
+      case _ => Nil
+    }
+  }
 
   /** JVM jobs store a `NamedDataFrame`, a class of the job API, and Python jobs the frame itself. */
   def frameIn(value: AnyRef): Option[Dataset[_]] = {

@@ -71,10 +71,12 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     }
     SparkWatch.start(new File(task.text("report")))
     channel.send("running", job)
+    val left = new LeftFiles("The cluster manager deletes that folder, at once or after its own time")
     Jobs.background("main")(ending.complete(outcome(task)))
     val end = ending.get
     val stopping = Jobs.background("stop-spark")(SubmitInternals.activeContext.foreach(_.stop()))
     stopping.join(SparkStopsWithinMs)
+    left.report()
     if (end eq Killed) channel.send("killed", job, "interrupted" -> true)
     else {
       new ObjectMapper().writeValue(new File(task.text("result")), end.toJava)

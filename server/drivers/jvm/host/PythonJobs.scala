@@ -59,6 +59,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
       output.restore(job)
     }
     entry.claims.forEach(_.fail(new IllegalStateException("the job that created it has ended")))
+    cleaner.execute(() => shared.caches.release())
     clean("listeners of a job stay in Spark")(removeListeners(server))
     clean("the gateway of a job stays open")(server.shutdown())
     clean("files of broadcasts stay") {
@@ -137,7 +138,10 @@ final class PythonEntry private[host] (shared: Shared) {
 
   /** Called by each of the job's threads. */
   def join(id: String): Unit = {
-    if (job.isEmpty) job = Some(Jobs.begin(id, None, shared.jars))
+    if (job.isEmpty) {
+      shared.caches.beforeJob()
+      job = Some(Jobs.begin(id, None, shared.jars))
+    }
     shared.join(id)
     job.foreach(shared.jobJars.enter)
     guest.foreach(_.activate())

@@ -43,10 +43,6 @@ object QueryRows {
     def check(size: Long): Unit = if (size > bytes) throw new IllegalStateException(message)
   }
 
-  /** A session that begins with the settings, views and functions of this one. */
-  def copy(session: SparkSession): SparkSession =
-    session.getClass.getMethod("cloneSession").invoke(session).asInstanceOf[SparkSession]
-
   def within[T](session: SparkSession)(work: => T): T = session.withActive(work)
 
   def count(execution: QueryExecution): Long = local(execution) match {

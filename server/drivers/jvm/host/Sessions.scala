@@ -3,6 +3,7 @@ package doyen.host
 import java.net.{URL, URLClassLoader}
 import java.util.concurrent.ConcurrentHashMap
 
+import scala.collection.JavaConverters._
 import scala.collection.mutable
 import scala.util.control.NonFatal
 
@@ -16,6 +17,9 @@ private[doyen] final class Sessions(shared: Shared) {
   def apply(number: Long, isAttached: Boolean): Session =
     sessions.computeIfAbsent(number, _ => new Session(shared, number, isAttached))
 
+  /** Those of the open sessions. */
+  def tags: Set[String] = sessions.values.asScala.map(_.tag).toSet
+
   def close(number: Long): Unit = Option(sessions.remove(number)).foreach(_.close())
 }
 
@@ -26,7 +30,7 @@ private[doyen] final class Sessions(shared: Shared) {
  *   the context is not its own, so it keeps its settings, views and functions apart
  */
 final class Session private[host] (shared: Shared, number: Long, isAttached: Boolean) {
-  private val tag = s"${Session.TagPrefix}$number"
+  private[host] val tag = s"${Session.TagPrefix}$number"
 
   /** The named data frames that it has as views. */
   private var views = Map.empty[String, Dataset[_]]
@@ -42,7 +46,10 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   def begin(job: String): Unit = {
     Jobs.begin(job, None, shared.jars)
     join(job)
-    if (isAttached) showNamedFrames()
+    if (isAttached) {
+      shared.caches.beforeStatement(spark)
+      showNamedFrames()
+    }
   }
 
   /** Makes the calling thread work for this statement. */
@@ -70,6 +77,7 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
     shared.context.cancelJobsWithTag(tag)
     if (isAttached) spark.streams.active.foreach(_.stop())
+    shared.caches.release()
   }
 
   private def showNamedFrames(): Unit = synchronized {

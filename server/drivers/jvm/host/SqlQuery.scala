@@ -9,8 +9,8 @@ import scala.util.control.NonFatal
 import com.fasterxml.jackson.databind.ObjectMapper
 import org.apache.spark.sql.{AnalysisException, SparkSession}
 import org.apache.spark.sql.catalyst.parser.ParseException
-import org.apache.spark.sql.doyen.{ArrowPieces, QueryRows}
-import org.apache.spark.sql.execution.command.SetCommand
+import org.apache.spark.sql.doyen.{ArrowPieces, Lookups, QueryRows}
+import org.apache.spark.sql.execution.command.{ResetCommand, SetCommand}
 
 /**
  * A job that runs SQL statements. The rows of the last one go to the driver, a piece at a time:
@@ -34,28 +34,26 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
       warn(s"no statement uses the parameter $name")
     }
     if (statements.size > 1) parseAll()
-    // What a query sets, uses or creates for a session must not reach other jobs.
-    val changesSession = !statements.forall(statement => QueryKeywords(statement.keyword))
-    val session = if (changesSession || mustAskForBinding) ownSession() else shared.session
-    for (index <- statements.indices) {
+    val session = ownSession()
+    // `ADD JAR` lasts for the context, but Spark gives its classes only to the thread that ran it.
+    val added = session.sharedState.jarClassLoader
+    if (added.getURLs.nonEmpty) Thread.currentThread.setContextClassLoader(added)
+    try statements.indices.foreach { index =>
       if (Thread.interrupted() || job.isCancelled) throw new InterruptedException
       try QueryRows.within(session)(execute(session, index))
       catch {
         case error @ (NonFatal(_) | _: StackOverflowError) => throw failed(index, index, error)
       }
-    }
+    } finally Lookups.forget(session)
   }
 
-  /**
-   * Unless it is asked to bind them, Spark 4.1 writes parameters into the text. There `5-:n` with
-   * -1 begins a comment, and a timestamp loses its offset.
-   */
-  private def mustAskForBinding: Boolean =
-    parameters.nonEmpty && shared.session.conf.isModifiable(BindParameters)
-
   private def ownSession(): SparkSession = {
-    val session = QueryRows.copy(shared.session)
-    if (mustAskForBinding) session.conf.set(BindParameters, "true")
+    val session = shared.caches.freshSession()
+    // Unless it is asked to bind them, Spark 4.1 writes parameters into the text. There `5-:n` with
+    // -1 begins a comment, and a timestamp loses its offset.
+    if (parameters.nonEmpty && session.conf.isModifiable(BindParameters)) {
+      session.conf.set(BindParameters, "true")
+    }
     session
   }
 
@@ -65,7 +63,8 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     val parser = session.sessionState.sqlParser
     for ((statement, index) <- statements.zipWithIndex) {
       try QueryRows.within(session)(parser.parsePlan(statement.text)) match {
-        case SetCommand(Some((key, Some(value)))) => Try(session.conf.set(key, value))
+        case set @ SetCommand(Some((_, Some(_)))) => Try(set.run(session))
+        case reset: ResetCommand => Try(reset.run(session))
         case _ =>
       } catch {
         // Spark 4.1 has statements that it accepts only with their parameters.
@@ -151,9 +150,6 @@ private[doyen] object SqlQuery {
   private val Json = new ObjectMapper
   private val WarningsMax = 9
   private val BindParameters = "spark.sql.legacy.parameterSubstitution.constantsOnly"
-
-  /** How statements begin that leave their session as it is. */
-  private val QueryKeywords = Set("SELECT", "WITH", "VALUES", "TABLE", "FROM", "(")
 
   /** The driver makes the job's result. */
   def prepare(shared: Shared, job: Job, request: Message): () => Any = {

@@ -2,7 +2,6 @@ package org.apache.spark.sql.doyen
 
 import org.apache.spark.{SparkContext, SparkEnv, SparkUserAppException}
 import org.apache.spark.internal.config.ConfigEntry
-import org.apache.spark.sql.SparkSession
 import org.apache.spark.sql.internal.SQLConf
 
 /** What running applications needs of Spark beyond its public API. Tested with 3.5 and 4.1. */
@@ -20,10 +19,6 @@ object SubmitInternals {
     case exit: SparkUserAppException => Some(exit.exitCode)
     case _ => None
   }
-
-  /** A session with the same settings, views and functions. Spark 4 has it in a subclass. */
-  def copyOf(session: SparkSession): SparkSession =
-    session.getClass.getMethod("cloneSession").invoke(session).asInstanceOf[SparkSession]
 
   /** Whether a session can change the setting. It can change those that Spark does not know. */
   def isOfSession(key: String): Boolean =

@@ -74,6 +74,10 @@ def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
     """Returns the exit code that Python would have, with the exception that caused it."""
     folder = tempfile.mkdtemp(dir=temporary)
     script = shutil.copyfile(task["script"]["path"], os.path.join(folder, task["script"]["name"]))
+    for file in task["files"]:
+        name = file["alias"] or file["name"]
+        with suppress(FileExistsError):  # The script itself, or a file that is listed twice.
+            os.symlink(os.path.join(task["work"], name), os.path.join(folder, name))
     sys.argv = [script, *task["args"]]
     sys.path.insert(0, folder)
     # The fork server's handlers are not the script's.

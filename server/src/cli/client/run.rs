@@ -4,12 +4,15 @@ use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::Job;
 use super::{logs, output};
+use crate::cli::args::Cli;
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use crate::engine::spark::site_files::parse_defaults;
 use crate::support::{exit, text};
+use clap::CommandFactory;
+use clap::parser::ValueSource;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -22,6 +25,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the exit code.
 pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
+    if let Some(options) = ambiguous_options() {
+        client.progress.note(&format!(
+            "warning: doyen has taken {options}, which spark-submit would pass to the application. \
+             Put -- before the application's arguments"
+        ));
+    }
     let body = application(client, args).await?;
     let request = Request::new(Method::POST, &["applications"])
         .idempotent(args.idempotency_key.as_deref())
@@ -84,6 +93,38 @@ pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
         () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
     }
     Ok(exit::INTERRUPTED)
+}
+
+/// The options that may be the application's, as in a line of `spark-submit`: those after its first
+/// argument, or after its file if others come before that.
+fn ambiguous_options() -> Option<String> {
+    const UNAMBIGUOUS: [&str; 3] = ["context", "detach", "idempotency-key"];
+    if std::env::args_os().any(|word| word == "--") {
+        return None;
+    }
+    let command = Cli::command();
+    let matches = command.clone().try_get_matches().ok()?;
+    let matches = matches.subcommand_matches("run")?;
+    let mut given = Vec::new();
+    for option in command.find_subcommand("run")?.get_arguments() {
+        let id = option.get_id().as_str();
+        if let Some(name) = option.get_long().filter(|name| !UNAMBIGUOUS.contains(name))
+            && matches.value_source(id) == Some(ValueSource::CommandLine)
+        {
+            let indices = matches.indices_of(id).into_iter().flatten();
+            given.extend(indices.map(|index| (index, format!("--{name}"))));
+        }
+    }
+    let file = matches.index_of("file")?;
+    let start = if given.iter().any(|(index, _)| *index < file) {
+        file
+    } else {
+        matches.index_of("args")?
+    };
+    given.retain(|(index, _)| *index > start);
+    let mut names: Vec<String> = given.into_iter().map(|(_, name)| name).collect();
+    names.dedup();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Prints the job's log to its end, and returns the application's exit code.

@@ -24,8 +24,9 @@ pub(crate) const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 4] = [
+const FLAGS: [&str; 5] = [
     "doyen.class-data-sharing",
+    "doyen.sql.keep-caches",
     "doyen.validate",
     "stop-context-on-job-error",
     "spark.session.hive.enabled",

@@ -118,6 +118,11 @@ pub(in crate::engine) fn properties_text(properties: &BTreeMap<String, String>) 
     properties.iter().map(line).collect()
 }
 
+/// Whether Spark would trim this value of a properties file, however it is escaped.
+pub(in crate::engine) fn is_padded(value: &str) -> bool {
+    value.trim_matches(|c| c <= ' ' && c != '\r' && c != '\n') != value
+}
+
 fn failure(output: &Output) -> SubmitError {
     let log = [output.stdout.as_slice(), output.stderr.as_slice()].concat();
     let log = String::from_utf8_lossy(&log);

@@ -49,6 +49,7 @@ const SOURCES: &[Source] = sources![
     "host/Application.scala",
     "host/ArrowPieces.scala",
     "host/Bootstrap.scala",
+    "host/Caches.scala",
     "host/CellClasses.scala",
     "host/CellJson.scala",
     "host/CellOutput.scala",
@@ -73,9 +74,12 @@ const SOURCES: &[Source] = sources![
     "host/JobOutput.scala",
     "host/Jobs.scala",
     "host/JvmJobs.scala",
+    "host/LeftFiles.scala",
+    "host/Lookups.scala",
     "host/Main.scala",
     "host/MainMethod.scala",
     "host/NamedStore.scala",
+    "host/OwnedCache.scala",
     "host/Ownership.scala",
     "host/PlacedMain.scala",
     "host/PythonJobs.scala",
@@ -311,7 +315,9 @@ impl<'a> JvmFolders<'a> {
         jar: &Path,
     ) -> io::Result<()> {
         let scratch = scratch_in(self.first())?;
-        let mut scalac = self.java(libraries, "scala.tools.nsc.Main")?;
+        let hadoop = self.spark.provided_jars(self.environment).await;
+        let libraries = [libraries, hadoop.as_deref().unwrap_or_default()].concat();
+        let mut scalac = self.java(&libraries, "scala.tools.nsc.Main")?;
         scalac.args(["-usejavacp", "-encoding", "UTF-8", "-d", "built.jar"]);
         scalac.args(["-deprecation", "-feature", "-unchecked", SILENCED]);
         // A later Spark may deprecate what these sources use, and still run them.
@@ -325,7 +331,12 @@ impl<'a> JvmFolders<'a> {
         }
         run(scalac.current_dir(scratch.path())).await.map_err(|e| {
             let version = &self.spark.version;
-            io::Error::other(format!("it does not compile against Spark {version}: {e}"))
+            let why = hadoop
+                .err()
+                .map_or_else(|| e.to_string(), |it| it.to_string());
+            io::Error::other(format!(
+                "it does not compile against Spark {version}: {why}"
+            ))
         })?;
         fs::rename(scratch.path().join("built.jar"), jar)
     }

@@ -15,7 +15,7 @@ use crate::engine::base::EngineBase;
 use crate::engine::environment::{DATA_FILES, POD, PROGRAM};
 use crate::engine::java_options::{java_property, kerberos_option};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
-use crate::engine::managers::spark_submit::properties_text;
+use crate::engine::managers::spark_submit::{is_padded, properties_text};
 use crate::engine::result::RESULT_BYTES_MAX;
 use crate::support::hex::hex;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
@@ -152,7 +152,7 @@ impl Submission<'_> {
         let (base, conf) = (self.base, self.conf);
         let settings = &base.settings;
         let late: BTreeMap<_, _> = (conf.explicit.iter())
-            .filter(|(key, explicit)| is_late(key, &explicit.value))
+            .filter(|(key, explicit)| is_late(key, &explicit.value) || is_padded(&explicit.value))
             .map(|(key, explicit)| (key, &explicit.value))
             .collect();
         let is_application = is_for_application(settings);
@@ -180,6 +180,7 @@ impl Submission<'_> {
             "factory_is_default": settings.texts(DEFAULTED).iter().any(|s| s == "context-factory"),
             "job_api_missing": self.part.libraries.is_empty().then_some(missing),
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
+            "keeps_caches": settings.flag("doyen.sql.keep-caches"),
             "packages": base.folder.packages(),
             "work": base.folder.work(),
             "program": base.environment.get(PROGRAM),

@@ -11,10 +11,10 @@ use crate::engine::environment::UI_ADDRESS;
 use crate::engine::java_options::{java_property, kerberos_option, quoted};
 use crate::engine::job::{JobChild, JobControl, JobEnd, JobFiles};
 use crate::engine::keeper::protocol::ChildSpec;
-use crate::engine::managers::spark_submit::properties_text;
+use crate::engine::managers::spark_submit::{is_padded, properties_text};
 use crate::engine::spark::conf::SparkConf;
 use crate::engine::spark::python::Python;
-use crate::engine::spark::secrets::check_in_client_mode;
+use crate::engine::spark::secrets::{check_in_client_mode, is_late};
 use crate::engine::spark::site_files::SiteDefaults;
 use crate::engine::spark::submit::{
     DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
@@ -130,10 +130,23 @@ impl Submitter {
         append(&mut properties, "spark.submit.pyFiles", &located.py_files);
         append(&mut properties, "spark.files", &located.files);
         append(&mut properties, "spark.archives", &located.archives);
+        // The file would lose their spaces. Secrets go to the agent, and the rest to `--conf`.
+        let (padded, properties): (Properties, Properties) =
+            (properties.into_iter()).partition(|(_, value)| is_padded(value));
+        let (hidden, shown): (Properties, Properties) = (padded
+            .into_iter()
+            .filter(|(key, _)| key.starts_with("spark.")))
+        .partition(|(key, value)| is_late(key, value));
         let file = folder.join("application.properties");
         write_for_engine(&file, properties_text(&properties).as_bytes())?;
         let mut arguments = vec!["--properties-file".to_owned(), text_of(&file)];
-        let proxy_user = properties.get("spark.proxy.user").filter(|u| !u.is_empty());
+        for (key, value) in shown {
+            arguments.extend(["--conf".to_owned(), format!("{key}={value}")]);
+        }
+        let proxy_user = self
+            .properties
+            .get("spark.proxy.user")
+            .filter(|u| !u.is_empty());
         for (option, value) in [
             ("--proxy-user", proxy_user),
             ("--class", launch.spec.class.as_ref()),
@@ -148,7 +161,7 @@ impl Submitter {
             JAVA_OPTIONS.to_owned(),
             self.archive_options.clone(),
             kerberos_option(&environment).unwrap_or_default(),
-            self.agent(&folder, launch.report)?,
+            self.agent(&folder, launch.report, &hidden)?,
         ];
         environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
         let program = self.own.spark.home.join("bin/spark-submit");
@@ -161,7 +174,7 @@ impl Submitter {
 
     /// Writes the agent's files, and returns the options that load it. An agent needs a manifest,
     /// which the jar of the JVM part lacks.
-    fn agent(&self, folder: &Path, report: &Path) -> io::Result<String> {
+    fn agent(&self, folder: &Path, report: &Path, settings: &Properties) -> io::Result<String> {
         let mut jar = ZipWriter::new(Cursor::new(Vec::new()));
         let stored = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
         jar.start_file("META-INF/MANIFEST.MF", stored)?;
@@ -170,8 +183,8 @@ impl Submitter {
         let (agent, task) = (folder.join("agent.jar"), folder.join("agent.json"));
         write_for_engine(&agent, &jar.finish()?.into_inner())?;
         std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
-        let text = json!({"report": report, "warnings": self.own.warnings}).to_string();
-        write_for_engine(&task, text.as_bytes())?;
+        let text = json!({"report": report, "warnings": self.own.warnings, "settings": settings});
+        write_for_engine(&task, text.to_string().as_bytes())?;
         let option = quoted(&format!("-javaagent:{}", agent.display()));
         let property = java_property("doyen.agent", &task);
         Ok(format!("{option} {property}"))

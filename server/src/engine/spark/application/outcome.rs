@@ -55,7 +55,7 @@ pub(super) fn of_result(files: &JobFiles) -> JobEnd {
             exit_code,
             error: Some(error),
         }) => {
-            let cause = format!("{}: {}", error.error_class, error.message);
+            let cause = with_python_remedy(format!("{}: {}", error.error_class, error.message));
             failure(
                 exit_code,
                 Some(&cut(&cause, CAUSE_CHARACTERS_MAX)),
@@ -151,7 +151,20 @@ fn raised(traceback: &str) -> Option<String> {
         .skip_while(|line| line.starts_with(' '));
     let line = lines.next()?;
     let of_jvm = lines.next().filter(|next| next.starts_with(": "));
-    Some(format!("{line}{}", of_jvm.unwrap_or_default()))
+    Some(with_python_remedy(format!(
+        "{line}{}",
+        of_jvm.unwrap_or_default()
+    )))
+}
+
+/// Under `spark-submit` a script finds the modules and files beside it. They are not uploaded.
+fn with_python_remedy(exception: String) -> String {
+    let remedy = match exception.split_once(": ") {
+        Some(("ModuleNotFoundError", _)) => "--py-files",
+        Some(("FileNotFoundError", _)) => "--files",
+        _ => return exception,
+    };
+    format!("{exception}. If it lies beside the script, send it with {remedy}")
 }
 
 #[cfg(test)]

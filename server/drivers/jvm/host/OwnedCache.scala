@@ -1,0 +1,201 @@
+package org.apache.spark.sql.doyen
+
+import java.lang.invoke.MethodHandles
+
+import scala.util.Try
+
+import org.apache.hadoop.fs.{FileSystem, Path}
+import org.apache.spark.sql.{Dataset, SparkSession}
+import org.apache.spark.sql.catalyst.catalog.{CatalogTable, TemporaryViewRelation}
+import org.apache.spark.sql.catalyst.plans.logical.{LogicalPlan, SubqueryAlias, View}
+import org.apache.spark.sql.catalyst.trees.TreeNodeTag
+import org.apache.spark.sql.execution.{CacheManager, CachedData}
+import org.apache.spark.sql.execution.datasources.InMemoryFileIndex
+import org.apache.spark.storage.StorageLevel
+
+/**
+ * Spark's cache of data frames, in which an entry has owners. Spark answers every equal plan of
+ * every session from an entry, so one that outlived its job would give later jobs old data.
+ *
+ * @param session
+ *   the context's
+ * @param callers
+ *   for whom the calling thread works; nobody, if what it caches is to stay
+ * @param onWrite
+ *   gets each folder that a session has written to
+ */
+final class OwnedCache(
+    session: SparkSession,
+    callers: () => Set[String],
+    onWrite: (SparkSession, Path) => Unit)
+    extends CacheManager
+    with OwnedCache.OfSpark43 {
+  import OwnedCache._
+
+  private val store = Internals.field(this, "cachedData")
+  private val releasing = new Object
+
+  /** The entries, views and frames that `release` has last compared. */
+  private var compared = Seq.empty[AnyRef]
+
+  /** Takes the place of Spark's own cache, whose entries get these owners. */
+  def install(owners: Set[String]): Unit = {
+    val old = session.sharedState.cacheManager
+    old.synchronized {
+      store.set(this, store.get(old))
+      Internals.field(session.sharedState, "cacheManager").set(session.sharedState, this)
+    }
+    for (entry <- entries) {
+      val name = entry.cachedRepresentation.cacheBuilder.tableName
+      if (!isOfCatalog(entry.plan, name)) entry.plan.setTagValue(Owners, owners)
+    }
+  }
+
+  override def cacheQuery(frame: Classic.Frame[_], name: Option[String], level: StorageLevel): Unit =
+    claim(frame.queryExecution.analyzed, name, () => lookupCachedData(frame)) {
+      super.cacheQuery(frame, name, level)
+    }
+
+  override def cacheQuery(
+      spark: Classic.Session,
+      plan: LogicalPlan,
+      name: Option[String],
+      level: StorageLevel): Unit =
+    claim(plan, name, () => entries.find(_.plan.sameResult(plan))) {
+      super.cacheQuery(spark, plan, name, level)
+    }
+
+  override def recacheByPath(spark: Classic.Session, path: Path, system: FileSystem): Unit = {
+    onWrite(spark, system.makeQualified(path))
+    super.recacheByPath(spark, path, system)
+  }
+
+  override def recacheByPath(
+      spark: Classic.Session,
+      path: Path,
+      system: FileSystem,
+      flag: Boolean): Unit = {
+    onWrite(spark, system.makeQualified(path))
+    // `super` would not compile against an earlier Spark.
+    val inherited = classOf[CacheManager].getMethods.filter { method =>
+      method.getName == "recacheByPath" && method.getParameterCount == 4
+    }
+    val call = MethodHandles.lookup.unreflectSpecial(inherited.head, classOf[OwnedCache])
+    call.invokeWithArguments(this, spark, path, system, Boolean.box(flag))
+  }
+
+  /** Drops the entries whose owners have ended, unless a shared view or one of `frames` has them. */
+  def release(isAlive: String => Boolean, frames: => Seq[Dataset[_]]): Unit =
+    releasing.synchronized {
+      val orphans = synchronized {
+        for (entry <- entries if !ownersOf(entry).forall(isAlive)) {
+          entry.plan.setTagValue(Owners, ownersOf(entry).filter(isAlive) + Ended)
+        }
+        entries.filter(ownersOf(_) == Set(Ended))
+      }
+      val views = if (orphans.isEmpty) Nil else sharedViews
+      val plans = if (orphans.isEmpty) Nil else sharedPlans(frames)
+      val inputs = Seq[Seq[AnyRef]](orphans, views, plans).flatten
+      if (!inputs.corresponds(compared)(_ eq _)) {
+        val parts = (plans ++ plans.flatMap(normalized)).flatMap(_.collectWithSubqueries {
+          case part => part
+        })
+        val (kept, unused) = orphans.partition { entry =>
+          temporaryView(entry.plan).exists(views.map(_.tableMeta).contains) ||
+          parts.exists(_.sameResult(entry.plan))
+        }
+        for (entry <- unused) {
+          uncacheQuery(session.asInstanceOf[Classic.Session], entry.plan, false, false)
+        }
+        compared = Seq[Seq[AnyRef]](kept, views, plans).flatten
+      }
+    }
+
+  /** The plans of these frames, and of those that are views for all jobs. */
+  def sharedPlans(frames: Seq[Dataset[_]]): Seq[LogicalPlan] =
+    sharedViews.flatMap(_.plan) ++ frames.map(_.queryExecution.analyzed)
+
+  private def sharedViews: Seq[TemporaryViewRelation] = {
+    val catalog = session.sessionState.catalog
+    // On Spark 3.5, the first use of global views connects to the metastore.
+    val hasGlobal = Internals.read[AnyRef](session.sharedState, "globalTempViewManager") != null
+    val global = if (hasGlobal) session.sharedState.globalTempViewManager.listViewNames("*") else Nil
+    catalog.getTempViewNames().flatMap(catalog.getRawTempView(_)) ++
+      global.flatMap(catalog.getRawGlobalTempView(_))
+  }
+
+  /** The form in which Spark 4 stores a plan. */
+  private def normalized(plan: LogicalPlan): Option[LogicalPlan] =
+    Try(session.sessionState.executePlan(plan).normalized).toOption
+
+  private def claim(plan: LogicalPlan, name: Option[String], find: () => Option[CachedData])(
+      cache: => Unit): Unit = {
+    val owners = if (isOfCatalog(plan, name)) Set.empty[String] else callers()
+    val isNew = find().isEmpty
+    cache
+    // Runs that overlap must not hand old data on for ever.
+    for (entry <- find() if isNew || listed(entry.plan) == listed(plan)) synchronized {
+      if (isNew || owners.isEmpty) entry.plan.setTagValue(Owners, owners)
+      else if (ownersOf(entry).nonEmpty) entry.plan.setTagValue(Owners, ownersOf(entry) ++ owners)
+    }
+  }
+
+  private def ownersOf(entry: CachedData): Set[String] =
+    synchronized(entry.plan.getTagValue(Owners).getOrElse(Set.empty[String]))
+
+  private def entries: List[CachedData] = store.get(this).asInstanceOf[Seq[CachedData]].toList
+}
+
+object OwnedCache {
+
+  /** Declares what Spark 4.3 calls after a write, so that it can be overridden on every version. */
+  trait OfSpark43 {
+    def recacheByPath(spark: Classic.Session, path: Path, system: FileSystem, flag: Boolean): Unit
+  }
+
+  /** Stands for owners that have ended. */
+  val Ended = "ended"
+
+  /** Whether Spark has made its cache. To make it would fix settings that a job may still change. */
+  def exists(session: SparkSession): Boolean = Internals.read[AnyRef](session, "sharedState") != null
+
+  /** On an entry's plan, which Spark keeps when it rebuilds the entry. Without owners it stays. */
+  private val Owners = TreeNodeTag[Set[String]]("doyen.owners")
+
+  /** True of `CACHE TABLE` for a table or a permanent view. */
+  private def isOfCatalog(plan: LogicalPlan, name: Option[String]) =
+    name.isDefined && temporaryView(plan).isEmpty
+
+  private def temporaryView(plan: LogicalPlan): Option[CatalogTable] = plan match {
+    case alias: SubqueryAlias => temporaryView(alias.child)
+    case view: View if view.isTempView => Some(view.desc)
+    case _ => None
+  }
+
+  private def listed(plan: LogicalPlan) = Lookups.files(plan, _ => true).collect {
+    case list: InMemoryFileIndex =>
+      list.allFiles().map(file => (file.getPath, file.getLen, file.getModificationTime)).toSet
+  }
+}
+
+/** The classes that Spark 4 has moved to `sql.classic`. There, the inner import hides the outer. */
+object Classic {
+  object Spark3 {
+    object classic {
+      type SparkSession = org.apache.spark.sql.SparkSession
+      type Dataset[T] = org.apache.spark.sql.Dataset[T]
+    }
+  }
+
+  import Spark3._
+
+  object Found {
+    import org.apache.spark.sql._
+
+    type Session = classic.SparkSession
+    type Frame[T] = classic.Dataset[T]
+  }
+
+  type Session = Found.Session
+  type Frame[T] = Found.Frame[T]
+}
