@@ -53,11 +53,12 @@ define! {
     Clients,
     /// The packages of `tests/tests/clients/airflow.txt` in `DOYEN_TEST_AIRFLOW_PYTHON`.
     Airflow,
-    /// As `Spark`, with the packages of its Connect client, in `DOYEN_TEST_CONNECT_PYTHON`. Only
-    /// `--full` selects the test.
+    /// As `Spark`, with the packages of its Connect client, in `DOYEN_TEST_CONNECT_PYTHON`.
     Connect,
-    /// The same for Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`.
+    /// The same for Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`. Only `--full` selects the test.
     Connect4,
+    /// The same for Spark 4.3, in `DOYEN_TEST_CONNECT_PYTHON_4_3`.
+    Connect4_3,
     /// The packages of `tests/tests/clients/notebook.txt` in `DOYEN_TEST_NOTEBOOK_PYTHON`.
     Notebook,
     /// The packages of `tests/tests/clients/dbt.txt` in `DOYEN_TEST_DBT_PYTHON`.
@@ -70,6 +71,8 @@ define! {
     Java,
     /// Java with its compiler.
     Jdk,
+    /// Java 21, from conda-forge.
+    Java21,
     /// The user root.
     Root,
     /// Several hosts in network namespaces.
@@ -127,7 +130,9 @@ impl Need {
         match self {
             Self::Heavy => Ok(()),
             Self::Spark | Self::Spark4 => self.find_python().and_then(|_| Self::Java.check(say)),
-            Self::Connect | Self::Connect4 => self.find_python().and(Self::Java.check(say)),
+            Self::Connect | Self::Connect4 | Self::Connect4_3 => {
+                self.find_python().and(Self::Java.check(say))
+            }
             Self::Clients => self.find_python().map(drop),
             Self::Airflow | Self::Notebook | Self::Dbt => self.find_python().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
@@ -139,6 +144,7 @@ impl Need {
             Self::Jdk => run(Command::new(java_program().with_file_name("javac")).arg("-version"))
                 .map(drop)
                 .map_err(remedy("apt-get install openjdk-17-jdk-headless")),
+            Self::Java21 => conda::program(conda::JAVA_21, "java", say).map(drop),
             Self::Root => holds(
                 rustix::process::geteuid().is_root(),
                 "the user is not root; remedy: run the tests as root",
@@ -204,6 +210,7 @@ impl Need {
             Self::Airflow => Some("DOYEN_TEST_AIRFLOW_PYTHON"),
             Self::Connect => Some("DOYEN_TEST_CONNECT_PYTHON"),
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
+            Self::Connect4_3 => Some("DOYEN_TEST_CONNECT_PYTHON_4_3"),
             Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),
             Self::Dbt => Some("DOYEN_TEST_DBT_PYTHON"),
             _ => None,

@@ -38,6 +38,7 @@ mod no_spark;
 mod object_stores;
 mod observe;
 mod packages;
+mod plain_spark;
 mod postgres;
 mod preflight;
 mod recorder;

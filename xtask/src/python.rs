@@ -61,6 +61,16 @@ pub(crate) fn connect_4_python() -> Outcome<PathBuf> {
     with_connect(&spark_4_python()?, "connect4-venv", requirements)
 }
 
+/// The same for Spark 4.3.
+///
+/// # Errors
+/// As [`spark_python`].
+pub(crate) fn connect_4_3_python() -> Outcome<PathBuf> {
+    let requirements = include_str!("../../tests/tests/connect/requirements-4.txt");
+    let spark = pyspark("pyspark43-venv", "pyspark==4.3.0")?;
+    with_connect(&spark, "connect43-venv", requirements)
+}
+
 /// Installs the job API for the PySpark of this Python; a jar of the Scala examples.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// Starts servers on this machine; returns them with the addresses of their gateways.
-async fn start_servers(options: Options) -> (Cluster, Vec<SocketAddr>) {
+pub(crate) async fn start_servers(options: Options) -> (Cluster, Vec<SocketAddr>) {
     let mut cluster = Cluster::prepare(options).unwrap();
     let ports = ports::free(cluster.len()).unwrap();
     for (index, port) in ports.iter().enumerate() {

@@ -203,7 +203,7 @@ async fn on_a_worker_with_tls(python: PathBuf) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_3_outlives_its_server_and_waits_for_a_restart() {
-    needs!(Connect, HaProxy);
+    needs!(Heavy, Connect, HaProxy);
     behind_haproxy(Need::Connect.python()).await;
 }
 
@@ -215,7 +215,7 @@ async fn a_client_of_spark_4_outlives_its_server_and_waits_for_a_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_3_reaches_a_driver_in_cluster_mode_with_tls() {
-    needs!(Connect);
+    needs!(Heavy, Connect);
     on_a_worker_with_tls(Need::Connect.python()).await;
 }
 

@@ -29,7 +29,7 @@ class Query:
 ";
 
 /// The jars whose path has this part.
-fn fetch(part: &str) -> Vec<PathBuf> {
+pub(crate) fn fetch(part: &str) -> Vec<PathBuf> {
     let lines = LIBRARIES.lines().filter_map(|line| line.split_once(' '));
     let wanted = lines.filter(|(_, path)| path.contains(part));
     let wanted: Vec<Jar> = wanted.map(|(sha256, path)| Jar { path, sha256 }).collect();

@@ -7,7 +7,7 @@ mod endings;
 mod factories;
 mod install;
 mod jobs;
-mod libraries;
+pub(crate) mod libraries;
 mod linkage;
 mod ports;
 mod python;

@@ -31,7 +31,7 @@ impl Test {
 
     /// Whether only `--full` selects it.
     pub(super) fn is_heavy(&self) -> bool {
-        let heavy = [Need::Heavy, Need::Spark4, Need::Connect, Need::Connect4];
+        let heavy = [Need::Heavy, Need::Spark4, Need::Connect4, Need::Connect4_3];
         self.needs.iter().any(|need| heavy.contains(need))
     }
 }

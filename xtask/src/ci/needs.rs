@@ -84,7 +84,7 @@ impl Provided {
         let is_spark = |need: &Need| {
             matches!(
                 need,
-                Need::Spark | Need::Spark4 | Need::Connect | Need::Connect4
+                Need::Spark | Need::Spark4 | Need::Connect | Need::Connect4 | Need::Connect4_3
             )
         };
         if test.is_ignored {
@@ -108,6 +108,7 @@ impl Provided {
             Need::Spark4 => python::spark_4_python()?,
             Need::Connect => python::connect_python()?,
             Need::Connect4 => python::connect_4_python()?,
+            Need::Connect4_3 => python::connect_4_3_python()?,
             Need::Clients => CLIENT_TESTS.programs()?.join("python"),
             Need::Airflow => AIRFLOW.programs()?.join("python"),
             Need::Notebook => NOTEBOOK.programs()?.join("python"),

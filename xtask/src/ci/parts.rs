@@ -41,6 +41,8 @@ pub(super) enum Part {
     /// Tests on Spark 4
     #[value(name = "spark-4")]
     Spark4,
+    /// Long comparisons with plain Spark, on each supported version
+    PlainSpark,
     /// Rolling upgrades from release 0.1.0, and back
     #[value(name = "upgrade-0.1.0")]
     Upgrade0_1_0,
@@ -72,6 +74,7 @@ impl Part {
             (false, false) => Self::Crates,
             (true, _) if needs(Need::Release0_1_0) => Self::Upgrade0_1_0,
             (true, _) if needs(Need::Release0_2_0) => Self::Upgrade0_2_0,
+            (true, _) if is_in("plain_spark") => Self::PlainSpark,
             (true, _) if needs(Need::Spark4) => Self::Spark4,
             (true, _) if is_in("cluster_managers") => Self::ClusterManagers,
             (true, _) if is_in("cluster_mode") => Self::ClusterMode,
@@ -103,6 +106,7 @@ impl Part {
             | Self::ClusterMode
             | Self::ClusterManagers
             | Self::Spark4
+            | Self::PlainSpark
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0 => self.run_tests(steps, tools, scope),
             Self::Madsim => {

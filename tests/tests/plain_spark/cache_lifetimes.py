@@ -1,0 +1,88 @@
+"""What keeps cached data, file lists and jars alive. Plain Spark has no jobs to compare with."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from doors import CONTEXT, Doyen, until
+
+
+def check(doyen: Doyen) -> None:
+    _data(doyen)
+    _file_lists(doyen)
+    _added_jar(doyen)
+    _kept_by_a_setting(doyen)
+
+
+def _data(doyen: Doyen) -> None:
+    def job(code: str) -> Any:
+        return doyen.job("Expression", code)
+
+    def cached() -> Any:
+        return job("[n for n in range(1, 10) if spark.range(n).storageLevel.useMemory]")
+
+    # The job that starts Spark SQL is among them.
+    job("spark.range(1).cache().count()")
+    job("spark.range(2).cache().where('id > 0').createGlobalTempView('two')")
+    job("spark.range(3).cache().createTempView('three')")
+    job("named.update('four', lambda: spark.range(4)).count()")
+    session = doyen.open_session()
+    doyen.cell(session, "pyspark", "spark.range(5).cache()")
+    doyen.cell(session, "spark", "spark.range(6).cache()")
+    doyen.connect.range(7).cache()
+    job("[spark.range(n).cache().count() for n in (5, 7)]")
+    assert cached() == [2, 3, 4, 5, 6, 7], cached()
+    doyen.query("drop view global_temp.two")
+    job("named.forget('four')")
+    doyen.call(session, method="DELETE")
+    until("the session's caches end", lambda: cached() == [3, 7])
+
+    doyen.query("create table kept using parquet as select 1 n; cache table kept")
+    doyen.query("insert into kept values (2)")
+    doyen.query("create global temp view text as select * from range(20)")
+    doyen.query("cache table global_temp.text")
+    job("spark.sql('cache table of_jobs as select * from range(21)').count()")
+    for name in ("kept", "global_temp.text", "of_jobs"):
+        assert job(f"spark.catalog.isCached('{name}')"), name
+
+
+def _file_lists(doyen: Doyen) -> None:
+    doyen.query("create table listed using parquet as select 1 n")
+    doyen.job("Expression", "spark.table('listed').createTempView('of_frame')")
+    doyen.cell(doyen.session, "pyspark", "frame = spark.table('listed')")
+    doyen.sql_cell("insert into listed values (2)")
+    assert doyen.cell(doyen.session, "pyspark", "frame.count()")["text/plain"] == "2"
+    assert doyen.query("select * from of_frame").row_count == 2
+
+    # Another job begins between a job's lookup and its write.
+    gate = Path("gate").absolute()
+    os.mkfifo(gate)
+    write = f"open('{gate}').read(), spark.sql('insert into listed values (3)')"
+    code = f"[spark.table('listed'), {write}][0].count()"
+    with ThreadPoolExecutor() as pool:
+        counted = pool.submit(doyen.job, "Expression", code)
+        with gate.open("w"):
+            doyen.job("Expression", "0")
+    assert counted.result() == 3
+
+
+def _added_jar(doyen: Doyen) -> None:
+    source = "public class Added { public static int n() { return 42; } }"
+    Path("Added.java").write_text(source)
+    subprocess.run(["javac", "--release", "8", "Added.java"], check=True)
+    subprocess.run(["jar", "cf", "added--1.jar", "Added.class"], check=True)
+    doyen.query(f"add jar {Path('added--1.jar').absolute()}")
+    assert list(doyen.query("select reflect('Added', 'n')")) == [["42"]]
+
+
+def _kept_by_a_setting(doyen: Doyen) -> None:
+    name = f"{CONTEXT}-keeping"
+    doyen.client.create_context(name, {"doyen.sql.keep-caches": "true", "spark.master": "local"})
+    doyen.client.sql("cache lazy table own as select * from range(3)", context=name)
+    plan = list(doyen.client.sql("explain select * from range(3)", context=name))
+    doyen.client.delete_context(name)
+    assert "InMemoryRelation" in str(plan), plan

@@ -1,0 +1,103 @@
+"""Runs checks on a context of a Doyen server, beside a plain Spark with the same settings.
+
+It writes into its working folder. DOYEN_TEST_SEEDS=A..B chooses other seeds (B excluded).
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import cache_lifetimes
+import sequences
+import submitted
+import values
+from doors import Doyen
+from plain import Plain
+
+JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Duser.timezone=UTC"
+SETTINGS = {
+    "spark.master": "local[1]",
+    "spark.driver.host": "127.0.0.1",
+    "spark.driver.extraJavaOptions": JAVA_OPTIONS,
+    "spark.ui.enabled": "false",
+    "spark.sql.session.timeZone": "UTC",
+    "spark.sql.shuffle.partitions": "1",
+}
+DELTA = {
+    "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
+    "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
+    "spark.databricks.delta.snapshotPartitions": "1",
+}
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    checks = ["caches", "sequences", "values", "submit", "jdbc"]
+    parser.add_argument("checks", nargs="+", choices=checks)
+    parser.add_argument("--url", required=True)
+    parser.add_argument("--gateway", required=True, help="HOST:PORT of Spark Connect")
+    parser.add_argument("--doyen", required=True, help="the program")
+    parser.add_argument("--short", action="store_true", help="one seed, and few steps")
+    parser.add_argument("--hive", action="store_true")
+    parser.add_argument("--delta", metavar="CLASS_PATH")
+    return parser.parse_args()
+
+
+def seeds(count: int) -> range:
+    first, _, end = os.environ.get("DOYEN_TEST_SEEDS", f"0..{count}").partition("..")
+    return range(int(first), int(end))
+
+
+def check_jdbc(doyen: Doyen) -> None:
+    """The command of the book."""
+    doyen.query("create table over_jdbc using parquet as select 6 * 7 as n, 'x' as s")
+    beeline = [submitted.script("beeline"), "-u", f"jdbc:{doyen.connect_url}"]
+    beeline += ["--outputformat=csv2", "-e", "select * from over_jdbc"]
+    printed = submitted.output(beeline, Path.cwd(), SPARK_CONNECT_BEELINE="1")
+    assert "n,s\n42,x\n" in printed, printed
+
+
+def main() -> None:
+    options = parse()
+    os.environ.update(PYSPARK_PYTHON=sys.executable, no_grpc_proxy="127.0.0.1")
+    catalog = "hive" if options.hive else "in-memory"
+    settings = {**SETTINGS, "spark.sql.catalogImplementation": catalog}
+    formats = ["parquet", "json"] + ["hive"] * options.hive
+    if options.delta:
+        settings.update(DELTA, **{"spark.jars": options.delta.replace(":", ",")})
+        formats = ["delta"]
+    with ThreadPoolExecutor() as pool:
+        starting = pool.submit(Doyen, options.url, options.gateway, settings)
+        plain = Plain(settings)
+        doyen = starting.result()
+    functions = sequences.HIVE_FUNCTIONS if options.hive else []
+    if not plain.spark.version.startswith("3."):
+        functions = functions + sequences.SQL_FUNCTIONS
+    count, steps = (1, 20) if options.short else (2, 30) if options.delta else (5, 60)
+    for check in options.checks:
+        began = time.monotonic()
+        if check == "sequences":
+            sequences.check_known(doyen, plain, formats[0], functions)
+            for seed in seeds(count):
+                generated = sequences.Generator(seed, formats, functions).steps(steps)
+                sequences.check(doyen, plain, f"seed {seed}", generated)
+        elif check == "values":
+            values.check(doyen, plain, "the extremes", values.extremes())
+            for seed in seeds(count * count):
+                values.check(doyen, plain, f"seed {seed}", values.generate(seed))
+        elif check == "caches":
+            cache_lifetimes.check(doyen)
+        elif check == "submit":
+            submitted.check(options.doyen, options.url, SETTINGS)
+        else:
+            check_jdbc(doyen)
+        print(f"{check}: agreed in {time.monotonic() - began:.0f} s", flush=True)
+
+
+if __name__ == "__main__":
+    main()

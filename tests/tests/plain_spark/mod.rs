@@ -1,0 +1,123 @@
+//! Compares every way into a context with plain Spark. `compare.py` has the checks and their options.
+
+use crate::connect::start_servers;
+use crate::jvm::libraries::fetch;
+use doyen_tests::cluster::Options;
+use doyen_tests::fixtures::stop_clean;
+use doyen_tests::jvm;
+use doyen_tests::needs::Need;
+use doyen_tests::program::{find_doyen, root};
+use doyen_tests::running::{Running, run};
+use doyen_tests::services::{conda, spark};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// Below nextest's limit, so that a run that is still shrinking shows what it has found.
+const WITHIN: Duration = Duration::from_secs(800);
+
+fn options(python: Need) -> Options {
+    jvm::install_connect(find_doyen(), &python.python()).unwrap();
+    let mut options = Options::new(find_doyen(), 1);
+    options.python = Some(python.python());
+    options
+}
+
+async fn compare(mut options: Options, arguments: &[&str]) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(options.python.as_ref().unwrap());
+    options.extra += "spark.context-settings.context-init-timeout = 300s\n";
+    let (cluster, gateways) = start_servers(options).await;
+    command.arg("-B");
+    command.arg(root().join("tests/tests/plain_spark/compare.py"));
+    command.args(arguments).current_dir(folder.path());
+    command.arg(format!("--url=http://{}", cluster.server(0).http_address()));
+    command.arg(format!("--gateway={}", gateways[0]));
+    command.arg("--doyen").arg(find_doyen());
+    command.env("PYTHONPATH", root().join("server/clients/python"));
+    let mut script = Running::start(command, folder.path(), "compare").unwrap();
+    let status = script.wait(WITHIN).await;
+    let has_passed = status.is_ok_and(|status| status.success());
+    assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());
+    stop_clean(cluster, &["compared"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_short_run_agrees() {
+    needs!(Spark, Connect);
+    compare(options(Need::Connect), &["--short", "sequences", "values"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_run_agrees() {
+    needs!(Heavy, Connect, Jdk);
+    compare(options(Need::Connect), &["caches", "sequences", "values"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sequences_agree_with_hive() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["--hive", "sequences"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sequences_agree_with_delta() {
+    needs!(Heavy, Connect);
+    let jars = std::env::join_paths(fetch("io/delta")).unwrap();
+    let delta = format!("--delta={}", jars.display());
+    compare(options(Need::Connect), &[&delta, "sequences"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applications_see_what_they_see_under_spark_submit() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["submit"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_1_agrees() {
+    needs!(Connect4, Jdk);
+    let checks = ["--short", "caches", "sequences", "values", "jdbc"];
+    compare(options(Need::Connect4), &checks).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spark_4_3_agrees() {
+    needs!(Connect4_3, Jdk);
+    let checks = ["caches", "sequences", "values", "submit", "jdbc"];
+    compare(options(Need::Connect4_3), &checks).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_agree_on_a_spark_3_without_hadoop_and_with_java_21() {
+    needs!(Heavy, Connect, Java21);
+    let folder = tempfile::tempdir().unwrap();
+    let mut options = options(Need::Connect);
+    let home = folder.path().join("spark");
+    copy_without_hadoop(&spark::home(&Need::Connect.python()).unwrap(), &home);
+    let java = conda::program(conda::JAVA_21, "java", &mut |_| ()).unwrap();
+    let java = fs::canonicalize(java).unwrap();
+    for (name, path) in [
+        ("SPARK_HOME", home.as_path()),
+        ("JAVA_HOME", java.ancestors().nth(2).unwrap()),
+    ] {
+        let variable = (name.to_owned(), path.display().to_string());
+        options.environment.push(variable);
+    }
+    // An empty folder, so that the JVM part is compiled against this Spark.
+    let built = folder.path().join("jvm").display().to_string();
+    options.extra += &format!(
+        "spark.context-settings.doyen {{ jvm-dir = {built:?}, class-data-sharing = off }}\n"
+    );
+    compare(options, &["--short", "values"]).await;
+}
+
+/// As Spark's download "without Hadoop" is set up.
+fn copy_without_hadoop(spark: &Path, home: &Path) {
+    run(Command::new("cp").arg("-rs").arg(spark).arg(home)).unwrap();
+    let move_jars = "mkdir -p hadoop conf && mv jars/hadoop-* hadoop";
+    run(Command::new("sh").args(["-c", move_jars]).current_dir(home)).unwrap();
+    let script = "echo loading\nSPARK_DIST_CLASSPATH=\"$SPARK_HOME/conf:$SPARK_HOME/hadoop/*\"\n";
+    fs::write(home.join("conf/spark-env.sh"), script).unwrap();
+}
