@@ -83,6 +83,20 @@ groups:
         annotations:
           summary: "A context of {{ $labels.job }} has restarted {{ $value }} times in a row."
 
+      - alert: DoyenOverloaded
+        expr: sum by (job, cause) (rate(doyen_overload_refusals_total[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} keeps refusing requests as overloaded ({{ $labels.cause }})."
+
+      - alert: DoyenAdmissionSlow
+        expr: avg_over_time(doyen_admission_delay_seconds[2m]) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests to {{ $labels.instance }} keep waiting for the metadata store."
+
       - alert: DoyenOperationsBacklog
         expr: max by (job) (doyen_open_context_operations_oldest_age_seconds) > 10
         for: 2m

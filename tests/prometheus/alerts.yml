@@ -42,6 +42,8 @@ tests:
       - { series: 'doyen_binary_store_up{job="doyen",instance="a"}', values: 0x30 }
       - { series: 'doyen_http_requests_total{job="doyen",operation="get-job",code="503"}', values: 0+9x30 }
       - { series: 'doyen_context_consecutive_restarts{job="doyen"}', values: 3x30 }
+      - { series: 'doyen_overload_refusals_total{job="doyen",instance="a",cause="store"}', values: 0+60x30 }
+      - { series: 'doyen_admission_delay_seconds{job="doyen",instance="a"}', values: 1x30 }
       - { series: 'doyen_open_context_operations_oldest_age_seconds{job="doyen"}', values: 25x30 }
       - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 0+60x30 }
       - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 0x20 1x10 }
@@ -61,5 +63,7 @@ tests:
           - { labels: '{alertname="DoyenRequestsFailing"}', value: 1 }
           - { labels: '{alertname="DoyenContextRestartLoop"}', value: 1 }
           - { labels: '{alertname="DoyenOperationsBacklog"}', value: 1 }
+          - { labels: '{alertname="DoyenOverloaded"}', value: 1 }
+          - { labels: '{alertname="DoyenAdmissionSlow"}', value: 1 }
           - { labels: '{alertname="DoyenQueueStalled"}', value: 1 }
           - { labels: '{alertname="DoyenCallbacksGivenUp"}', value: 1 }

@@ -8,10 +8,10 @@ use super::http::error_code::ErrorCode;
 use super::http::operation::{self, Operation};
 use super::http::reply::{self, Failure, Outcome, Refusal};
 use super::http::request::{ApiRequest, Params, check_escapes, segments};
-use super::http::{guard, unread};
+use super::http::{guard, stale, unread};
 use super::{livy, rest};
 use crate::auth::caller::Caller;
-use crate::service::NAME_BYTES_MAX;
+use crate::service::{Error, NAME_BYTES_MAX};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN};
@@ -25,6 +25,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 /// Answers a request: who may ask, then the work, which goes on when its time is over.
 pub(crate) async fn answer(State(app): State<Arc<App>>, request: Request<Body>) -> Response {
@@ -74,7 +75,10 @@ fn timed_out() -> Response {
 
 /// Runs the handler as a task of its own. Its time counts from the end of the request, so that a
 /// long upload is not cut; a body that stands still has the idle timeout.
-async fn as_task(app: Arc<App>, request: Request<Body>) -> Response {
+async fn as_task(app: Arc<App>, mut request: Request<Body>) -> Response {
+    let abandoned = CancellationToken::new();
+    request.extensions_mut().insert(abandoned.clone());
+    let _waits = abandoned.drop_guard();
     let limit = app.settings.request_timeout;
     let (ended_sender, ended) = oneshot::channel::<()>();
     let request = request.map(|body| {
@@ -214,7 +218,14 @@ async fn perform(
     body: Body,
     connection: &Connection,
 ) -> Outcome {
-    let admission = Admission::begin(app, request, Demand::of(operation, request)).await?;
+    let demand = Demand::of(operation, request);
+    let begun = Admission::begin(app, request, demand, demand.class(operation, request));
+    let admission = match unless_abandoned(connection, begun).await {
+        Err(error @ Error::StoreUnavailable(_)) if request.method == Method::GET => {
+            return Ok(stale::last(app, request).ok_or(error)?);
+        }
+        admission => admission?,
+    };
     if let (Operation::Health | Operation::Live | Operation::Ready, Some(core)) =
         (operation, &app.extras.core_runtime)
     {
@@ -229,6 +240,21 @@ async fn perform(
     }
     let outcome = rest::perform(app, operation, request, body, connection.peer).await;
     admission.finish(app, request, outcome.unwrap_or_else(Failure::into_response))
+}
+
+/// Ends a wait when the client hangs up. What need not wait is carried out even then.
+async fn unless_abandoned<T>(
+    connection: &Connection,
+    wait: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let Some(abandoned) = &connection.abandoned else {
+        return wait.await;
+    };
+    tokio::select! {
+        biased;
+        outcome = wait => outcome,
+        () = abandoned.cancelled() => Err(Error::unavailable("the client has hung up")),
+    }
 }
 
 fn no_operation(request: &ApiRequest) -> Response {

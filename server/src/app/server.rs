@@ -91,6 +91,7 @@ impl Site<'_> {
             strategy: settings.core.strategy(),
         };
         let of_service = service::Extras {
+            admission: Arc::clone(&of_api.meters.admission),
             configured_contexts: settings.contexts.clone(),
             spares: super::tasks::spares(self),
             backlog: super::tasks::backlog(self),
@@ -128,7 +129,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         rolled_back,
     } = Stores::open(&settings, &data_dir)?;
     let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
-    let meters = Meters::default();
+    let meters = Meters::new(settings.core.times());
     let metadata = meters.measure(metadata);
 
     let (surroundings, seen) = watch::channel(Surroundings::default());

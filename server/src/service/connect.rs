@@ -10,6 +10,7 @@ use crate::net::tunnel::{self, HANDSHAKE_TIMEOUT, Offer, ServerTls, Tunnel, Tunn
 use crate::storage::logs::endpoint::{EndpointRecord, endpoint_key};
 use crate::storage::records::record;
 use crate::support::retry::RetryPolicy;
+use doyen_core::load::Class;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::grants::Right;
@@ -78,6 +79,7 @@ async fn locate(
     caller: &Caller,
     name: &str,
 ) -> Result<Option<(EndpointRecord, TunnelKey, Option<GrantWatch>)>, Error> {
+    let _seat = service.take_seat(caller, Class::PatientRead).await?;
     let (context, status) = names::find_live(service, caller, name).await?;
     let state = context.state;
     if state == ContextState::Stopping {

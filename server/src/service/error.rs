@@ -66,8 +66,12 @@ pub(crate) enum Error {
     #[error("{reason}")]
     Unavailable { reason: String, retry_after: u32 },
     /// Nothing was written, so the request is safe to repeat, after so many seconds.
-    #[error("{cause}")]
-    Overloaded { cause: Overload, retry_after: u32 },
+    #[error("{message}")]
+    Overloaded {
+        cause: Overload,
+        message: String,
+        retry_after: u32,
+    },
     #[error("the store is out of reach: {0}")]
     StoreUnavailable(String),
     /// An upload could not be stored, or it is unknown whether it was.

@@ -1,6 +1,6 @@
 //! The interface to core, which decides about contexts and jobs.
 
-use super::{Error, Service, quotas};
+use super::{Error, Overload, Service, quotas};
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
@@ -80,7 +80,12 @@ impl Service {
                 }
                 Error::in_progress(text)
             }
-            Answer::TooMany { limit } | Answer::Call(CallOutcome::TooMany { limit }) => {
+            Answer::TooMany { limit } => Error::Overloaded {
+                cause: Overload::Held,
+                message: format!("{}: {limit}", Overload::Held),
+                retry_after: 1,
+            },
+            Answer::Call(CallOutcome::TooMany { limit }) => {
                 Error::unavailable(format!("too many requests: {limit}"))
             }
             Answer::NotReady { reason } => Error::not_ready(&reason),

@@ -31,6 +31,7 @@ mod rounds;
 pub(crate) mod selection;
 mod settings;
 pub(crate) mod sharing;
+pub(crate) mod store_admission;
 pub(crate) mod suggestions;
 mod turns;
 mod upload;
@@ -67,6 +68,8 @@ pub(crate) const NAME_BYTES_MAX: usize = 255;
 /// The optional parts of a service. The default has none of them.
 #[derive(Default)]
 pub(crate) struct Extras {
+    /// It must see the operations of the metadata store to limit anything.
+    pub(crate) admission: Arc<store_admission::StoreAdmission>,
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured_contexts: BTreeMap<String, Value>,
     pub(crate) spares: contexts::spares::Spares,

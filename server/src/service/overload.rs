@@ -20,10 +20,23 @@ pub(crate) enum Overload {
         "too many clients send or read large bodies at this server; try again, or try another one"
     )]
     Memory,
+    #[error(
+        "the site is overloaded: its metadata store cannot carry more requests; try again later"
+    )]
+    Store,
+    #[error("too many requests")]
+    Held,
 }
 
 impl Overload {
-    pub(crate) const ALL: &[Self] = &[Self::Followers, Self::Requests, Self::Spool, Self::Memory];
+    pub(crate) const ALL: &[Self] = &[
+        Self::Followers,
+        Self::Requests,
+        Self::Spool,
+        Self::Memory,
+        Self::Store,
+        Self::Held,
+    ];
 
     /// The label `cause` in metrics.
     pub(crate) const fn name(self) -> &'static str {
@@ -32,13 +45,16 @@ impl Overload {
             Self::Requests => "requests",
             Self::Spool => "spool",
             Self::Memory => "memory",
+            Self::Store => "store",
+            Self::Held => "held",
         }
     }
 
     /// The refusal of a request that may be repeated after so many seconds.
-    pub(crate) const fn retry_after(self, seconds: u32) -> Error {
+    pub(crate) fn retry_after(self, seconds: u32) -> Error {
         Error::Overloaded {
             cause: self,
+            message: self.to_string(),
             retry_after: seconds,
         }
     }

@@ -227,7 +227,9 @@ impl From<Error> for Refusal {
         };
         let status = code.because(error.to_string());
         let overload = match error {
-            Error::Overloaded { cause, retry_after } => Some((cause, retry_after)),
+            Error::Overloaded {
+                cause, retry_after, ..
+            } => Some((cause, retry_after)),
             _ => None,
         };
         Self {

@@ -51,6 +51,7 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
             "Split-brain strategy",
             text(&app.extras.strategy.to_string()),
         ),
+        ("Load", text(&load(app))),
         ("Cluster id", code(cluster)),
     ]);
     let none = "None since this server started.";
@@ -67,6 +68,21 @@ pub(super) async fn page(app: &App, caller: &Caller) -> Result<Markup, Error> {
             (card("Recent events", &events))
         }
     })
+}
+
+/// The delay before the store, the backlog, and the refusals since this server started.
+fn load(app: &App) -> String {
+    let status = app.service.admission_status();
+    let refusals = app.extras.meters.requests().overloads.clone();
+    let refusals =
+        (refusals.iter()).map(|(cause, count)| format!("; {count} refused for {}", cause.name()));
+    format!(
+        "{} requests wait for the store, the oldest for {} ms; {} context operations are undecided{}",
+        status.waiting,
+        status.delay.as_millis(),
+        app.service.backlog().operations,
+        refusals.collect::<String>()
+    )
 }
 
 /// The configured servers that are not members.

@@ -32,8 +32,10 @@ use super::http::admission::{Admission, Demand};
 use super::http::operation::Operation;
 use super::http::reply::{Failure, Outcome};
 use super::http::request::ApiRequest;
+use crate::service::Error;
 use axum::http::Method;
 use axum::response::Response;
+use doyen_core::load::Class;
 use maud::Markup;
 use std::sync::Arc;
 
@@ -128,7 +130,13 @@ async fn render(app: &App, page: Page, request: &ApiRequest) -> Outcome {
         Page::Query | Page::Cluster => Demand::Plain,
         _ => Demand::List,
     };
-    let admission = Admission::begin(app, request, demand).await?;
+    let admission = match Admission::begin(app, request, demand, Some(Class::Read)).await {
+        // These pages report the outage.
+        Err(Error::StoreUnavailable(_)) if !page.operation().needs_cluster() => {
+            Admission::begin(app, request, demand, None).await?
+        }
+        admission => admission?,
+    };
     let content = content(app, page, request).await?;
     admission.finish(
         app,

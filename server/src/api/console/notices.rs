@@ -26,6 +26,8 @@ pub(super) enum Rank {
     Outage,
     /// The cluster lacks a server.
     Server,
+    /// Some requests are refused or wait.
+    Load,
     Context,
     /// Everything works.
     Advice,
@@ -65,6 +67,7 @@ impl Render for Notice {
         let (tone, label) = match self.rank {
             Rank::Outage => ("bad", "Outage"),
             Rank::Server => ("bad", "Cluster"),
+            Rank::Load => ("warn", "Load"),
             Rank::Context => ("warn", "Context"),
             Rank::Advice => ("", "Advice"),
         };

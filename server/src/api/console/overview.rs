@@ -118,6 +118,19 @@ fn of_server(app: &App, view: &ClusterView, read_error: Option<&String>) -> Vec<
         let what = "The binary store is unavailable";
         problems.push(Notice::new(Rank::Outage, what, remedy).because(&why));
     }
+    let load = [
+        app.service.overload_warning(),
+        app.service.backlog().warning(),
+    ];
+    if load.iter().any(Option::is_some) {
+        let remedy = "Slow down the clients that send the most, or give the store a faster disk.";
+        let notice = Notice::new(Rank::Load, "The site gets more than it can serve", remedy);
+        problems.push(
+            load.iter()
+                .flatten()
+                .fold(notice, |notice, why| notice.because(why)),
+        );
+    }
     if !app.settings.warnings.is_empty() {
         let remedy = "Change it and restart this server.";
         let notice = Notice::new(Rank::Advice, "The configuration has warnings", remedy);

@@ -1,5 +1,5 @@
 //! What a request holds from its login until its response is sent: a place among the open requests,
-//! and memory.
+//! a seat at the store, and memory.
 
 use super::held;
 use super::operation::Operation;
@@ -8,8 +8,10 @@ use super::request::ApiRequest;
 use crate::api::App;
 use crate::service::Error;
 use crate::service::limits::{SMALL_BYTES, Share, charge};
+use crate::service::store_admission::Seat;
 use axum::http::Method;
 use axum::response::Response;
+use doyen_core::load::Class;
 use hyper::body::Body as _;
 
 /// The records that a list reads at once. A list that keeps more adds that itself.
@@ -57,6 +59,17 @@ impl Demand {
             | PostStatement | GetStatement | CompleteCode => Self::Plain,
         }
     }
+
+    /// The flow in which it waits for the store; `None` if it never waits.
+    pub(crate) fn class(self, operation: Operation, request: &ApiRequest) -> Option<Class> {
+        Some(match self {
+            Self::Probe => return None,
+            Self::Stop => Class::Stop,
+            _ if request.method != Method::GET => Class::Write,
+            _ if operation.is_of_livy() => Class::PatientRead,
+            _ => Class::Read,
+        })
+    }
 }
 
 /// Marks a response that holds its place until it is sent, so its connection is not idle.
@@ -65,6 +78,7 @@ pub(super) struct HoldsPlace;
 
 pub(crate) struct Admission {
     place: Option<Share>,
+    _seat: Option<Seat>,
     memory: Option<Share>,
 }
 
@@ -73,6 +87,7 @@ impl Admission {
         app: &App,
         request: &ApiRequest,
         demand: Demand,
+        class: Option<Class>,
     ) -> Result<Self, Error> {
         let limits = &app.service.limits;
         let caller = &request.caller;
@@ -81,12 +96,20 @@ impl Admission {
             Demand::Stop => Some(limits.admit_stop(caller)?),
             Demand::Plain | Demand::List | Demand::Download => Some(limits.admit(caller)?),
         };
+        let seat = match class {
+            Some(class) => Some(app.service.take_seat(caller, class).await?),
+            None => None,
+        };
         let memory = match demand {
             Demand::List => Some(limits.reserve(caller.name(), LIST_BYTES).await?),
             Demand::Download => Some(limits.reserve(Some(caller.owner()), STREAM_BYTES).await?),
             Demand::Probe | Demand::Follower | Demand::Stop | Demand::Plain => None,
         };
-        Ok(Self { place, memory })
+        Ok(Self {
+            place,
+            _seat: seat,
+            memory,
+        })
     }
 
     /// Charges a large response until it is sent. That of a read is dropped if there is no room.

@@ -102,7 +102,9 @@ fn without_code(failure: Error) -> Response {
         Error::TimedOut(_) => thrown("ERROR", "akka.pattern.AskTimeoutException"),
         Error::InProgress(_) => unavailable("ERROR", &text, IN_PROGRESS_RETRY),
         Error::Unavailable { retry_after, .. } => unavailable("ERROR", &text, retry_after),
-        Error::Overloaded { cause, retry_after } => {
+        Error::Overloaded {
+            cause, retry_after, ..
+        } => {
             let mut response = unavailable("ERROR", &text, retry_after);
             // It is counted once it is sent.
             response.extensions_mut().insert(cause);

@@ -9,6 +9,7 @@ use axum::body::Bytes;
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -30,11 +31,7 @@ pub(crate) async fn read<R>(app: &App, request: &ApiRequest, handler: impl Fn() 
 where
     R: Future<Output = Outcome>,
 {
-    let resource = request
-        .uri
-        .path_and_query()
-        .map_or("/", PathAndQuery::as_str);
-    let resource = &*request.caller.cache_key(resource);
+    let resource = &*resource_of(request);
     let start = Instant::now();
     loop {
         let reason = match handler().await {
@@ -44,17 +41,32 @@ where
         };
         let waited = start.elapsed();
         if waited >= app.settings.read_deadline
-            && let Some((bytes, read_at)) = app.answers.last(resource)
+            && let Some(response) = last(app, request)
         {
             tracing::debug!(resource, reason, "answering from an older read");
-            let answer = reply::json_bytes(StatusCode::OK, bytes);
-            return stale(answer, read_at.elapsed());
+            return response;
         }
         if waited >= app.settings.short_timeout {
             return reply::of_error(Error::StoreUnavailable(reason));
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+}
+
+/// This caller's last response for the same URI, marked as stale.
+pub(crate) fn last(app: &App, request: &ApiRequest) -> Option<Response> {
+    let (bytes, read_at) = app.answers.last(&resource_of(request))?;
+    Some(stale(
+        reply::json_bytes(StatusCode::OK, bytes),
+        read_at.elapsed(),
+    ))
+}
+
+fn resource_of(request: &ApiRequest) -> Cow<'_, str> {
+    let uri = request.uri.path_and_query();
+    request
+        .caller
+        .cache_key(uri.map_or("/", PathAndQuery::as_str))
 }
 
 /// Remembers a good answer; marks it when this server is not a member (rule F8).

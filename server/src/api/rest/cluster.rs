@@ -189,6 +189,7 @@ pub(super) fn ready(app: &App) -> Response {
     };
     let mut warnings = app.settings.warnings.clone();
     warnings.extend(app.service.backlog().warning());
+    warnings.extend(app.service.overload_warning());
     let body = Readiness {
         status,
         warnings,

@@ -23,6 +23,7 @@ use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
 
 /// The server's log mentions an unavailable provider at most this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -41,12 +42,15 @@ pub(crate) struct Connection {
     pub(crate) peer: Option<Peer>,
     /// The common name of a verified client certificate.
     pub(crate) certificate: Option<String>,
+    /// Cancelled when nobody waits for the response any more, if the handler outlives that.
+    pub(crate) abandoned: Option<CancellationToken>,
 }
 
 impl Connection {
     pub(crate) fn of<B>(request: &Request<B>) -> Self {
         let certificate = request.extensions().get::<ClientCertificate>();
         Self {
+            abandoned: request.extensions().get().cloned(),
             peer: request.extensions().get().copied(),
             certificate: certificate.map(|certificate| certificate.common_name.clone()),
         }

@@ -6,8 +6,10 @@ use super::timer::Timer;
 use crate::api::App;
 use crate::api::http::operation::{OPERATIONS, Operation};
 use crate::service::Overload;
+use crate::service::store_admission::StoreAdmission;
 use crate::support::lock::lock;
 use axum::http::StatusCode;
+use doyen_core::config::Times;
 use doyen_core::identity::Role;
 use doyen_runtime::store::MetaDataDao;
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ pub(crate) struct Meters {
     pub(crate) start_time: Duration,
     requests: Mutex<Requests>,
     pub(crate) store: Arc<StoreMeters>,
+    pub(crate) admission: Arc<StoreAdmission>,
 }
 
 #[derive(Clone, Default)]
@@ -54,15 +57,27 @@ impl Default for Meters {
             start_time: UNIX_EPOCH.elapsed().unwrap_or_default(),
             requests: Mutex::default(),
             store: Arc::default(),
+            admission: Arc::default(),
         }
     }
 }
 
 impl Meters {
+    pub(crate) fn new(times: &Times) -> Self {
+        Self {
+            admission: Arc::new(StoreAdmission::new(times)),
+            ..Self::default()
+        }
+    }
+
     /// The same store, with its operations counted here.
     pub(crate) fn measure(&self, store: Arc<dyn MetaDataDao>) -> Arc<dyn MetaDataDao> {
         let meters = Arc::clone(&self.store);
-        Arc::new(MeteredStore { store, meters })
+        Arc::new(MeteredStore {
+            store,
+            meters,
+            admission: Arc::clone(&self.admission),
+        })
     }
 
     pub(crate) fn record(&self, operation: Operation, status: StatusCode, took: Duration) {

@@ -21,6 +21,7 @@ pub(crate) async fn get(app: &App) -> Response {
     cluster(&mut out, app);
     requests(&mut out, meters);
     overload(&mut out, app);
+    admission(&mut out, app);
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
     quotas(&mut out, app, workload.as_ref());
@@ -93,6 +94,18 @@ fn overload(out: &mut Exposition, app: &App) {
         "The budget for that memory.",
     )
     .value(memory.capacity());
+}
+
+fn admission(out: &mut Exposition, app: &App) {
+    let status = app.service.admission_status();
+    let help = "How long the oldest request has waited for its turn at the metadata store.";
+    out.gauge("doyen_admission_delay_seconds", help)
+        .value(status.delay.as_secs_f64());
+    let help = "Requests that wait for their turn at the metadata store.";
+    out.gauge("doyen_admission_waiting_requests", help)
+        .value(status.waiting);
+    let help = "Requests that may use the metadata store at once. It falls when the store is slow.";
+    out.gauge("doyen_admission_limit", help).value(status.limit);
 }
 
 fn stores(out: &mut Exposition, app: &App) {

@@ -1,7 +1,9 @@
-//! A metadata store that measures its reads and commits.
+//! A metadata store that measures its reads and commits, for metrics and for the admission.
 
 use super::histogram::Histogram;
+use crate::service::store_admission::StoreAdmission;
 use async_trait::async_trait;
+use doyen_core::load::Access;
 use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_runtime::store::{Changes, MetaDataDao};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,6 +35,7 @@ impl StoreMeters {
 pub(crate) struct MeteredStore {
     pub(crate) store: Arc<dyn MetaDataDao>,
     pub(crate) meters: Arc<StoreMeters>,
+    pub(crate) admission: Arc<StoreAdmission>,
 }
 
 fn record(meter: &Mutex<Operations>, start: Instant, has_failed: bool) {
@@ -45,20 +48,24 @@ fn record(meter: &Mutex<Operations>, start: Instant, has_failed: bool) {
 impl MetaDataDao for MeteredStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
         let start = Instant::now();
+        let mut call = self.admission.store_call(Access::Commit);
         let outcome = self.store.commit(transaction).await;
         // A refusal is a lost race between writers, not a failure of the store.
         let has_failed = matches!(
             outcome,
             CommitOutcome::Unknown | CommitOutcome::NotSent { .. }
         );
+        call.has_responded = !has_failed;
         record(&self.meters.commits, start, has_failed);
         outcome
     }
 
     async fn read(&self, query: Query) -> ReadOutcome {
         let start = Instant::now();
+        let mut call = self.admission.store_call(Access::Read);
         let outcome = self.store.read(query).await;
         let has_failed = matches!(outcome, ReadOutcome::Failed { .. });
+        call.has_responded = !has_failed;
         record(&self.meters.reads, start, has_failed);
         outcome
     }
