@@ -4,6 +4,7 @@ mod bodies;
 mod connections;
 mod readers;
 mod routes;
+mod store;
 
 use crate::access::support::{Server, TokenFile};
 use doyen_tests::api::Api;

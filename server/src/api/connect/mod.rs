@@ -94,7 +94,11 @@ async fn greet(
     let bound = port.address;
     let client = |certificate| {
         let peer = Some(Peer { remote, bound });
-        let connection = Connection { peer, certificate };
+        let connection = Connection {
+            peer,
+            certificate,
+            abandoned: None,
+        };
         Client::new(app, connection, port.cluster_tls.clone(), slot, clients)
     };
     let Some(https) = &port.https else {
