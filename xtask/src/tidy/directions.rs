@@ -5,7 +5,7 @@ use super::{Complaint, Source};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The layers of core, the lowest first.
-const LAYERS: [&[&str]; 9] = [
+const LAYERS: [&[&str]; 10] = [
     &["identity", "once", "planted", "splitmix", "time"],
     &["config", "store"],
     &["records"],
