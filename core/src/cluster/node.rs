@@ -193,7 +193,8 @@ impl<S: Service> Node<S> {
             ..
         } = &mut self.protocol;
         let Some(pending) = state.operations.take(ticket) else {
-            if let Some(pending) = self.operations.take(state, ticket) {
+            let has_responded = matches!(outcome, ReadOutcome::Snapshot(_));
+            if let Some(pending) = self.operations.take(state, ticket, has_responded) {
                 state.update_health(|health, now| health.was_read(now, pending.sent, outcome));
                 self.with_service(|service, node| service.was_read(node, &pending, outcome));
                 self.advance_operations();
@@ -225,7 +226,7 @@ impl<S: Service> Node<S> {
             let (now, window) = (state.now, state.times().detection);
             state.store.wrote(now, window, outcome);
             self.cluster_committed(&pending, outcome);
-        } else if let Some(pending) = self.operations.take(state, ticket) {
+        } else if let Some(pending) = self.operations.take(state, ticket, outcome.is_response()) {
             state.update_health(|health, now| health.committed(now, pending.sent, outcome));
             self.with_service(|service, node| service.committed(node, &pending, outcome));
             self.advance_operations();

@@ -59,8 +59,13 @@ impl<T> StoreQueue<T> {
     }
 
     /// Removes the operation that this ticket answers, if it is one of the service's.
-    pub(super) fn take(&mut self, state: &State, ticket: Ticket) -> Option<Box<Pending<T>>> {
-        (self.window).ended(state.now, ticket, state.times().store_call);
+    pub(super) fn take(
+        &mut self,
+        state: &State,
+        ticket: Ticket,
+        has_responded: bool,
+    ) -> Option<Box<Pending<T>>> {
+        (self.window).ended(state.now, ticket, has_responded, state.times().store_call);
         self.sent.take(ticket)
     }
 

@@ -42,7 +42,7 @@ pub enum Refusal {
     Delay,
     /// The queue is full, and its user has the most requests in it.
     QueueFull,
-    /// The store does not respond.
+    /// The store does not respond, or did not for a part of its wait.
     StoreUnavailable,
 }
 
@@ -324,15 +324,15 @@ impl Admission {
                 Class::Read if is_outage => Duration::ZERO,
                 _ => self.outage_timeout,
             };
-            let next = || flow.pop_expired(now, timeout, deferred_timeout);
-            expired.extend(std::iter::from_fn(next));
+            while let Some(id) = flow.pop_expired(now, timeout) {
+                expired.push((id, Refusal::Delay));
+            }
+            while let Some(id) = flow.pop_expired_deferred(now, deferred_timeout) {
+                expired.push((id, Refusal::StoreUnavailable));
+            }
         }
         self.flows.retain(|_, flow| flow.seats + flow.waiting() > 0);
-        let refusal = match is_outage {
-            true => Refusal::StoreUnavailable,
-            false => Refusal::Delay,
-        };
-        for id in expired {
+        for (id, refusal) in expired {
             self.refuse(now, id, refusal);
         }
     }

@@ -68,17 +68,14 @@ impl Flow {
         newest.map(|waiter| waiter.id)
     }
 
-    /// Takes a request that has waited for `timeout`, or for `deferred_timeout` through an outage.
-    pub(super) fn pop_expired(
-        &mut self,
-        now: Time,
-        timeout: Duration,
-        deferred_timeout: Duration,
-    ) -> Option<EntryId> {
-        let older = |limit| move |waiter: &mut Waiter| now.since(waiter.arrived) >= limit;
-        let expired = (self.queue.pop_front_if(older(timeout)))
-            .or_else(|| self.deferred.pop_front_if(older(deferred_timeout)));
-        expired.map(|waiter| waiter.id)
+    /// Takes a request that has waited for so long while the store responded.
+    pub(super) fn pop_expired(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
+        pop_older(&mut self.queue, now, timeout)
+    }
+
+    /// Takes a request that has waited for so long through an outage.
+    pub(super) fn pop_expired_deferred(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
+        pop_older(&mut self.deferred, now, timeout)
     }
 
     pub(super) fn remove(&mut self, id: EntryId) {
@@ -113,4 +110,9 @@ impl Flow {
         let per_place = self.delay(now) / u32::try_from(advanced + 1).unwrap_or(u32::MAX);
         per_place.saturating_mul(u32::try_from(self.queue.len()).unwrap_or(u32::MAX))
     }
+}
+
+fn pop_older(queue: &mut VecDeque<Waiter>, now: Time, age: Duration) -> Option<EntryId> {
+    let oldest = queue.pop_front_if(|waiter| now.since(waiter.arrived) >= age);
+    oldest.map(|waiter| waiter.id)
 }

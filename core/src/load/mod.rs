@@ -11,10 +11,12 @@ mod limit;
 mod response_time;
 #[cfg(test)]
 mod tests;
+mod urgency;
 mod window;
 
 pub use admission::{Admission, Decision, Refusal, Status};
 pub use flow::{Class, EntryId};
 pub use limit::Access;
+pub use urgency::{is_urgent_commit, is_urgent_read};
 pub use window::Priority;
 pub(crate) use window::Window;

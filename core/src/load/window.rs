@@ -40,12 +40,21 @@ impl Window {
         self.in_flight.insert(ticket, (access, now));
     }
 
-    /// An operation has its outcome, whatever that is.
-    pub(crate) fn ended(&mut self, now: Time, ticket: Ticket, store_timeout: Duration) {
+    /// An operation has its outcome. A quick failure is no sign of spare capacity.
+    pub(crate) fn ended(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        has_responded: bool,
+        store_timeout: Duration,
+    ) {
         let in_use = self.in_flight.len();
-        if let Some((access, sent)) = self.in_flight.remove(&ticket) {
+        let target = store_timeout / 2;
+        if let Some((access, sent)) = self.in_flight.remove(&ticket)
+            && (has_responded || now.since(sent) > target)
+        {
             self.limit.measure(access, now.since(sent));
-            self.limit.adjust(now, store_timeout / 2, in_use);
+            self.limit.adjust(now, target, in_use);
         }
     }
 }

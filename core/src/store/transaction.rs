@@ -235,6 +235,13 @@ pub enum CommitOutcome {
     },
 }
 
+impl CommitOutcome {
+    /// Whether it is the store's own answer.
+    pub(crate) const fn is_response(&self) -> bool {
+        matches!(self, Self::Committed { .. } | Self::Refused { .. })
+    }
+}
+
 /// What to read, in one round of the store that was sent after the query was made (B2).
 ///
 /// An empty query is a bare barrier.

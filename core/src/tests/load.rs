@@ -4,6 +4,7 @@ use super::fixtures::{call_id, deletion, gateway, job_key, new_job};
 use super::jobs::kill;
 use super::world::{Say, World, config, layout, secs};
 use crate::input::{Input, NewJob};
+use crate::load::{is_urgent_commit, is_urgent_read};
 use crate::output::Answer;
 use crate::records::job::{JobRefusal, JobState};
 use crate::store::transaction::Change;
@@ -106,4 +107,23 @@ fn c6_one_user_cannot_keep_out_the_requests_of_others_or_kills() {
     }
     let refused: Vec<_> = (40..46).filter(|n| is_refused(&world, *n)).collect();
     assert_eq!(refused, [41, 45]);
+}
+
+#[test]
+fn a6_a_store_client_can_tell_heartbeats_from_the_work_of_users() {
+    let mut world = World::with_context();
+    for is_idle in [true, false] {
+        world.commits.clear();
+        world.queries.clear();
+        match is_idle {
+            true => world.pass(secs(2)),
+            false => {
+                world.submits(5, true);
+                world.asks(6, deletion("missing"));
+            }
+        }
+        assert!(!world.commits.is_empty());
+        assert!((world.commits.iter()).all(|(commit, _)| is_urgent_commit(commit) == is_idle));
+        assert_eq!(world.queries.iter().any(is_urgent_read), is_idle);
+    }
 }

@@ -142,11 +142,13 @@ impl Drop for StoreCall<'_> {
 impl Service {
     /// Waits for this caller's turn at the store. A door calls it before it reads or writes anything.
     pub(crate) async fn take_seat(&self, caller: &Caller, class: Class) -> Result<Seat, Error> {
-        let entered = self.extras.admission.enter(caller.key_owner(), class).await;
+        let entered = self.extras.admission.enter(caller.owner(), class).await;
         entered.map_err(|refusal| match refusal {
             Refusal::StoreUnavailable => {
                 let cause = self.metadata.trouble();
-                Error::StoreUnavailable(cause.unwrap_or_else(|| "it does not respond".to_owned()))
+                Error::StoreUnavailable(
+                    cause.unwrap_or_else(|| "it did not respond in time".to_owned()),
+                )
             }
             _ => Overload::Store.retry_after(RETRY_AFTER_SECONDS),
         })

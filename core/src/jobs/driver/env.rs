@@ -37,7 +37,7 @@ pub(super) struct Env {
     /// When this process last resumed after a pause.
     pub(super) woke: Option<Time>,
     pub(super) store: StoreLink,
-    /// The commits about jobs without a slot.
+    /// The commits about jobs.
     pub(super) window: Window,
     /// Reads of the context, its owner, the driver status and the cluster.
     pub(super) records: Reader,

@@ -17,16 +17,16 @@ use crate::store::transaction::{CommitOutcome, Transaction, Version};
 const INDEX_OPERATION: usize = 2;
 
 impl Jobs {
-    /// Sends the commit that each job is waiting for. Jobs with a slot do not wait for the
-    /// window, because the slots bound their number (A6).
+    /// Sends the commits that jobs are waiting for, as the window allows: their ends first (A6).
     pub(super) fn write(&mut self, fence: Version, env: &mut Env) {
-        for (id, job) in &mut self.table {
-            if !env.store.is_open() {
+        let jobs = self.table.iter_mut();
+        let mut due: Vec<_> = jobs
+            .filter_map(|(id, job)| Some((job.step()?, id, job)))
+            .collect();
+        due.sort_by_key(|(step, ..)| *step != Step::End);
+        for (step, id, job) in due {
+            if !(env.store.is_open() && env.window.has_room()) {
                 return;
-            }
-            let Some(step) = job.step() else { continue };
-            if job.slot_taken.is_none() && !env.window.has_room() {
-                continue;
             }
             let transaction = match step {
                 Step::Queue => {
@@ -44,9 +44,7 @@ impl Jobs {
                 Step::End => end(id, job, fence, env),
             };
             let ticket = env.outbox.commit(transaction);
-            if job.slot_taken.is_none() {
-                env.window.sent(env.now, ticket, Access::Commit);
-            }
+            env.window.sent(env.now, ticket, Access::Commit);
             self.echoes.expect(id, Notification::Event, env.now);
             job.write = Some(JobWrite {
                 ticket,

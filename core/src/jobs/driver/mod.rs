@@ -228,7 +228,9 @@ impl DriverProcess {
 
     fn committed(&mut self, ticket: Ticket, outcome: &CommitOutcome) {
         let store_timeout = self.env.config.times().store_call;
-        self.env.window.ended(self.env.now, ticket, store_timeout);
+        self.env
+            .window
+            .ended(self.env.now, ticket, outcome.is_response(), store_timeout);
         match outcome {
             CommitOutcome::Committed { stamp } => {
                 self.env.store_answered(Call::Commit, Some(*stamp));

@@ -79,7 +79,10 @@ impl Context {
         unacknowledged: impl FnOnce() -> usize,
     ) -> Option<usize> {
         let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
-        self.limit = Some((limit, now));
+        // Only a working driver keeps the limit up. For one with a fault, jobs wait.
+        if now.since(self.last_acknowledged) < FORGET_AFTER / 2 {
+            self.limit = Some((limit, now));
+        }
         Some(limit)
     }
 
@@ -105,13 +108,15 @@ mod tests {
     }
 
     #[test]
-    fn a_full_context_is_limited_until_its_driver_keeps_up_or_the_load_ends() {
+    fn a_full_context_is_limited_until_its_driver_keeps_up_or_falls_silent() {
         let mut context = Context::default();
         context.mark_busy(ms(0), 12);
         assert_eq!(context.refuse(ms(1), || 11), None);
+        acknowledge(&mut context, 1_000, 1_000, 0);
         assert_eq!(context.refuse(ms(1_500), || 12), Some(12));
         acknowledge(&mut context, 2_000, 3_000, 0);
         assert_eq!(context.refuse(ms(3_000), || 500), Some(15));
+        assert_eq!(context.refuse(ms(4_500), || 500), Some(15));
         assert_eq!(context.refuse(ms(5_000), || 500), None);
     }
 

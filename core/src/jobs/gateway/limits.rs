@@ -78,8 +78,8 @@ impl Gateway {
             return context.mark_busy(node.now(), slots);
         }
         context.acknowledged(node.now(), node.times().store_call, slots, |time| {
-            let others =
-                (self.held.values()).filter(|other| other.asked.shared_context() == Some(name));
+            let others = (self.held.values())
+                .filter(|other| other.wrote && other.asked.shared_context() == Some(name));
             let arrivals = others.filter_map(|other| other.unacknowledged_since);
             arrivals.filter(|arrived| *arrived < time).count()
         });

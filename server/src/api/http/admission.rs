@@ -1,10 +1,10 @@
 //! What a request holds from its login until its response is sent: a place among the open requests,
 //! a seat at the store, and memory.
 
-use super::held;
-use super::operation::Operation;
+use super::operation::{self, Operation};
 use super::reply::{Outcome, Remembered};
 use super::request::ApiRequest;
+use super::{held, stale};
 use crate::api::App;
 use crate::service::Error;
 use crate::service::limits::{SMALL_BYTES, Share, charge};
@@ -13,6 +13,7 @@ use axum::http::Method;
 use axum::response::Response;
 use doyen_core::load::Class;
 use hyper::body::Body as _;
+use tokio::time::{Instant, timeout_at};
 
 /// The records that a list reads at once. A list that keeps more adds that itself.
 const LIST_BYTES: usize = 2 << 20;
@@ -97,7 +98,7 @@ impl Admission {
             Demand::Plain | Demand::List | Demand::Download => Some(limits.admit(caller)?),
         };
         let seat = match class {
-            Some(class) => Some(app.service.take_seat(caller, class).await?),
+            Some(class) => Some(take_seat(app, request, class).await?),
             None => None,
         };
         let memory = match demand {
@@ -138,4 +139,27 @@ impl Admission {
         response.extensions_mut().insert(HoldsPlace);
         Ok(response.map(|body| held::until_sent(body, (self.place, memory))))
     }
+}
+
+/// While the store is unavailable, a request waits for a seat as long as it would wait with one.
+async fn take_seat(app: &App, request: &ApiRequest, class: Class) -> Result<Seat, Error> {
+    let arrived = Instant::now();
+    let outage = match app.service.take_seat(&request.caller, class).await {
+        Err(outage @ Error::StoreUnavailable(_)) => outage,
+        decided => return decided,
+    };
+    let is_of_livy = operation::at(&request.segments).any(|(found, _)| found.is_of_livy());
+    let (class, patience) = match class {
+        _ if is_of_livy => (class, app.settings.request_timeout * 9 / 10),
+        Class::Read if stale::last(app, request).is_none() => {
+            (Class::PatientRead, app.settings.short_timeout)
+        }
+        _ => return Err(outage),
+    };
+    let again = app
+        .service
+        .patiently(patience, || app.service.take_seat(&request.caller, class));
+    timeout_at(arrived + patience, again)
+        .await
+        .unwrap_or(Err(outage))
 }

@@ -4,6 +4,7 @@
 
 use super::refusal::Refusal;
 use async_trait::async_trait;
+use doyen_core::load::{is_urgent_commit, is_urgent_read};
 use doyen_core::store::model::over_bounds;
 use doyen_core::store::transaction::{
     Change, CommitOutcome, Query, ReadOutcome, Snapshot, Transaction,
@@ -22,6 +23,8 @@ const DIAL_MAX: Duration = Duration::from_secs(10);
 /// Calls under way at once. More wait for their turn, and not for an answer: one that comes late ends the
 /// connection for all.
 const CALLS_MAX: usize = 32;
+/// Further calls for heartbeats and leases, which do not wait for the others (rule A6).
+const URGENT_CALLS_MAX: usize = 4;
 /// Between two dials.
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -106,6 +109,7 @@ pub struct Line<S> {
     changes: broadcast::Sender<Change>,
     refusal: Refusal,
     turns: Semaphore,
+    urgent_turns: Semaphore,
     bound: Duration,
     name: &'static str,
 }
@@ -126,6 +130,7 @@ impl<S: Session> Line<S> {
             changes,
             refusal: Refusal::new(D::NAME),
             turns: Semaphore::new(CALLS_MAX),
+            urgent_turns: Semaphore::new(URGENT_CALLS_MAX),
             bound,
             name: D::NAME,
         }
@@ -153,8 +158,11 @@ impl<S: Session> Line<S> {
     }
 
     /// The session, once a call may be made on it: until the permit is dropped.
-    async fn turn(&self) -> Result<(Arc<Linked<S>>, SemaphorePermit<'_>), String> {
+    async fn turn(&self, is_urgent: bool) -> Result<(Arc<Linked<S>>, SemaphorePermit<'_>), String> {
         let on = self.linked().await?;
+        if is_urgent && let Ok(turn) = self.urgent_turns.try_acquire() {
+            return Ok((on, turn));
+        }
         match timeout(self.bound / 2, self.turns.acquire()).await {
             Ok(Ok(turn)) => Ok((on, turn)),
             _ => Err(format!("too many operations are waiting for {}", self.name)),
@@ -176,7 +184,7 @@ impl<S: Session> MetaDataDao for Line<S> {
         if let Some(reason) = over_bounds(&transaction) {
             return CommitOutcome::NotSent { reason };
         }
-        match self.turn().await {
+        match self.turn(is_urgent_commit(&transaction)).await {
             Err(reason) => CommitOutcome::NotSent { reason },
             Ok((on, _turn)) => {
                 let answer = self.answer(&on, on.session.commit(&transaction)).await;
@@ -188,7 +196,7 @@ impl<S: Session> MetaDataDao for Line<S> {
     }
 
     async fn read(&self, query: Query) -> ReadOutcome {
-        let found = match self.turn().await {
+        let found = match self.turn(is_urgent_read(&query)).await {
             Err(reason) => Err(reason),
             Ok((on, _turn)) => self.answer(&on, on.session.read(&query)).await,
         };
@@ -261,6 +269,8 @@ async fn stay_connected<D: Dial>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use doyen_core::records::layout::cluster_key;
+    use doyen_core::store::transaction::TransactionId;
     use doyen_runtime::store::conformance::check_metadata;
     use doyen_runtime::store::memory::MemoryStore;
     use futures_util::StreamExt;
@@ -354,6 +364,13 @@ mod tests {
         let refused = line.read(Query::default()).await;
         assert!(matches!(refused, ReadOutcome::Failed { reason } if reason.contains("too many")));
         assert_eq!(line.trouble(), None);
+        let roster =
+            Transaction::new(TransactionId("t".into())).put_any(cluster_key(), "{}".into());
+        assert_eq!(
+            line.commit(roster).await,
+            CommitOutcome::Refused { operation: 0 },
+            "an urgent commit reaches the store"
+        );
         drop(busy);
         let answered = line.read(Query::default()).await;
         assert!(matches!(answered, ReadOutcome::Snapshot(_)));
