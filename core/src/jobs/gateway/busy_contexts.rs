@@ -11,6 +11,8 @@ use std::time::Duration;
 const FORGET_AFTER: Duration = Duration::from_secs(2);
 /// A smaller limit would save the store little.
 const LIMIT_MIN: usize = 8;
+/// Each slot may hold a job that is slow to validate. But more slots than this make no driver faster.
+const SLOTS_COUNTED_MAX: usize = 16;
 
 /// The contexts that this gateway has lately had jobs for, by name.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +45,7 @@ impl BusyContexts {
 impl Context {
     /// The driver has refused a job for lack of slots, or is behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
-        self.limit = Some((slots.max(LIMIT_MIN), now));
+        self.limit = Some((slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX), now));
     }
 
     /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that arrived
@@ -65,7 +67,7 @@ impl Context {
         }
         let (began, acknowledged) = std::mem::replace(&mut self.round, (now, 0));
         let left = waiting_since(began);
-        if left > slots.max(2 * acknowledged) {
+        if left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged) {
             self.mark_busy(now, slots);
         } else if let Some((limit, _)) = self.limit.as_mut().filter(|_| left == 0) {
             *limit = limit.saturating_add(*limit / 4);

@@ -41,7 +41,7 @@ impl Gateway {
             let context = self.busy_contexts.entry(node.now(), name);
             let limit = context.refuse(node.now(), count)?;
             return Some(format!(
-                "{limit} of your jobs wait for a slot in this context"
+                "{limit} of your jobs wait for this context's driver"
             ));
         }
         let max = HELD_SETTINGS_MIB_MAX;

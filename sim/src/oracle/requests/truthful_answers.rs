@@ -7,7 +7,7 @@
 //! | a context operation that was refused never succeeds (C5, W4) | nothing |
 //! | "validation failed" is answered only for an invalid job (J2) | nothing |
 //! | "key used for another request" follows a different request with that key (C5) | nothing |
-//! | "too many requests" comes from a server that holds its limit of them (C6), or more submissions to that context than it has slots (A8) | equal settings |
+//! | "too many requests" comes from a server that holds its limit of them (C6), or eight submissions to that context (A8) | equal settings |
 //! | an answer without an idempotency key is about the request's own job | nothing |
 
 use crate::oracle::support::facts::Facts;
@@ -27,6 +27,8 @@ use doyen_core::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NAME: &str = "truthful_answers";
+/// With fewer pending submissions, no context is too busy for another.
+const BUSY_CONTEXT_JOBS: usize = 8;
 
 /// The oracle `truthful_answers`.
 #[derive(Debug, Default)]
@@ -164,8 +166,8 @@ impl TruthfulAnswers {
         request.job.clone().filter(|_| submits && refuses)
     }
 
-    /// Whether a server holds a submission for every slot of the context that this one is for.
-    fn fills_context(&self, node: NodeId, what: &Request, facts: &Facts) -> bool {
+    /// Whether a server holds many submissions to the context that this one is for.
+    fn fills_context(&self, node: NodeId, what: &Request) -> bool {
         let Request::Submit { context: name, .. } = what else {
             return false;
         };
@@ -174,7 +176,7 @@ impl TruthfulAnswers {
         let rivals = held.filter(
             |held| matches!(&held.what, Request::Submit { context, .. } if context == name),
         );
-        rivals.count() >= facts.limits.jobs_per_context as usize
+        rivals.count() >= BUSY_CONTEXT_JOBS
     }
 
     fn check_never_runs(&self, at: Time, job: &JobId) -> Result<(), Violation> {
@@ -221,7 +223,7 @@ impl TruthfulAnswers {
             Answer::TooMany { .. }
                 if held < facts.limits.held_max
                     && !facts.mixed
-                    && !self.fills_context(node, what, facts) =>
+                    && !self.fills_context(node, what) =>
             {
                 ("not full", format!("it holds only {held} requests"))
             }
