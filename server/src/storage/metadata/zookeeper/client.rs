@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -41,6 +41,8 @@ pub struct ZooKeeperStore {
     commits: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     store_call: Duration,
+    /// Carries out all operations. They share queues, so none may depend on its caller's thread.
+    runtime: Handle,
     _user: mpsc::Sender<()>,
 }
 
@@ -80,6 +82,7 @@ impl ZooKeeperStore {
             commits: Arc::new(Semaphore::new(OPEN_MAX)),
             reads: Arc::new(Semaphore::new(OPEN_MAX)),
             store_call,
+            runtime: Handle::current(),
             _user: user,
         })
     }
@@ -171,7 +174,7 @@ impl MetaDataDao for ZooKeeperStore {
                 answer,
                 _permit: permit,
             };
-            Together::send(link, waiting);
+            Together::send(&self.runtime, link, waiting);
             outcome.await.ok()
         };
         match timeout(self.store_call, call).await {
@@ -189,7 +192,7 @@ impl MetaDataDao for ZooKeeperStore {
             let permit = Arc::clone(&self.reads).acquire_owned().await.ok()?;
             let (answer, outcome) = oneshot::channel();
             let store = self.clone();
-            tokio::spawn(async move {
+            self.runtime.spawn(async move {
                 let mut answer = answer;
                 let outcome = tokio::select! {
                     biased;

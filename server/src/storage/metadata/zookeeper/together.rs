@@ -44,9 +44,9 @@ impl Default for Together {
 
 impl Together {
     /// Sends this transaction when its turn comes, with others that wait then.
-    pub(super) fn send(link: Arc<Link>, one: Waiting) {
+    pub(super) fn send(runtime: &tokio::runtime::Handle, link: Arc<Link>, one: Waiting) {
         link.together.waiting().push_back(one);
-        tokio::spawn(async move {
+        runtime.spawn(async move {
             // It is never closed.
             let _turn = link.together.turns.acquire().await;
             let group = next_group(&mut link.together.waiting());
