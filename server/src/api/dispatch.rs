@@ -11,6 +11,7 @@ use super::http::request::{ApiRequest, Params, check_escapes, segments};
 use super::http::{guard, stale, unread};
 use super::{livy, rest};
 use crate::auth::caller::Caller;
+use crate::service::limits::deadline;
 use crate::service::{Error, NAME_BYTES_MAX};
 use axum::body::Body;
 use axum::extract::State;
@@ -218,6 +219,7 @@ async fn perform(
     body: Body,
     connection: &Connection,
 ) -> Outcome {
+    let arrival = Instant::now();
     let demand = Demand::of(operation, request);
     let begun = Admission::begin(app, request, demand, demand.class(operation, request));
     let admission = match unless_abandoned(connection, begun).await {
@@ -238,7 +240,14 @@ async fn perform(
             .wait_until_joined(request.method != Method::GET)
             .await;
     }
-    let outcome = rest::perform(app, operation, request, body, connection.peer).await;
+    let handler = Box::pin(rest::perform(
+        app,
+        operation,
+        request,
+        body,
+        connection.peer,
+    ));
+    let outcome = deadline::after_wait(arrival.elapsed(), handler).await;
     admission.finish(app, request, outcome.unwrap_or_else(Failure::into_response))
 }
 

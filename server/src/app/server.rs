@@ -34,10 +34,10 @@ use doyen_core::time::Time;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
+use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +116,6 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     let Configuration { settings, features } = configuration;
     let https = https(&features)?;
     let listener = listen(&settings).await?;
-    let http = listener.local_addr().map_err(Failure::failed)?;
     let connect = super::connect::listen(&settings, &features).await?;
     let data_dir = data_dir(&settings, &features)?;
     let _container = lock_as_main_process(&data_dir).map_err(Failure::failed)?;
@@ -143,7 +142,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     let _recording = CloseOnDrop(recorder.clone());
     let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
     let (handle, stopped) = start_host(parts, &features).await?;
-    log_start(&settings, http, &data_dir);
+    log_start(&settings, &listener, &data_dir)?;
     let site = Site {
         settings: &settings,
         features: &features,
@@ -223,6 +222,19 @@ fn launcher(
     Ok(ClusterLauncher { mode, local })
 }
 
+/// Half of the descriptors stay free for files, drivers and stores.
+fn connections_max() -> usize {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let connections = usize::try_from(files / 2).unwrap_or(usize::MAX);
+    if connections < CONNECTIONS_MAX {
+        tracing::warn!(
+            files,
+            "busy connections can block probes: raise the limit of open files to 8192"
+        );
+    }
+    connections.min(CONNECTIONS_MAX)
+}
+
 /// Serves HTTP until the process has stopped, and a little longer.
 async fn serve_until<T>(
     stopped: impl Future<Output = Result<T, Failure>>,
@@ -234,7 +246,7 @@ async fn serve_until<T>(
     let limits = ServeLimits {
         idle_timeout: site.settings.http.idle_timeout,
         drain: DRAIN,
-        connections_max: CONNECTIONS_MAX,
+        connections_max: connections_max(),
     };
     let (stop_http, http_stops) = oneshot::channel::<()>();
     let http_stops = async move {
@@ -270,7 +282,8 @@ async fn leave_on_signal(handle: &HostHandle, signals: &mut Signals) -> Failure 
     Failure::failed("stopped by a second signal before it had left the cluster")
 }
 
-fn log_start(settings: &Settings, http: SocketAddr, data_dir: &Path) {
+fn log_start(settings: &Settings, listener: &TcpListener, data_dir: &Path) -> Result<(), Failure> {
+    let http = listener.local_addr().map_err(Failure::failed)?;
     tracing::info!(
         %http,
         cluster = %settings.cluster.address,
@@ -278,6 +291,7 @@ fn log_start(settings: &Settings, http: SocketAddr, data_dir: &Path) {
         strategy = %settings.core.strategy(),
         "server started"
     );
+    Ok(())
 }
 
 fn exit_code(reason: Result<StopReason, JoinError>) -> Result<u8, Failure> {

@@ -2,6 +2,7 @@
 
 use super::limits::{SMALL_BYTES, Share, SpoolFile};
 use super::{Error, Service, quotas};
+use crate::auth::ANONYMOUS;
 use crate::support::hex::hex;
 use crate::support::script::HEAD_BYTES;
 use bytes::Bytes;
@@ -96,13 +97,10 @@ pub(super) async fn store(
 ) -> Result<(), Error> {
     quotas::check_room(service, account, Some(name), spooled.bytes).await?;
     let limits = &service.limits;
+    let user = Some(spooled.user.as_deref().unwrap_or(ANONYMOUS));
     let _memory = match usize::try_from(spooled.bytes).unwrap_or(usize::MAX) {
         ..=SMALL_BYTES => None,
-        bytes => Some(
-            limits
-                .reserve(spooled.user.as_deref(), bytes.min(STORE_BUFFER_BYTES))
-                .await?,
-        ),
+        bytes => Some(limits.reserve(user, bytes.min(STORE_BUFFER_BYTES)).await?),
     };
     let mut file = spooled.file;
     loop {

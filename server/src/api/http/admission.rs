@@ -131,7 +131,7 @@ impl Admission {
         match (is_reserved, length) {
             (true, None) => {}
             (false, _) if request.method == Method::GET => {
-                charge(&memory, length.unwrap_or(STREAM_BYTES))?
+                charge(&memory, length.unwrap_or(STREAM_BYTES))?;
             }
             _ => memory.correct(length.unwrap_or(STREAM_BYTES)),
         }

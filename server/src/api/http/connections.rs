@@ -7,6 +7,7 @@ use crate::support::lock::lock;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,6 +26,8 @@ pub(crate) struct Connections {
     slots: Arc<Semaphore>,
     table: Table,
     last_id: u64,
+    /// A new connection waits, and no other is idle.
+    is_crowded: Arc<AtomicBool>,
 }
 
 struct Activity {
@@ -38,6 +41,7 @@ pub(crate) struct Slot {
     id: u64,
     table: Table,
     displaced: CancellationToken,
+    is_crowded: Arc<AtomicBool>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -50,6 +54,7 @@ impl Connections {
             slots: Arc::new(Semaphore::new(connections_max)),
             table: Table::default(),
             last_id: 0,
+            is_crowded: Arc::default(),
         }
     }
 
@@ -64,7 +69,7 @@ impl Connections {
                 Err(error)
                     if Errno::from_io_error(&error) == Some(Errno::MFILE) && self.displace() =>
                 {
-                    tokio::task::yield_now().await
+                    tokio::task::yield_now().await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
@@ -76,13 +81,14 @@ impl Connections {
 
     async fn slot(&mut self) -> Arc<Slot> {
         let permit = loop {
-            if self.slots.available_permits() == 0 {
-                self.displace();
+            if self.slots.available_permits() == 0 && !self.displace() {
+                self.is_crowded.store(true, Relaxed);
             }
             if let Ok(Ok(permit)) = timeout(PAUSE, Arc::clone(&self.slots).acquire_owned()).await {
                 break permit;
             }
         };
+        self.is_crowded.store(false, Relaxed);
         self.last_id += 1;
         let displaced = CancellationToken::new();
         let activity = Activity {
@@ -95,6 +101,7 @@ impl Connections {
             id: self.last_id,
             table: Arc::clone(&self.table),
             displaced,
+            is_crowded: Arc::clone(&self.is_crowded),
             _permit: permit,
         })
     }
@@ -131,6 +138,13 @@ impl Slot {
             () = self.displaced.cancelled() => Err(std::io::Error::other("idle at a full port")),
             served = connection => served,
         }
+    }
+}
+
+impl Busy {
+    /// Whether the connection should end after this request. Clients that poll are never idle for long.
+    pub(super) fn must_give_way(&self) -> bool {
+        self.0.is_crowded.load(Relaxed)
     }
 }
 

@@ -7,6 +7,7 @@ use super::stall::Stalling;
 use crate::net::tls::https::{ClientCertificate, Https};
 use axum::Router;
 use axum::body::Body;
+use axum::http::header::{CONNECTION, HeaderValue};
 use futures_util::TryFutureExt;
 use hyper::Request;
 use hyper::body::{Body as _, Incoming};
@@ -191,7 +192,12 @@ impl Connection {
             router
                 .clone()
                 .oneshot(request.map(Body::new))
-                .map_ok(|response| {
+                .map_ok(|mut response| {
+                    if busy.must_give_way() {
+                        response
+                            .headers_mut()
+                            .insert(CONNECTION, HeaderValue::from_static("close"));
+                    }
                     let is_stream = response.body().size_hint().exact().is_none();
                     match is_stream || response.extensions().get::<HoldsPlace>().is_some() {
                         true => response.map(|body| held::until_sent(body, busy)),

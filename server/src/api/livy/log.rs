@@ -39,9 +39,11 @@ pub(super) async fn get(app: &App, request: &ApiRequest, kind: Kind) -> Outcome 
             size: end - next,
         };
         let (_, page) = read(&reader, kind, &id.to_string(), range).await?;
-        // These lines were dropped meanwhile, and a response has no gap.
+        // A response has no gap, and must not pass for whole.
         if page.from != next || page.lines.is_empty() {
-            return Ok(None);
+            return Err(Error::unavailable(
+                "that part of the log was dropped just now; ask again",
+            ));
         }
         let mut items = reply::to_json(&page.lines)?;
         items[0] = b',';

@@ -8,7 +8,7 @@ use crate::api::http::access::Submitted;
 use crate::api::http::body::Limit;
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
-use crate::service::livy::statements::{self, Statement, WholeStatement};
+use crate::service::livy::statements::{self, Statement, StatementList, WholeStatement};
 use crate::service::{Error, TextStream};
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
@@ -126,12 +126,19 @@ pub(in crate::api) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let order = request.query.get("order");
     let is_newest_first = order.is_some_and(|order| order.trim().eq_ignore_ascii_case("desc"));
     let (client, id) = (client(app, request)?, request.segment(1));
-    let list = statements::list(&app.service, &client, id, range, is_newest_first).await?;
+    let read = || async {
+        let list = statements::list(&app.service, &client, id, range, is_newest_first).await?;
+        reply::json_stream(encode_list(list, Reader::of(app, request))?).await
+    };
+    Ok(client.patiently(read).await?)
+}
+
+fn encode_list(list: StatementList, reader: Reader) -> Result<TextStream, Error> {
     let empty = LivyStatements {
         total_statements: list.total,
         statements: Vec::new(),
     };
-    let start = (list, Reader::of(app, request), Bytes::new());
+    let start = (list, reader, Bytes::new());
     let items = stream::try_unfold(start, |(mut list, reader, separator)| async move {
         let Some(statement) = list.next(&reader.service, &reader.client()?).await? else {
             return Ok::<_, Error>(None);
@@ -139,7 +146,7 @@ pub(in crate::api) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         let item = reply::piece(separator).chain(encode(statement)?);
         Ok(Some((item, (list, reader, Bytes::from_static(b",")))))
     });
-    Ok(reply::json_stream(reply::with_more_items(&empty, items.try_flatten().boxed())?).await?)
+    reply::with_more_items(&empty, items.try_flatten().boxed())
 }
 
 pub(in crate::api) async fn get(app: &App, request: &ApiRequest) -> Outcome {

@@ -132,7 +132,7 @@ async fn silent_connections_are_closed_after_the_idle_timeout() {
 }
 
 #[tokio::test]
-async fn a_connection_over_the_limit_waits_for_a_busy_one_and_displaces_an_idle_one() {
+async fn a_connection_over_the_limit_waits_for_a_busy_one_which_then_gives_way() {
     let world = World::new();
     let limits = ServeLimits {
         connections_max: 1,
@@ -156,7 +156,8 @@ async fn a_connection_over_the_limit_waits_for_a_busy_one_and_displaces_an_idle_
     let context = ContextId::new("x");
     world.will_answer(Answer::Call(CallOutcome::ContextStopped { context }));
     world.gateway.wake.notify_waiters();
-    assert!(read_all(first).await.contains("Context stopped"));
+    let answer = read_all(first).await;
+    assert!(answer.contains("Context stopped") && answer.contains("connection: close"));
     assert!(read_all(second).await.contains("200 OK"));
 }
 

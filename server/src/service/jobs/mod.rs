@@ -248,7 +248,11 @@ pub(crate) async fn kill(service: &Service, caller: &Caller, id: &str) -> Result
     let mut answer = kill().await;
     for _ in 1..KILL_WAITS {
         if matches!(answer, Answer::JobWaiting { .. }) {
-            answer = kill().await;
+            match kill().await {
+                // The kill is written, so this is no refusal.
+                Answer::TooMany { .. } => break,
+                later => answer = later,
+            }
         }
     }
     match answer {

@@ -57,6 +57,8 @@ struct Pieces {
     /// A reader gives its share back after each piece, so readers take turns.
     memory: Pool,
     reader: String,
+    /// How long a response that has begun waits for memory.
+    timeout: Duration,
 }
 
 /// Opens at most `limit` rows from `offset` on. The first piece is read at once, so that its errors
@@ -184,7 +186,7 @@ impl Rows {
     async fn next_piece(&mut self) -> Result<Loaded, Error> {
         let loaded = match (self.loaded.take(), &self.pieces) {
             (Some(loaded), _) => loaded,
-            (None, Some(pieces)) => pieces.load(&self.range, Duration::MAX).await?,
+            (None, Some(pieces)) => pieces.load(&self.range, pieces.timeout).await?,
             (None, None) => return Err(unreadable(&self.job, "rows are missing")),
         };
         match loaded.batch.schema() == self.schema {
@@ -257,6 +259,7 @@ impl Pieces {
             binaries: Arc::clone(&service.binaries),
             memory: service.limits.memory.clone(),
             reader: caller.owner().to_owned(),
+            timeout: service.limits.timeout,
         })
     }
 

@@ -5,7 +5,7 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::contexts::names::{self, Usage};
 use crate::service::contexts::settings::{self, Layer, fit};
-use crate::service::limits::Share;
+use crate::service::limits::{Share, deadline};
 use crate::service::{
     Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
     quotas,
@@ -189,7 +189,7 @@ fn timeout(service: &Service, job: &Checked<'_>) -> Duration {
         false => service.settings.gateway_hold,
     };
     // A little less than the request timeout, so that the error can name the job.
-    let max = service.settings.request_timeout * 39 / 40;
+    let max = deadline::left_of(service.settings.request_timeout * 39 / 40);
     job.timeout.unwrap_or(default).min(max)
 }
 

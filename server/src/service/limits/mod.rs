@@ -1,5 +1,6 @@
 //! What the requests at one server share: their number, memory, disk, and a thread for parsing.
 
+pub(crate) mod deadline;
 mod parsing;
 mod pool;
 mod spool;
@@ -32,7 +33,7 @@ pub(crate) struct Limits {
     spool_dir: PathBuf,
     worker: Worker,
     /// How long a request waits for memory or disk.
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Limits {

@@ -90,9 +90,19 @@ impl Limits {
                     memory: Some(memory),
                 });
             }
-            let tree_bytes_max = self.memory.claim_max() - text_bytes;
-            tree_bytes = (needed * TREE_GROWTH).min(tree_bytes_max).max(needed);
+            drop(memory);
+            tree_bytes = self.next_reservation(text_bytes, needed);
         }
+    }
+
+    /// For a tree of more than `needed` bytes. A generous guess must not wait for memory that others hold.
+    fn next_reservation(&self, text_bytes: usize, needed: usize) -> usize {
+        let free = self
+            .memory
+            .capacity()
+            .saturating_sub(self.memory.used() + text_bytes);
+        let guess = free.clamp(needed + needed / 2, needed * TREE_GROWTH);
+        guess.min(self.memory.claim_max() - text_bytes).max(needed)
     }
 
     async fn receive<E: From<Error> + Send + 'static>(
@@ -104,13 +114,19 @@ impl Limits {
             Gathered::Short(bytes) => return Ok(Text::Small(bytes)),
             Gathered::Long(pieces) => pieces,
         };
-        let mut file = SpoolFile::create(self, caller.name(), None).await?;
+        // Another server's disk may have room.
+        let elsewhere = |error: Error| match error {
+            Error::UploadFailed(reason) => Error::unavailable(reason),
+            other => other,
+        };
+        let file = SpoolFile::create(self, caller.name(), None).await;
+        let mut file = file.map_err(elsewhere)?;
         let mut length = 0;
         while let Some(piece) = pieces.try_next().await? {
             length += piece.len();
-            file.write(&piece).await?;
+            file.write(&piece).await.map_err(elsewhere)?;
         }
-        let (file, disk) = file.finish().await?;
+        let (file, disk) = file.finish().await.map_err(elsewhere)?;
         Ok(Text::Spooled {
             file: file.into_std().await,
             length,

@@ -120,6 +120,13 @@ impl Share {
         fits
     }
 
+    /// Whether it could grow by so much if it were the only share.
+    pub(crate) fn could_ever_grow(&self, more: usize) -> bool {
+        let state = lock(&self.0.pool.0);
+        let kept_free = self.0.user.as_ref().map_or(0, |_| state.capacity / 4);
+        state.by_ticket.get(&self.0.ticket).unwrap_or(&0) + more <= state.capacity - kept_free
+    }
+
     /// Replaces an estimate by what is in use, even beyond the capacity.
     pub(crate) fn correct(&self, amount: usize) {
         let mut state = lock(&self.0.pool.0);

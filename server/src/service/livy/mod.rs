@@ -17,6 +17,7 @@ mod stored_code;
 pub(super) use reconciler::start;
 
 use super::catalog::transaction_id;
+use super::limits::deadline;
 use super::turns::Turns;
 use super::{Error, NAME_BYTES_MAX, Service, quotas};
 use crate::auth::caller::Caller;
@@ -95,7 +96,7 @@ impl<'a> Client<'a> {
         let client = Self {
             caller,
             do_as,
-            deadline: Instant::now() + service.settings.request_timeout * 9 / 10,
+            deadline: Instant::now() + deadline::left_of(service.settings.request_timeout * 9 / 10),
         };
         do_as.map_or(Ok(()), |user| client.check_proxy_user(user))?;
         Ok(client)

@@ -103,7 +103,13 @@ pub(crate) async fn list(
         history::add_final(service, &mut page, &live).await?;
     }
     if page.is_out_of_memory {
-        return Err(Overload::Memory.retry_after(1));
+        // The next charge, and what the door has reserved.
+        if page.memory.could_ever_grow(4 * UNCHARGED_BYTES_MAX) {
+            return Err(Overload::Memory.retry_after(1));
+        }
+        let text =
+            "these jobs do not fit doyen.request-memory: lower `limit`, and follow the cursor";
+        return Err(Error::Invalid(text.to_owned()));
     }
     let mut jobs: Vec<_> = page.jobs.into_iter().rev().take(page.limit).collect();
     let last = jobs.last().filter(|_| jobs.len() == page.limit);
