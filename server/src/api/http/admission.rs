@@ -102,8 +102,16 @@ impl Admission {
             None => None,
         };
         let memory = match demand {
-            Demand::List => Some(limits.reserve(caller.name(), LIST_BYTES).await?),
-            Demand::Download => Some(limits.reserve(Some(caller.owner()), STREAM_BYTES).await?),
+            // Livy's clients fail on the first 503.
+            Demand::List if matches!(class, Some(Class::PatientRead)) => {
+                Some(limits.reserve(caller.name(), LIST_BYTES).await?)
+            }
+            Demand::List => Some(limits.reserve_briefly(caller.name(), LIST_BYTES).await?),
+            Demand::Download => Some(
+                limits
+                    .reserve_briefly(Some(caller.owner()), STREAM_BYTES)
+                    .await?,
+            ),
             Demand::Probe | Demand::Follower | Demand::Stop | Demand::Plain => None,
         };
         Ok(Self {

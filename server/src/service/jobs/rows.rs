@@ -4,7 +4,7 @@
 use super::find_visible;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::service::limits::{Pool, Share};
+use crate::service::limits::{Pool, READ_TIMEOUT, Share};
 use crate::service::{Error, Overload, Service};
 use crate::storage::rows::encoder::{CHUNK_BYTES, Encoder, Format};
 use crate::storage::rows::{IndexEntry, PIECE_BYTES_MAX, QueryResult, Storage, piece, values};
@@ -22,8 +22,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a connection gets at once, and may buffer without a share of the memory.
 const SENT_BYTES: usize = 64 * 1024;
 const INDEX_BYTES_MAX: usize = 64 * PIECES_MAX as usize;
@@ -85,7 +83,7 @@ pub(crate) async fn open(
         }
         Storage::Objects(objects) => {
             let pieces = Pieces::open(service, caller, &job.id, objects, row_count).await?;
-            (pieces.load(&range, MEMORY_TIMEOUT).await?, Some(pieces))
+            (pieces.load(&range, READ_TIMEOUT).await?, Some(pieces))
         }
     };
     Ok(Rows {

@@ -23,6 +23,8 @@ pub(crate) const SMALL_BYTES: usize = 32 * 1024;
 const REQUESTS_MAX: usize = 1_024;
 /// Further ones that stop or delete something.
 const STOPS_MAX: usize = 64;
+/// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const SPOOL_BYTES_MIN: usize = 4_000 << 20;
 
 pub(crate) struct Limits {
@@ -64,6 +66,19 @@ impl Limits {
     pub(crate) async fn reserve(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
         self.check_size(bytes)?;
         let share = self.memory.take(user, bytes, self.timeout).await;
+        share.ok_or(Overload::Memory.retry_after(1))
+    }
+
+    /// The same for a read, whose client gives up sooner and can repeat it at no cost.
+    pub(crate) async fn reserve_briefly(
+        &self,
+        user: Option<&str>,
+        bytes: usize,
+    ) -> Result<Share, Error> {
+        let share = self
+            .memory
+            .take(user, bytes, self.timeout.min(READ_TIMEOUT))
+            .await;
         share.ok_or(Overload::Memory.retry_after(1))
     }
 

@@ -1,7 +1,6 @@
 //! Bodies arrive on the local disk, so that a slow sender holds no memory.
 
 use super::{Limits, Share};
-use crate::service::upload::storage_failure;
 use crate::service::{Error, Overload};
 use std::io;
 use tokio::fs::File;
@@ -62,8 +61,10 @@ impl<'a> SpoolFile<'a> {
 impl Limits {
     pub(in crate::service) fn spool_failure(&self, error: &io::Error) -> Error {
         let directory = self.spool_dir.display();
-        storage_failure(format!(
+        let reason = format!(
             "the upload cannot be spooled in `{directory}`: {error}; make room there or make it writable"
-        ))
+        );
+        tracing::error!(reason, "an upload could not be stored");
+        Error::UploadFailed(reason)
     }
 }
