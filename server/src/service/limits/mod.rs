@@ -1,5 +1,6 @@
 //! What the requests at one server share: their number, memory, disk, and a thread for parsing.
 
+pub(crate) mod deadline;
 mod parsing;
 mod pool;
 mod spool;
@@ -22,6 +23,8 @@ pub(crate) const SMALL_BYTES: usize = 32 * 1024;
 const REQUESTS_MAX: usize = 1_024;
 /// Further ones that stop or delete something.
 const STOPS_MAX: usize = 64;
+/// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const SPOOL_BYTES_MIN: usize = 4_000 << 20;
 
 pub(crate) struct Limits {
@@ -32,7 +35,7 @@ pub(crate) struct Limits {
     spool_dir: PathBuf,
     worker: Worker,
     /// How long a request waits for memory or disk.
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Limits {
@@ -63,6 +66,19 @@ impl Limits {
     pub(crate) async fn reserve(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
         self.check_size(bytes)?;
         let share = self.memory.take(user, bytes, self.timeout).await;
+        share.ok_or(Overload::Memory.retry_after(1))
+    }
+
+    /// The same for a read, whose client gives up sooner and can repeat it at no cost.
+    pub(crate) async fn reserve_briefly(
+        &self,
+        user: Option<&str>,
+        bytes: usize,
+    ) -> Result<Share, Error> {
+        let share = self
+            .memory
+            .take(user, bytes, self.timeout.min(READ_TIMEOUT))
+            .await;
         share.ok_or(Overload::Memory.retry_after(1))
     }
 
