@@ -115,7 +115,11 @@ async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowled
     upload_printer(&api).await;
     let answers = populate(&api).await;
     let printers = start_printers(&api, site.path()).await;
+    let keyed = submission(CONTEXT, "echo", &[]).header("idempotency-key", "early");
+    let accepted = until_status(&api, &keyed, 202).await;
     disk.fill(0);
+    let repeated = api.call(keyed).await.unwrap();
+    assert_eq!(repeated.json()["jobId"], accepted["jobId"]);
     let upload = Call::post("/binaries/job", "#!/bin/sh\n# later\n");
     let upload = upload.header("content-type", "application/x-executable");
     for call in [upload.clone(), Call::post("/data/late", "content")] {

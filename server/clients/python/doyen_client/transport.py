@@ -304,6 +304,8 @@ class Retries:
         self._round = []
         if left <= retry_after:
             remedy = f"try again later, or raise retry_for ({self._transport.retry_for:g} s)"
+            if self._key:
+                remedy += f"; a repeat is safe with idempotency_key={self._key!r}"
             raise UnavailableError(f"{reason}; the servers are overloaded: {remedy}", self._key)
         if self._overload_pause == OVERLOAD_PAUSE_MIN:
             log.warning("the servers are overloaded; backing off for up to %.0f s", left)

@@ -189,9 +189,9 @@ pub(crate) async fn create(
     caller.require(Permission::ContextsStart)?;
     let settings = settings::resolve(service, settings.for_caller(caller)).await;
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
+    idempotency::unless_known(service, key.as_ref(), service.check_space()).await?;
     let has_pools = !service.extras.spares.pools.is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
-    service.check_space()?;
     let answer = match quotas::account(service, caller).await? {
         Some(account) => service.gateway.call_charged(call, account).await,
         None => service.gateway.call(call).await,

@@ -24,6 +24,7 @@ pub(crate) async fn reset(service: &Arc<Service>, caller: &Caller) -> Result<(),
     if left.is_empty() {
         return Ok(());
     }
+    service.check_space()?;
     let left = left.join(", ");
     Err(Error::Internal(format!(
         "these contexts did not stop in time: {left}"
@@ -73,6 +74,7 @@ async fn stop(service: &Service, context: &ContextRecord, user: String) -> Resul
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
         }
+        Answer::Unknown if service.check_space().is_err() => return Ok(false),
         Answer::Call(CallOutcome::StopInProgress { .. })
         | Answer::CallInProgress { .. }
         | Answer::Unknown => {}

@@ -137,6 +137,7 @@ pub(in crate::service) async fn send(
     service: &Service,
     job: Checked<'_>,
 ) -> Result<Submitted, Error> {
+    idempotency::unless_known(service, job.key.as_ref(), service.check_space()).await?;
     let wait = timeout(service, &job);
     let callback = job.callback.map(|callback| callback.0);
     let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
@@ -163,7 +164,6 @@ pub(in crate::service) async fn send(
         key: job.key,
         wait,
     };
-    service.check_space()?;
     let answer = match job.account {
         Some(account) => service.gateway.submit_charged(new, pin, account).await,
         None => service.gateway.submit_pinned(new, pin).await,
