@@ -2,6 +2,7 @@
 //! and clock.
 
 mod adhoc;
+mod backlog;
 mod calls;
 mod cleanup;
 mod deadlines;
@@ -18,6 +19,7 @@ mod known_contexts;
 mod large_clusters;
 mod laws;
 mod leave;
+mod load;
 mod overdue;
 mod overtaken;
 mod propagation;

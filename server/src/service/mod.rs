@@ -19,6 +19,7 @@ mod gateway;
 pub(crate) mod grants;
 pub(crate) mod idempotency;
 pub(crate) mod jobs;
+pub(crate) mod limits;
 pub(crate) mod livy;
 pub(crate) mod logs;
 mod overload;
@@ -30,6 +31,7 @@ mod rounds;
 pub(crate) mod selection;
 mod settings;
 pub(crate) mod sharing;
+pub(crate) mod store_admission;
 pub(crate) mod suggestions;
 mod turns;
 mod upload;
@@ -39,13 +41,17 @@ pub(crate) use error::{Error, IN_PROGRESS_RETRY};
 pub(crate) use followers::Followers;
 pub use gateway::Gateway;
 pub(crate) use overload::Overload;
+pub(crate) use payload::TextStream;
 pub(crate) use settings::Settings;
 
 use crate::auth::Logins;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
+use crate::config::features::memory::RequestMemory;
 use crate::storage::metadata::folders::FolderList;
+use crate::support::lock::lock;
 use crate::tasks::Supervisor;
+use crate::tasks::backlog::{Backlog, LastBacklog};
 use crate::tasks::callbacks::Counts;
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -62,9 +68,12 @@ pub(crate) const NAME_BYTES_MAX: usize = 255;
 /// The optional parts of a service. The default has none of them.
 #[derive(Default)]
 pub(crate) struct Extras {
+    /// It must see the operations of the metadata store to limit anything.
+    pub(crate) admission: Arc<store_admission::StoreAdmission>,
     /// `spark.contexts`: the settings of each context by its name.
     pub(crate) configured_contexts: BTreeMap<String, Value>,
     pub(crate) spares: contexts::spares::Spares,
+    pub(crate) backlog: LastBacklog,
     pub(crate) callback_hosts: AllowedHosts,
     pub(crate) callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
@@ -73,6 +82,7 @@ pub(crate) struct Extras {
     pub(crate) logins: Option<Arc<Logins>>,
     pub(crate) upload_policy: UploadPolicy,
     pub(crate) followers: Followers,
+    pub(crate) memory: RequestMemory,
     /// Without them, Livy's objects are followed only once this server has created one.
     pub(crate) livy: Option<LivySettings>,
     pub(crate) quotas: quotas::Quotas,
@@ -96,7 +106,7 @@ pub(crate) struct Service {
     templates: contexts::settings::fit::Templates,
     livy: livy::Shared,
     logs: logs::LogCache,
-    piece_memory: jobs::rows::PieceMemory,
+    pub(crate) limits: limits::Limits,
     transitions: events::Transitions,
     workload: workload::WorkloadCache,
     recent_contexts: suggestions::RecentContexts,
@@ -119,6 +129,7 @@ impl Service {
             rounds: Rounds::new(Arc::clone(&metadata)),
             metadata,
             binaries,
+            limits: limits::Limits::new(&settings, extras.memory),
             settings,
             extras,
             places: jobs::JobPlaces::default(),
@@ -128,7 +139,6 @@ impl Service {
             templates: Default::default(),
             livy: livy::Shared::default(),
             logs: logs::LogCache::default(),
-            piece_memory: jobs::rows::PieceMemory::default(),
             transitions: events::Transitions::default(),
             workload: workload::WorkloadCache::default(),
             recent_contexts: suggestions::RecentContexts::default(),
@@ -141,6 +151,10 @@ impl Service {
             livy::start(&service);
         }
         service
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        *lock(&self.extras.backlog)
     }
 
     /// The figures of this server's delivery of callbacks.

@@ -5,13 +5,14 @@ use super::{Complaint, Source};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The layers of core, the lowest first.
-const LAYERS: [&[&str]; 9] = [
+const LAYERS: [&[&str]; 10] = [
     &["identity", "once", "planted", "splitmix", "time"],
     &["config", "store"],
     &["records"],
     &["gossip"],
     &["view", "wire"],
     &["input", "outbox", "output"],
+    &["load"],
     &["cluster"],
     &["jobs"],
     &["compat", "process", "recording"],

@@ -1,9 +1,11 @@
 //! A driver's commits about its jobs, and their three outcomes (rules J2 to J4, W4).
 
+use super::echoes::Notification;
 use super::env::Env;
 use super::slots::{Job, JobWrite, Jobs, Outcome, Stage, Step};
 use crate::identity::JobId;
 use crate::input::Ticket;
+use crate::load::Access;
 use crate::planted::planted;
 use crate::records::job::{JobError, JobRecord, JobState, Payload};
 use crate::records::long_lived::create_final;
@@ -15,13 +17,17 @@ use crate::store::transaction::{CommitOutcome, Transaction, Version};
 const INDEX_OPERATION: usize = 2;
 
 impl Jobs {
-    /// Sends the commit that each job is waiting for.
+    /// Sends the commits that jobs are waiting for, as the window allows: their ends first (A6).
     pub(super) fn write(&mut self, fence: Version, env: &mut Env) {
-        for (id, job) in &mut self.table {
-            if !env.store.is_open() {
+        let jobs = self.table.iter_mut();
+        let mut due: Vec<_> = jobs
+            .filter_map(|(id, job)| Some((job.step()?, id, job)))
+            .collect();
+        due.sort_by_key(|(step, ..)| *step != Step::End);
+        for (step, id, job) in due {
+            if !(env.store.is_open() && env.window.has_room()) {
                 return;
             }
-            let Some(step) = job.step() else { continue };
             let transaction = match step {
                 Step::Queue => {
                     let mut queued = job.clone();
@@ -37,8 +43,11 @@ impl Jobs {
                 Step::Refuse => refuse(job, fence, env),
                 Step::End => end(id, job, fence, env),
             };
+            let ticket = env.outbox.commit(transaction);
+            env.window.sent(env.now, ticket, Access::Commit);
+            self.echoes.expect(id, Notification::Event, env.now);
             job.write = Some(JobWrite {
-                ticket: env.outbox.commit(transaction),
+                ticket,
                 step,
                 version: job.version,
             });

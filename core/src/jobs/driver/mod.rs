@@ -12,6 +12,7 @@
 mod admit;
 mod attempt;
 mod contact;
+mod echoes;
 mod ending;
 mod env;
 mod expiry;
@@ -180,7 +181,7 @@ impl DriverProcess {
         match message {
             Message::JobHint { context, job } => {
                 if context == self.env.launch.context {
-                    self.job_changed(&job);
+                    self.job_changed(&job, echoes::Notification::Hint);
                 }
             }
             Message::DriverHeard { sequence, servers } => {
@@ -226,6 +227,10 @@ impl DriverProcess {
     }
 
     fn committed(&mut self, ticket: Ticket, outcome: &CommitOutcome) {
+        let store_timeout = self.env.config.times().store_call;
+        self.env
+            .window
+            .ended(self.env.now, ticket, outcome.is_response(), store_timeout);
         match outcome {
             CommitOutcome::Committed { stamp } => {
                 self.env.store_answered(Call::Commit, Some(*stamp));

@@ -60,6 +60,11 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
 
   lazy val session: SparkSession = ownSession.getOrElse(SparkSession.builder().getOrCreate())
 
+  val caches = new Caches(this, keepsData = setup.start.flag("keeps_caches"))
+
+  /** Unlike `session`, it makes none. */
+  def existingSession: Option[SparkSession] = ownSession.orElse(SparkSession.getDefaultSession)
+
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {
     Jobs.join(context, job)
@@ -92,6 +97,7 @@ private final class Host(channel: Channel, start: Message) {
   private val inspection = new Inspection(shared)
   private val connect = new ConnectService(shared)
   SparkSettings.addPythonFiles(context)
+  ContextFiles.link(context.getConf, start.optional("work"), warnings += _)
 
   def serve(): Unit = {
     watch()

@@ -1,7 +1,9 @@
 package doyen.host
 
+import java.net.{URL, URLClassLoader}
 import java.util.concurrent.ConcurrentHashMap
 
+import scala.collection.JavaConverters._
 import scala.collection.mutable
 import scala.util.control.NonFatal
 
@@ -15,6 +17,9 @@ private[doyen] final class Sessions(shared: Shared) {
   def apply(number: Long, isAttached: Boolean): Session =
     sessions.computeIfAbsent(number, _ => new Session(shared, number, isAttached))
 
+  /** Those of the open sessions. */
+  def tags: Set[String] = sessions.values.asScala.map(_.tag).toSet
+
   def close(number: Long): Unit = Option(sessions.remove(number)).foreach(_.close())
 }
 
@@ -25,7 +30,7 @@ private[doyen] final class Sessions(shared: Shared) {
  *   the context is not its own, so it keeps its settings, views and functions apart
  */
 final class Session private[host] (shared: Shared, number: Long, isAttached: Boolean) {
-  private val tag = s"${Session.TagPrefix}$number"
+  private[host] val tag = s"${Session.TagPrefix}$number"
 
   /** The named data frames that it has as views. */
   private var views = Map.empty[String, Dataset[_]]
@@ -33,13 +38,18 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   /** The definitions of those views. One that its user has made under such a name stays. */
   private val definitions = mutable.Map.empty[String, AnyRef]
 
+  private val loaders = mutable.Map.empty[ClassLoader, AddedJars]
+
   lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
 
   /** Starts a statement on the calling thread. */
   def begin(job: String): Unit = {
     Jobs.begin(job, None, shared.jars)
     join(job)
-    if (isAttached) showNamedFrames()
+    if (isAttached) {
+      shared.caches.beforeStatement(spark)
+      showNamedFrames()
+    }
   }
 
   /** Makes the calling thread work for this statement. */
@@ -47,11 +57,27 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
     shared.join(job)
     shared.context.addJobTag(tag)
     SparkSession.setActiveSession(spark)
+    showAddedJars()
+  }
+
+  /** Spark gives the classes of `ADD JAR` only to the thread that ran it. */
+  private[host] def showAddedJars(): Unit = {
+    val thread = Thread.currentThread
+    val hasJars = SessionInternals.addedJars(spark).getURLs.nonEmpty
+    if (hasJars && !thread.getContextClassLoader.isInstanceOf[AddedJars]) {
+      thread.setContextClassLoader(withAddedJars(thread.getContextClassLoader))
+    }
+  }
+
+  /** The same loader for the same parent: Spark 4 caches generated code by it. */
+  private[host] def withAddedJars(parent: ClassLoader): ClassLoader = loaders.synchronized {
+    loaders.getOrElseUpdate(parent, new AddedJars(parent, SessionInternals.addedJars(spark)))
   }
 
   private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
     shared.context.cancelJobsWithTag(tag)
     if (isAttached) spark.streams.active.foreach(_.stop())
+    shared.caches.release()
   }
 
   private def showNamedFrames(): Unit = synchronized {
@@ -76,6 +102,17 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
     }
     views = frames
   }
+}
+
+/** Finds in the jars that SQL has added what its parent lacks. */
+private final class AddedJars(parent: ClassLoader, added: URLClassLoader) extends ClassLoader(parent) {
+  override def findClass(name: String): Class[_] =
+    if (findResource(name.replace('.', '/') + ".class") != null) added.loadClass(name)
+    else throw new ClassNotFoundException(name)
+
+  override def findResource(name: String): URL = added.findResource(name)
+
+  override def findResources(name: String): java.util.Enumeration[URL] = added.findResources(name)
 }
 
 private[doyen] object Session {

@@ -24,8 +24,9 @@ pub(crate) const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 4] = [
+const FLAGS: [&str; 5] = [
     "doyen.class-data-sharing",
+    "doyen.sql.keep-caches",
     "doyen.validate",
     "stop-context-on-job-error",
     "spark.session.hive.enabled",
@@ -124,10 +125,15 @@ fn known() -> impl Iterator<Item = &'static str> {
 /// The known setting that is at most `distance_max` edits away, or has `doyen.` in front of this.
 fn nearest(name: &str, distance_max: usize) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
+    let length = lower.chars().count();
     let distance = |known: &str| {
         // A single word, such as `engine`, may well be a job's own.
         if known.strip_prefix("doyen.") == Some(name) && name.contains(['-', '.']) {
             return 0;
+        }
+        // The comparison is quadratic, and a request may have thousands of names.
+        if length.abs_diff(known.len()) > distance_max {
+            return usize::MAX;
         }
         strsim::osa_distance(&lower, &known.to_ascii_lowercase())
     };

@@ -120,10 +120,17 @@ fn refused(reply: &Reply, status: u16, words: &str) {
 }
 
 async fn check_all(python: PathBuf) -> Site {
-    let site = Site::start(python, 1, "", &[("doyen.sql.max-result-size", "8m")]).await;
+    let site = Site::start(
+        python,
+        1,
+        "doyen.request-memory = 56m",
+        &[("doyen.sql.max-result-size", "8m")],
+    )
+    .await;
     checks::values(&site).await;
     checks::parameters(&site).await;
     checks::statements(&site).await;
+    checks::comments_in_settings(&site).await;
     checks::pieces(&site).await;
     checks::limit_and_kill(&site).await;
     checks::stalled_readers(&site).await;

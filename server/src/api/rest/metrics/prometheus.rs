@@ -21,11 +21,13 @@ pub(crate) async fn get(app: &App) -> Response {
     cluster(&mut out, app);
     requests(&mut out, meters);
     overload(&mut out, app);
+    admission(&mut out, app);
     stores(&mut out, app);
     contexts_and_jobs(&mut out, workload.as_ref());
     quotas(&mut out, app, workload.as_ref());
     let pools = workload.map(|workload| workload.pools).unwrap_or_default();
     super::spares::write(&mut out, &app.service, &pools);
+    backlog(&mut out, app);
     callbacks(&mut out, app);
     spark_connect(&mut out, app);
     process(&mut out, meters);
@@ -83,6 +85,27 @@ fn overload(out: &mut Exposition, app: &App) {
     for cause in Overload::ALL {
         out.sample(&[("cause", cause.name())], counts.get(cause).unwrap_or(&0));
     }
+    let memory = &app.service.limits.memory;
+    let help = "Memory that bodies and responses have reserved at this server.";
+    out.gauge("doyen_request_memory_bytes", help)
+        .value(memory.used());
+    out.gauge(
+        "doyen_request_memory_limit_bytes",
+        "The budget for that memory.",
+    )
+    .value(memory.capacity());
+}
+
+fn admission(out: &mut Exposition, app: &App) {
+    let status = app.service.admission_status();
+    let help = "How long the oldest request has waited for its turn at the metadata store.";
+    out.gauge("doyen_admission_delay_seconds", help)
+        .value(status.delay.as_secs_f64());
+    let help = "Requests that wait for their turn at the metadata store.";
+    out.gauge("doyen_admission_waiting_requests", help)
+        .value(status.waiting);
+    let help = "Requests that may use the metadata store at once. It falls when the store is slow.";
+    out.gauge("doyen_admission_limit", help).value(status.limit);
 }
 
 fn stores(out: &mut Exposition, app: &App) {
@@ -146,6 +169,16 @@ fn quotas(out: &mut Exposition, app: &App, workload: Option<&Workload>) {
     for (resource, ratio) in workload.iter().flat_map(|all| &all.quota_ratios) {
         out.sample(&[("resource", resource.name())], ratio);
     }
+}
+
+fn backlog(out: &mut Exposition, app: &App) {
+    let backlog = app.service.backlog();
+    let help = "Context operations in the cluster that wait for a decision, counted up to 500.";
+    out.gauge("doyen_open_context_operations", help)
+        .value(backlog.operations);
+    let help = "Age of the oldest context operation that waits for a decision; 0 if there is none.";
+    out.gauge("doyen_open_context_operations_oldest_age_seconds", help)
+        .value(backlog.longest_wait.as_secs_f64());
 }
 
 fn callbacks(out: &mut Exposition, app: &App) {
