@@ -19,6 +19,8 @@ const QUEUE_MAX: usize = 100_000;
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Timers fire late. The proxy makes up for so much, and saves no more capacity while it is idle.
 const CATCH_UP: Duration = Duration::from_millis(20);
+/// A request costs one unit, and one more for each so many bytes, so that a batch is not free.
+const UNIT_BYTES: usize = 512;
 const ZOOKEEPER_PING_XID: [u8; 4] = (-2_i32).to_be_bytes();
 
 /// What clients speak, without TLS. It decides what counts as a request.
@@ -36,7 +38,7 @@ pub enum Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     Request,
-    /// Waits in the queue, and takes no capacity.
+    /// Waits in the queue, and costs only for its size.
     Free,
     /// The embedded store answers a ping whatever waits for its disk, and is killed if it does not.
     Immediate,
@@ -85,6 +87,7 @@ struct Gate {
     /// Held during a pause.
     pause: Mutex<()>,
     requests: AtomicU64,
+    units: AtomicU64,
 }
 
 /// The proxy. Dropping it closes its connections.
@@ -96,7 +99,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// One that passes so many requests a second, and does not listen yet.
+    /// One that passes so many small requests a second, and does not listen yet.
     #[must_use]
     pub fn new(per_second: u32) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
@@ -158,6 +161,12 @@ impl Throttle {
         self.gate.requests.load(Ordering::Relaxed)
     }
 
+    /// The capacity that has been used, in small requests.
+    #[must_use]
+    pub fn units(&self) -> u64 {
+        self.gate.units.load(Ordering::Relaxed)
+    }
+
     /// Stops the queue for so long.
     pub async fn pause(&self, time: Duration) {
         let _paused = self.gate.pause.lock().await;
@@ -169,10 +178,13 @@ async fn dispatch(mut queue: mpsc::Receiver<Message>, gate: Arc<Gate>, cost: Dur
     let mut due = Instant::now();
     while let Some(message) = queue.recv().await {
         drop(gate.pause.lock().await);
-        if message.class == Class::Request && !message.connection.is_closed() {
-            due = (due + cost).max(Instant::now() - CATCH_UP);
+        let requests = u32::from(message.class == Class::Request);
+        let units = requests + u32::try_from(message.bytes.len() / UNIT_BYTES).unwrap_or(0);
+        if units > 0 && !message.connection.is_closed() {
+            due = due.max(Instant::now() - CATCH_UP) + cost * units;
             sleep_until(due).await;
-            gate.requests.fetch_add(1, Ordering::Relaxed);
+            gate.requests.fetch_add(requests.into(), Ordering::Relaxed);
+            gate.units.fetch_add(units.into(), Ordering::Relaxed);
         }
         // What a closed connection has left is dropped.
         let _ = message.connection.send(message.bytes).await;

@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// Which store the servers share. ZooKeeper is one server here.
     #[arg(long, value_enum, default_value_t = StoreKind::Embedded)]
     store: StoreKind,
-    /// Requests that the store serves each second [default: 150 embedded, 200 ZooKeeper, 300
+    /// Small requests that the store serves each second [default: 150 embedded, 200 ZooKeeper, 300
     /// PostgreSQL].
     #[arg(long, value_parser = value_parser!(u32).range(50..=2_000))]
     store_rate: Option<u32>,
@@ -38,7 +38,7 @@ pub(crate) struct Options {
     /// Run only this workload.
     #[arg(long, value_enum)]
     workload: Option<Workload>,
-    /// The length of one step of load. The other phases measure for three steps.
+    /// How long a step of load is measured. The other phases measure for three steps.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(2..=60))]
     seconds: u64,
     /// A client hangs up after so many seconds.

@@ -7,6 +7,7 @@ use crate::bench::stats::{Times, rounded};
 use crate::say::{self, Step};
 use doyen_tests::load::flood::{self, Exchange, count_answers, goodput, offer, served};
 use doyen_tests::load::millis;
+use doyen_tests::services::throttle::Throttle;
 use doyen_tests::{Outcome, trouble};
 use serde::Serialize;
 use serde_json::json;
@@ -18,7 +19,7 @@ use tokio::time::{sleep, sleep_until};
 
 /// Loads, as multiples of the capacity.
 pub(super) const FLOOD: f64 = 10.0;
-const STEPS: [f64; 7] = [0.5, 1.0, 2.0, 3.0, 5.0, FLOOD, 0.5];
+const STEPS: [f64; 6] = [0.5, 1.0, 2.0, 5.0, FLOOD, 0.5];
 const AROUND_PAUSE: f64 = 0.7;
 const MODEST: f64 = 0.2;
 const PAUSE: Duration = Duration::from_secs(10);
@@ -26,8 +27,11 @@ const PAUSE: Duration = Duration::from_secs(10);
 const SETTLE: Duration = Duration::from_secs(1);
 /// A ratio below this fails the run.
 const COLLAPSED: f64 = 0.5;
-/// Enough to keep the store busy, and too few to overload it.
-const CLOSED_LOOP_CLIENTS: usize = 8;
+/// Enough for the servers to batch their requests to the store.
+const CLOSED_LOOP_CLIENTS: usize = 48;
+/// None of them hangs up, and one that is refused pauses.
+const CLOSED_LOOP_TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSED_LOOP_PAUSE: Duration = Duration::from_millis(200);
 const COST_REQUESTS: usize = 20;
 /// Bounds the number of requests of a run.
 const CAPACITY_MAX: f64 = 500.0;
@@ -56,7 +60,7 @@ pub(super) struct Point {
 pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Outcome<Calibration> {
     let step = Step::begin(format!("{}: cost", name(&workload)));
     sleep(SETTLE).await;
-    let idle = store_rate(site, sleep(2 * SETTLE)).await;
+    let idle = store_rate(site, Throttle::requests, sleep(2 * SETTLE)).await;
     let start = Instant::now();
     let before = site.servers.throttle.requests();
     for number in 0..COST_REQUESTS {
@@ -91,11 +95,16 @@ async fn capacity(site: &Site<'_>, workload: Workload) -> f64 {
     let end = start + step_time(site);
     let mut clients = JoinSet::new();
     for client in 0..CLOSED_LOOP_CLIENTS {
-        let user = site.flooder.clone();
+        let mut user = site.flooder.clone();
+        user.timeout = CLOSED_LOOP_TIMEOUT;
         clients.spawn(async move {
-            let mut count = 0;
+            let mut count = 0_u32;
             for number in (client..).take_while(|_| Instant::now() < end) {
-                count += u32::from(user.request(workload, number).await.is_served());
+                if user.request(workload, number).await.is_served() {
+                    count += 1;
+                } else {
+                    sleep(CLOSED_LOOP_PAUSE).await;
+                }
             }
             count
         });
@@ -151,8 +160,11 @@ async fn curve(site: &mut Site<'_>, figures: &Figures) -> Vec<Point> {
     // A step begins while the requests of the one before are still open.
     let mut floods = JoinSet::new();
     let mut steps = Vec::new();
+    // Above the capacity, queues fill until clients hang up.
+    let timeout = site.flooder.timeout;
+    let onset = |load: f64| if load > 1.0 { timeout } else { SETTLE };
     for load in STEPS {
-        let time = from_now(step_time(site));
+        let time = from_now(onset(load) + step_time(site));
         let offered = load * figures.calibration.capacity;
         floods.spawn(send(
             site.flooder.clone(),
@@ -160,7 +172,7 @@ async fn curve(site: &mut Site<'_>, figures: &Figures) -> Vec<Point> {
             offered,
             time.clone(),
         ));
-        sleep(SETTLE).await;
+        sleep(onset(load)).await;
         steps.push((load, offered, utilisation(site, time.end).await, time));
     }
     site.exchanges = floods.join_all().await.concat();
@@ -175,7 +187,7 @@ async fn curve(site: &mut Site<'_>, figures: &Figures) -> Vec<Point> {
                 workload: figures.workload,
                 load,
                 offered: rounded(offered),
-                goodput: rounded(goodput(&site.exchanges, &(time.start + SETTLE..time.end))),
+                goodput: rounded(goodput(&sent, &(time.start + onset(load)..time.end))),
                 p99_ms: times.percentile(99).map(f64::round),
                 store_utilisation,
                 answers: count_answers(&sent),
@@ -249,15 +261,19 @@ async fn send(
 
 /// The share of the store's capacity that is used from now until `end`.
 async fn utilisation(site: &Site<'_>, end: Instant) -> f64 {
-    let rate = store_rate(site, sleep_until(end.into())).await;
+    let rate = store_rate(site, Throttle::units, sleep_until(end.into())).await;
     rounded(rate / f64::from(site.options.store_rate()))
 }
 
-async fn store_rate(site: &Site<'_>, during: impl Future<Output = ()>) -> f64 {
+async fn store_rate(
+    site: &Site<'_>,
+    count: fn(&Throttle) -> u64,
+    during: impl Future<Output = ()>,
+) -> f64 {
     let start = Instant::now();
-    let before = site.servers.throttle.requests();
+    let before = count(&site.servers.throttle);
     during.await;
-    (site.servers.throttle.requests() - before) as f64 / start.elapsed().as_secs_f64()
+    (count(&site.servers.throttle) - before) as f64 / start.elapsed().as_secs_f64()
 }
 
 const fn step_time(site: &Site<'_>) -> Duration {

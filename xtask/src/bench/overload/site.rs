@@ -33,7 +33,7 @@ pub(super) enum Workload {
 pub(super) struct User {
     name: &'static str,
     servers: Vec<Client>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl User {
