@@ -176,7 +176,11 @@ async fn request_with_files(user: &User, python: &Path) -> Value {
     tar.args(["--mode=755", "-czf", "env.tar.gz", "bin"]);
     Started::new(tar).end().await.ok();
     let keyed = |name: &str| format!("keyed://{}", user.path(name));
-    let archives = ["model.zip#model", "a b.zip", "env.tar.gz#environment"];
+    let archives = [
+        "model.zip#model",
+        "a b.zip#a b.zip",
+        "env.tar.gz#environment",
+    ];
     json!({
         "archives": archives.map(|name| user.path(name)),
         "pyFiles": [keyed("remote.py")], "files": [keyed("remote.txt#renamed.txt")],
@@ -206,6 +210,10 @@ async fn all_cells(python: &Path) {
     python_prints_what_clients_parse(&session).await;
     scala_reads_comments_and_loses_no_value(&session).await;
     an_added_jar_serves_every_language(&session, &user).await;
+    // Jackson's default limit is 20 million characters.
+    let long = format!("// {}\nprint(1)", "x".repeat(21_000_000));
+    let output = session.run("spark", &long).await.unwrap();
+    assert_eq!(output["data"]["text/plain"], "1", "{output:#}");
     let context = api.get("/contexts").await.unwrap().json()[0].take();
     let attached = Session::create(&api, &json!({"conf": {"doyen.context": context}})).await;
     threads_print_into_their_sessions_cell(&session, &attached.unwrap(), &user).await;

@@ -35,11 +35,11 @@ private[doyen] object ContextFiles {
    * Links files and unpacked archives into the working folders of Python and of this JVM, whose
    * tasks under a `local` master start there. Spark does that only for executors.
    */
-  def link(conf: SparkConf, pythonFolder: Option[String], warn: String => Unit): Unit =
+  def link(conf: SparkConf, pythonFolder: String, warn: String => Unit): Unit =
     for {
       setting <- Seq("spark.files", "spark.submit.pyFiles", Archives)
       entry <- SparkSettings.list(conf, setting)
-      folder <- "." :: pythonFolder.toList
+      folder <- Seq(".", pythonFolder)
     } {
       val uri = SessionInternals.uriOf(entry)
       val file = new File(uri.getPath).getName

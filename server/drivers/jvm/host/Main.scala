@@ -97,7 +97,9 @@ private final class Host(channel: Channel, start: Message) {
   private val inspection = new Inspection(shared)
   private val connect = new ConnectService(shared)
   SparkSettings.addPythonFiles(context)
-  ContextFiles.link(context.getConf, start.optional("work"), warnings += _)
+  for (folder <- start.optional("link_folder")) {
+    ContextFiles.link(context.getConf, folder, warnings += _)
+  }
 
   def serve(): Unit = {
     watch()

@@ -38,7 +38,7 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   /** The definitions of those views. One that its user has made under such a name stays. */
   private val definitions = mutable.Map.empty[String, AnyRef]
 
-  private val loaders = mutable.Map.empty[ClassLoader, AddedJars]
+  @volatile private var lastLoader = Option.empty[AddedJars]
 
   lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
 
@@ -70,9 +70,12 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
   }
 
   /** The same loader for the same parent: Spark 4 caches generated code by it. */
-  private[host] def withAddedJars(parent: ClassLoader): ClassLoader = loaders.synchronized {
-    loaders.getOrElseUpdate(parent, new AddedJars(parent, SessionInternals.addedJars(spark)))
-  }
+  private[host] def withAddedJars(parent: ClassLoader): ClassLoader =
+    lastLoader.filter(_.getParent eq parent).getOrElse {
+      val made = new AddedJars(parent, SessionInternals.addedJars(spark))
+      lastLoader = Some(made)
+      made
+    }
 
   private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
     shared.context.cancelJobsWithTag(tag)

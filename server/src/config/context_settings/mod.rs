@@ -24,8 +24,9 @@ pub(crate) const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 5] = [
+const FLAGS: [&str; 6] = [
     "doyen.class-data-sharing",
+    "doyen.link-files",
     "doyen.sql.keep-caches",
     "doyen.validate",
     "stop-context-on-job-error",

@@ -10,7 +10,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 const JARS: &str = "spark.jars";
-const ARCHIVES: &str = "spark.archives";
+pub(crate) const ARCHIVES: &str = "spark.archives";
+/// The setting that links all files of a context into its working folder.
+pub(crate) const LINK_FILES: &str = "doyen.link-files";
 
 /// One such entry.
 #[derive(Serialize, Deserialize)]
@@ -57,9 +59,7 @@ pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>,
     let mut lists = BTreeMap::<String, Vec<String>>::new();
     for mut file in files {
         check_name(&file.file).map_err(failed)?;
-        if file.setting == ARCHIVES
-            && *file.alias.get_or_insert_with(|| file.file.clone()) == file.file
-        {
+        if file.setting == ARCHIVES && file.alias.as_ref() == Some(&file.file) {
             // The folder with its content gets this name.
             file.file.insert_str(0, "packed-");
         }

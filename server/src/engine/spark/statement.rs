@@ -31,6 +31,8 @@ const PRINTED_MAX: usize = 8 * 1024 * 1024;
 const SESSIONS_MAX: usize = 100;
 /// How many ended sessions a driver remembers, so that a late statement does not begin one again.
 const ENDED_MAX: usize = 10_000;
+/// A longer text ends the JVM of an earlier release's driver.
+const OLD_DRIVER_BYTES_MAX: usize = 20_000_000;
 const ID_BYTES_MAX: usize = 200;
 
 /// The configuration of a statement's job.
@@ -51,6 +53,7 @@ pub(crate) struct Statement {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub(crate) enum Action {
+    #[serde(alias = "RUN")]
     Run {
         kind: Kind,
         code: String,
@@ -61,6 +64,7 @@ pub(crate) enum Action {
         exact: bool,
     },
     /// Lists the names that continue the end of the code.
+    #[serde(alias = "COMPLETE")]
     Complete { kind: Kind, code: String },
     /// Ends the session's work, and frees its interpreters.
     Close,
@@ -73,6 +77,22 @@ pub(crate) enum Kind {
     Spark,
     PySpark,
     Sql,
+}
+
+impl Statement {
+    /// If it is too long for the drivers of earlier releases, its `action` is in capitals, so that
+    /// they refuse it.
+    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
+        const KEY: &str = r#""action":""#;
+        let mut json = serde_json::to_string(self)?;
+        if json.len() > OLD_DRIVER_BYTES_MAX
+            && let Some(rest) = json.find(KEY).and_then(|at| json.get_mut(at + KEY.len()..))
+            && let Some(action) = rest.find('"').and_then(|end| rest.get_mut(..end))
+        {
+            action.make_ascii_uppercase();
+        }
+        Ok(json)
+    }
 }
 
 impl Kind {
@@ -313,4 +333,22 @@ fn lost(why: &JobError) -> JobEnd {
         why.message
     );
     JobEnd::failed(SESSION_LOST, message, why.stack.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_statement_that_would_end_an_old_driver_has_a_new_action() {
+        for (bytes, action) in [(1, "run"), (OLD_DRIVER_BYTES_MAX + 1, "RUN")] {
+            let code = "x".repeat(bytes);
+            let config = json!({"session": "s", "action": "run", "kind": "sql", "code": code});
+            let json = Statement::deserialize(config).unwrap().to_json().unwrap();
+            let written: Value = serde_json::from_str(&json).unwrap();
+            assert_eq!(written["action"], action);
+            let read = Statement::deserialize(written).unwrap().action;
+            assert!(matches!(read, Action::Run { code: read, .. } if read == code));
+        }
+    }
 }

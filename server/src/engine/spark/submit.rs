@@ -182,7 +182,7 @@ impl Submission<'_> {
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
             "keeps_caches": settings.flag("doyen.sql.keep-caches"),
             "packages": base.folder.packages(),
-            "work": base.folder.work(),
+            "link_folder": settings.flag(context_files::LINK_FILES).then(|| base.folder.work()),
             "program": base.environment.get(PROGRAM),
             "data_files": base.environment.get(DATA_FILES),
             "warehouse": self.warehouse(),

@@ -6,7 +6,7 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::config::spark_settings::spark_key;
 use crate::engine::settings::Settings;
-use crate::engine::spark::context_files::StoredFile;
+use crate::engine::spark::context_files::{ARCHIVES, LINK_FILES, StoredFile};
 use crate::service::contexts::names;
 use crate::service::contexts::settings::{self, Layer};
 use crate::service::jobs::application::{Application, Files};
@@ -139,6 +139,16 @@ async fn own(
         }
     }
     use_one_python(&mut conf);
+    // A session without files gets no such setting, so that it fits a spare.
+    let lists = [
+        &application.files,
+        &application.py_files,
+        &application.archives,
+    ];
+    if lists.iter().any(|list| !list.is_empty()) {
+        conf.entry(LINK_FILES.to_owned())
+            .or_insert_with(|| "true".to_owned());
+    }
     let class_path = add_files(service, client.caller, &application, &mut conf).await?;
     let pairs = conf.iter().map(|(key, value)| (&**key, &**value));
     let asked = Layer::of_query(pairs)?.for_caller(client.caller);
@@ -183,10 +193,14 @@ async fn add_files(
         ("spark.jars", &application.jars),
         ("spark.submit.pyFiles", &application.py_files),
         ("spark.files", &application.files),
-        ("spark.archives", &application.archives),
+        (ARCHIVES, &application.archives),
     ] {
         let mut uris = Vec::new();
-        for resource in files.resolve_all(list).await? {
+        for mut resource in files.resolve_all(list).await? {
+            if setting == ARCHIVES && super::is_exact(service) && files.hash_of(&resource).is_some()
+            {
+                resource.alias.get_or_insert_with(|| resource.name.clone());
+            }
             let Some(hash) = files.hash_of(&resource) else {
                 let alias = resource.alias.map(|alias| format!("#{alias}"));
                 uris.push(resource.from + &alias.unwrap_or_default());

@@ -360,7 +360,8 @@ async fn encode(
     use statement::Action::{Close, Complete, Run};
     let is_long = matches!(&statement.action, Run { code, .. } | Complete { code, .. } if code.len() > SMALL_BYTES);
     let encode = move || {
-        let config = serde_json::to_string(&statement)
+        let config = statement
+            .to_json()
             .map_err(|error| Error::Internal(error.to_string()))?;
         Ok(match statement.action {
             Run { code, .. } | Complete { code, .. } => (config, code),
