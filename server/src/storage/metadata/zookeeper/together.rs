@@ -6,6 +6,7 @@
 
 use super::multi::{self, Sent};
 use super::session::Link;
+use doyen_core::load::is_urgent_commit;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Operation, TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_MAX, Transaction,
@@ -45,7 +46,10 @@ impl Default for Together {
 impl Together {
     /// Sends this transaction when its turn comes, with others that wait then.
     pub(super) fn send(runtime: &tokio::runtime::Handle, link: Arc<Link>, one: Waiting) {
-        link.together.waiting().push_back(one);
+        match is_urgent_commit(&one.transaction) {
+            true => link.together.waiting().push_front(one),
+            false => link.together.waiting().push_back(one),
+        }
         runtime.spawn(async move {
             // It is never closed.
             let _turn = link.together.turns.acquire().await;
