@@ -21,10 +21,14 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// What a connection gets at once, and may buffer without a share of the memory.
 const SENT_BYTES: usize = 64 * 1024;
 const INDEX_BYTES_MAX: usize = 64 * PIECES_MAX as usize;
+
+/// Rows take only a few of the blocking threads: logins and files need the others.
+static THREADS: Semaphore = Semaphore::const_new(4);
 
 /// Some rows of a result.
 pub(crate) struct Rows {
@@ -307,6 +311,11 @@ async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
     job: &JobId,
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, Error> {
+    let thread = THREADS.acquire().await;
+    let work = move || {
+        let _thread = thread;
+        work()
+    };
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done.map_err(|error| unreadable(job, error)),
         Err(error) => Err(unreadable(job, error)),
