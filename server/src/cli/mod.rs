@@ -23,7 +23,7 @@ use crate::support::exit;
 use crate::support::rotated::RotatedLog;
 use crate::support::text::{error, fail};
 use args::{Cli, ConfigVerb, JsonArgs, Verb};
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use rustix::process::{DumpableBehavior, Resource, getrlimit, set_dumpable_behavior, setrlimit};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -71,7 +71,7 @@ pub fn main() -> ExitCode {
         } => app::stand_in(&socket, &address_file),
         Verb::DataFile(args) => data_file::run(args),
         Verb::Store(args) => app::store(args),
-        Verb::Client(verb) => client::run(&verb),
+        Verb::Client(verb) => client::run(&verb, Cli::command),
         Verb::Members(args) => cluster_verbs::members(&args),
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),

@@ -27,7 +27,8 @@ use std::time::Duration;
 /// Long enough for the take-over after a network partition, with the default times.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 
-pub(super) fn run(verb: &ClientVerb) -> ExitCode {
+/// `grammar` describes the whole command line.
+pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode {
     match verb {
         ClientVerb::Upload(remote) => command(remote, binaries::upload),
         ClientVerb::Binaries(remote) => command(remote, async |client, args, json| {
@@ -45,7 +46,7 @@ pub(super) fn run(verb: &ClientVerb) -> ExitCode {
         ClientVerb::Run(args) => {
             let mut code = 0;
             let done = with_client(&args.connection, RETRY_FOR, async |client| {
-                code = run::run(client, args).await?;
+                code = run::run(client, args, &grammar()).await?;
                 Ok(())
             });
             done.map_or_else(|error| exit_code(Err(error)), |()| code.into())

@@ -4,14 +4,13 @@ use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::Job;
 use super::{logs, output};
-use crate::cli::args::Cli;
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use crate::engine::spark::site_files::parse_defaults;
 use crate::support::{exit, text};
-use clap::CommandFactory;
+use clap::Command;
 use clap::parser::ValueSource;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -24,8 +23,8 @@ const PROPERTIES_BYTES_MAX: u64 = 1024 * 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the exit code.
-pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
-    if let Some(options) = ambiguous_options() {
+pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> Result<u8, Error> {
+    if let Some(options) = ambiguous_options(grammar) {
         client.progress.note(&format!(
             "warning: doyen has taken {options}, which spark-submit would pass to the application. \
              Put -- before the application's arguments"
@@ -97,16 +96,15 @@ pub(super) async fn run(client: &Client, args: &RunArgs) -> Result<u8, Error> {
 
 /// The options that may be the application's, as in a line of `spark-submit`: those after its first
 /// argument, or after its file if others come before that.
-fn ambiguous_options() -> Option<String> {
+fn ambiguous_options(grammar: &Command) -> Option<String> {
     const UNAMBIGUOUS: [&str; 3] = ["context", "detach", "idempotency-key"];
     if std::env::args_os().any(|word| word == "--") {
         return None;
     }
-    let command = Cli::command();
-    let matches = command.clone().try_get_matches().ok()?;
+    let matches = grammar.clone().try_get_matches().ok()?;
     let matches = matches.subcommand_matches("run")?;
     let mut given = Vec::new();
-    for option in command.find_subcommand("run")?.get_arguments() {
+    for option in grammar.find_subcommand("run")?.get_arguments() {
         let id = option.get_id().as_str();
         if let Some(name) = option.get_long().filter(|name| !UNAMBIGUOUS.contains(name))
             && matches.value_source(id) == Some(ValueSource::CommandLine)
