@@ -14,6 +14,7 @@ from doors import CONTEXT, Doyen, until
 def check(doyen: Doyen) -> None:
     _data(doyen)
     _file_lists(doyen)
+    _outside_writes(doyen)
     _added_jar(doyen)
     _kept_by_a_setting(doyen)
 
@@ -68,6 +69,25 @@ def _file_lists(doyen: Doyen) -> None:
         with gate.open("w"):
             doyen.job("Expression", "0")
     assert counted.result() == 3
+
+
+def _outside_writes(doyen: Doyen) -> None:
+    doyen.query("create table outside using csv as select 1 n")
+    folder = doyen.folder / "tables/outside"
+    doyen.cell(doyen.session, "pyspark", "frame = spark.table('outside')")
+    (folder / "2.csv").write_text("2")
+    refresh = "spark.catalog.refreshTable('outside')\nframe.count()"
+    assert doyen.cell(doyen.session, "pyspark", refresh)["text/plain"] == "2"
+
+    doyen.query("cache table outside")
+    (folder / "3.csv").write_text("3")
+    for first, count in [("", 2), ("refresh table outside;", 3), ("truncate table outside;", 0)]:
+        assert doyen.query(f"{first} select * from outside").row_count == count, first
+
+    view = f"spark.read.csv('{folder}').cache().createOrReplaceTempView('again')"
+    for count in (1, 2):
+        (folder / f"{count}.csv").write_text("1")
+        assert doyen.job("Expression", f"{view} or spark.table('again').count()") == count
 
 
 def _added_jar(doyen: Doyen) -> None:

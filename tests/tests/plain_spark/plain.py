@@ -36,4 +36,8 @@ class Plain:
             statement.replace(steps.CACHED, "").replace("cache table own", "create temp view own")
             for statement in statements
         ]
-        return steps.outcome(lambda: steps.run(session, uncached))
+        outcome = steps.outcome(lambda: steps.run(session, uncached))
+        if statements[0].startswith("truncate"):
+            # If another session has cached the table, Spark would go on to read the deleted files.
+            session.catalog.refreshByPath(str(self.folder / "tables" / statements[0].split()[-1]))
+        return outcome

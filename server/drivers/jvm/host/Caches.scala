@@ -51,6 +51,8 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
     // A job that has started Spark SQL may have cached something before that could be seen.
     def earlyOwners = Jobs.known.map(_.id).toSet ++ shared.sessions.tags + OwnedCache.Ended
     for (found <- cache(earlyOwners) if !keepsData) {
+      // Forgets the jobs whose last stream has ended.
+      Jobs.active
       found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id), shared.named.frames)
     }
   }

@@ -7,7 +7,7 @@ import scala.util.Try
 import org.apache.hadoop.fs.{FileSystem, Path}
 import org.apache.spark.sql.{Dataset, SparkSession}
 import org.apache.spark.sql.catalyst.catalog.{CatalogTable, TemporaryViewRelation}
-import org.apache.spark.sql.catalyst.plans.logical.{LogicalPlan, SubqueryAlias, View}
+import org.apache.spark.sql.catalyst.plans.logical.{LocalRelation, LogicalPlan, Range, SubqueryAlias, View}
 import org.apache.spark.sql.catalyst.trees.TreeNodeTag
 import org.apache.spark.sql.execution.{CacheManager, CachedData}
 import org.apache.spark.sql.execution.datasources.InMemoryFileIndex
@@ -22,7 +22,7 @@ import org.apache.spark.storage.StorageLevel
  * @param callers
  *   for whom the calling thread works; nobody, if what it caches is to stay
  * @param onWrite
- *   gets each folder that a session has written to
+ *   gets each folder that a session has written to or refreshed
  */
 final class OwnedCache(
     session: SparkSession,
@@ -84,6 +84,19 @@ final class OwnedCache(
     call.invokeWithArguments(this, spark, path, system, Boolean.box(flag))
   }
 
+  /** `REFRESH TABLE` and `TRUNCATE` renew the list of their own lookup, which may not be the entry's. */
+  override def recacheByPlan(spark: Classic.Session, plan: LogicalPlan): Unit = {
+    val renewed = Lookups.files(plan, _ => true)
+    lazy val forms = plan :: normalized(plan).toList
+    for {
+      entry <- entries if renewed.nonEmpty && entry.plan.exists(part => forms.exists(part.sameResult))
+      list <- Lookups.files(entry.plan, _ => true)
+      if renewed.exists(other => (other ne list) && other.rootPaths == list.rootPaths)
+    } list.refresh()
+    Lookups.tableFiles(plan).flatMap(_.rootPaths).distinct.foreach(onWrite(spark, _))
+    super.recacheByPlan(spark, plan)
+  }
+
   /** Drops the entries whose owners have ended, unless a shared view or one of `frames` has them. */
   def release(isAlive: String => Boolean, frames: => Seq[Dataset[_]]): Unit =
     releasing.synchronized {
@@ -104,9 +117,7 @@ final class OwnedCache(
           temporaryView(entry.plan).exists(views.map(_.tableMeta).contains) ||
           parts.exists(_.sameResult(entry.plan))
         }
-        for (entry <- unused) {
-          uncacheQuery(session.asInstanceOf[Classic.Session], entry.plan, false, false)
-        }
+        unused.foreach(dropIfOrphan)
         compared = Seq[Seq[AnyRef]](kept, views, plans).flatten
       }
     }
@@ -131,13 +142,26 @@ final class OwnedCache(
   private def claim(plan: LogicalPlan, name: Option[String], find: () => Option[CachedData])(
       cache: => Unit): Unit = {
     val owners = if (isOfCatalog(plan, name)) Set.empty[String] else callers()
+    // A view may have kept the entry of an earlier run.
+    find().filter(entry => listed(entry.plan) != listed(plan)).foreach(dropIfOrphan)
     val isNew = find().isEmpty
     cache
     // Runs that overlap must not hand old data on for ever.
-    for (entry <- find() if isNew || listed(entry.plan) == listed(plan)) synchronized {
-      if (isNew || owners.isEmpty) entry.plan.setTagValue(Owners, owners)
-      else if (ownersOf(entry).nonEmpty) entry.plan.setTagValue(Owners, ownersOf(entry) ++ owners)
+    for (entry <- find() if isNew || owners.isEmpty || hasSameInput(plan, entry.plan)) synchronized {
+      val earlier = ownersOf(entry)
+      if (owners.isEmpty) entry.plan.setTagValue(Owners, owners)
+      else if (isNew || earlier.nonEmpty) entry.plan.setTagValue(Owners, earlier ++ owners)
     }
+  }
+
+  /** Spark's `uncacheQuery` would plan other jobs' entries again, with this session's settings. */
+  private def dropIfOrphan(entry: CachedData): Unit = {
+    val isOrphan = synchronized {
+      val isOrphan = ownersOf(entry) == Set(Ended)
+      if (isOrphan) store.set(this, entries.filterNot(_ eq entry).toVector)
+      isOrphan
+    }
+    if (isOrphan) entry.cachedRepresentation.cacheBuilder.clearCache(false)
   }
 
   private def ownersOf(entry: CachedData): Set[String] =
@@ -171,6 +195,13 @@ object OwnedCache {
     case view: View if view.isTempView => Some(view.desc)
     case _ => None
   }
+
+  /** False if the source may have changed in between without a sign, as a database can. */
+  private def hasSameInput(plan: LogicalPlan, cached: LogicalPlan): Boolean =
+    listed(plan) == listed(cached) && plan.collectLeaves().forall {
+      case _: Range | _: LocalRelation => true
+      case leaf => listed(leaf).nonEmpty || cached.exists(_ eq leaf)
+    }
 
   private def listed(plan: LogicalPlan) = Lookups.files(plan, _ => true).collect {
     case list: InMemoryFileIndex =>
