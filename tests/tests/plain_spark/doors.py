@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import time
 import urllib.request
@@ -50,7 +51,10 @@ class Doyen:
 
     @cached_property
     def connect(self) -> Any:
-        return SparkSession(self.connect_url)
+        session = SparkSession(self.connect_url)
+        # The destructor of PySpark 4.3 can wait for ever for threads that Python has ended.
+        atexit.register(session.stop)
+        return session
 
     @cached_property
     def session(self) -> str:
