@@ -403,6 +403,10 @@ impl JobRequest {
                 Next::Look(self.records(&layout))
             }
             CommitOutcome::NotSent { .. } => {
+                // The next try then reads first. A store that takes no writes may have the key's job.
+                if self.job.key.is_some() {
+                    contexts.forget(&self.job.context_name);
+                }
                 self.stage = self.before_placing(context);
                 Next::Again
             }
