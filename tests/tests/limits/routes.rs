@@ -27,8 +27,9 @@ const SETTINGS: &str = "spark.jobserver { max-jobs-per-context = 64, short-timeo
 
 const FILE: Body = Some(("#!/bin/sh\n@", "#", HASHED_BYTES));
 const JOB: Body = Some((r#"{"z": "\n@", "a": 0}"#, "x", 30 * MIB));
-/// The next three are parsed whole, and refused by their context: it exists, and has no Spark.
+/// It is parsed until it has used the whole budget.
 const TREE: Body = Some(("a = [@0]", "100,", MIB));
+/// These two are parsed whole, and refused by their context, which has no Spark.
 const QUERY: Body = Some(("select '@'", "x", MIB));
 const APPLICATION: Body = Some((
     r#"{"file": "lines.py", "context": "work", "args": [@""]}"#,
