@@ -8,6 +8,7 @@ mod connect;
 mod history;
 #[cfg(feature = "server")]
 pub(crate) mod listing;
+mod pages;
 #[cfg(feature = "server")]
 mod plain;
 pub(crate) mod tls;
@@ -22,10 +23,10 @@ use connect::{Connection, explain, text};
 use doyen_core::store::content::Content;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
-    Change, CommitOutcome, Operation, PageRoom, Query, Snapshot, Stored, Transaction,
-    TransactionId, Version,
+    Change, CommitOutcome, Operation, Query, Snapshot, Stored, Transaction, TransactionId, Version,
 };
 use doyen_core::time::Stamp;
+use futures_util::future::try_join3;
 use history::{History, LOSS_RECORDED, Status};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinHandle;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::ToSql;
+use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, Error, Row};
 
 /// The SQLSTATE with which the function reports a failed operation.
@@ -146,10 +147,6 @@ impl PostgresSession {
 
     async fn find(&self, query: &Query) -> Result<Snapshot, Error> {
         let now = "SELECT doyen_time(stamp) FROM doyen_store";
-        let mut snapshot = Snapshot {
-            stamp: stamp(&self.client.query_typed_one(now, &[]).await?, 0)?,
-            ..Snapshot::default()
-        };
         let folders: Vec<String> = query
             .folders
             .iter()
@@ -159,43 +156,18 @@ impl PostgresSession {
         let whole = "SELECT * FROM doyen_records WHERE folder = ANY($1) UNION ALL
             SELECT r.* FROM unnest($2::text[], $3::text[]) k (folder, name)
             JOIN doyen_records r ON r.folder = k.folder AND r.name = k.name";
-        for row in self.client.query(whole, &[&folders, &of, &names]).await? {
-            let (key, stored) = record(&row)?;
-            snapshot.add([(key, stored)]);
-        }
-        let mut room = PageRoom::default();
-        for (folder, page) in &query.pages {
-            let most = page.records.max(1);
-            let (than, order) = match page.backwards {
-                true => ("<", "DESC"),
-                false => (">", "ASC"),
-            };
-            // What lies far behind the room that is left is not fetched.
-            let some = format!(
-                "SELECT * FROM (
-                    SELECT found.*, sum(octet_length(value)) OVER
-                        (ORDER BY name {order} ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) AS before
-                    FROM (SELECT * FROM doyen_records
-                        WHERE folder = $1 AND name {than} $2 ORDER BY name {order} LIMIT $3) found
-                ) sums WHERE before IS NULL OR before <= $4 ORDER BY name {order}"
-            );
-            let left = i64::try_from(room.left()).unwrap_or(i64::MAX);
-            let limit = i64::try_from(most + 1).unwrap_or(i64::MAX);
-            let rows = self
-                .client
-                .query(
-                    &some,
-                    &[&format!("{folder}/"), &page.start(), &limit, &left],
-                )
-                .await?;
-            for (index, row) in rows.iter().enumerate() {
-                let (key, stored) = record(row)?;
-                if index == most || !room.takes(key.name(), &stored.value) {
-                    snapshot.more.insert(folder.clone());
-                    break;
-                }
-                snapshot.add([(key, stored)]);
-            }
+        let given: [&(dyn ToSql + Sync); 3] = [&folders, &of, &names];
+        let given = given.map(|texts| (texts, Type::TEXT_ARRAY));
+        // The statements are pipelined, and run in this order.
+        let (now, rows, mut snapshot) = try_join3(
+            self.client.query_typed_one(now, &[]),
+            self.client.query_typed(whole, &given),
+            pages::read(&self.client, query),
+        )
+        .await?;
+        snapshot.stamp = stamp(&now, 0)?;
+        for row in rows {
+            snapshot.add([record(&row)?]);
         }
         Ok(snapshot)
     }
