@@ -7,7 +7,7 @@ use super::shapes;
 use crate::output::{Answer, ClusterEvent, Effect, Output, StopReason};
 use crate::store::content::Content;
 use crate::store::key::Key;
-use crate::store::transaction::Operation;
+use crate::store::transaction::{Operation, Query};
 use serde_json::{Value, json};
 
 /// The decisions among these outputs.
@@ -44,7 +44,7 @@ fn decision(output: &Output) -> Option<Decision> {
             let content = json!([ticket, transaction.id, operations]);
             ("commit".to_owned(), content)
         }
-        Output::Read { ticket, query } => ("read".to_owned(), json!([ticket, query])),
+        Output::Read { ticket, query } => ("read".to_owned(), json!([ticket, of_query(query)])),
         Output::Effect(effect) => ("effect".to_owned(), of_effect(effect)),
         Output::Answer { request, answer } => {
             ("answer".to_owned(), json!([request, of_answer(answer)]))
@@ -59,6 +59,17 @@ fn digest(mut content: Value) -> u32 {
     // The order of fields depends on the features that serde_json was built with.
     content.sort_all_objects();
     checksum(content.to_string().as_bytes())
+}
+
+/// The last page of a folder counts as that folder. Recordings of rules up to 17 read all of `call/`
+/// where the holder reads its last page, and both find the same unless there is a backlog.
+fn of_query(query: &Query) -> Query {
+    let mut query = query.clone();
+    let last_pages = query
+        .pages
+        .extract_if(.., |_, page| page.backwards && page.after.is_empty());
+    query.folders.extend(last_pages.map(|(folder, _)| folder));
+    query
 }
 
 fn of_operation(operation: &Operation) -> Value {

@@ -99,7 +99,7 @@ fn c8_decisions_in_flight_are_bounded_and_a_failed_one_reads_only_its_records() 
     leave(&mut world, 0..200, |call| call.deadline_ms = 30_000);
     (0..200).for_each(|n| world.hold(layout().settled(&call_id(n))));
     world.takes_office(&s(2));
-    assert_eq!(world.held.len(), 64);
+    assert_eq!(world.held.len(), 32, "the window is the tighter bound");
     world.forget();
     world.store_away = true;
     world.let_go(Say::Unknown);
@@ -112,7 +112,7 @@ fn c8_decisions_in_flight_are_bounded_and_a_failed_one_reads_only_its_records() 
         .filter(|read| read.keys.contains(&failed));
     assert!(reads.count() >= 2, "the failed read is repeated");
     assert!((world.queries.iter()).all(|read| read.folders.is_empty() && read.pages.is_empty()));
-    assert_eq!(left(&world), 63, "the others pass through the free place");
+    assert_eq!(left(&world), 31, "the others pass through the free place");
 }
 
 #[test]
