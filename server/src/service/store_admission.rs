@@ -164,7 +164,7 @@ impl Service {
         status.is_overloaded.then(|| {
             format!(
                 "overloaded: this server refuses requests that the metadata store cannot carry; \
-                 {} wait, and the store responds in {} ms",
+                 {} wait, and the store's last responses took {} ms",
                 status.waiting,
                 status.response_time.as_millis()
             )

@@ -14,6 +14,7 @@ use crate::auth::caller::Caller;
 use crate::auth::{Logins, Permission, Rejection, Verdict};
 use crate::net::tls::https::ClientCertificate;
 use crate::service::Error;
+use crate::service::Overload;
 use crate::support::lock::lock;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Request, StatusCode};
@@ -147,11 +148,12 @@ impl Access {
         response: Response,
     ) -> Response {
         let refusal = response.extensions().get::<Refusal>();
+        let is_overloaded = response.extensions().get::<Overload>().is_some();
         let outcome = match response.status() {
             status if status == StatusCode::FORBIDDEN || refusal.is_some() => Outcome::Refused,
             _ if request.method.is_safe() => return response,
             status if status.is_success() => Outcome::Ok,
-            status if status.is_server_error() => Outcome::Unknown,
+            status if status.is_server_error() && !is_overloaded => Outcome::Unknown,
             _ => Outcome::Failed,
         };
         let submitted = response.extensions().get::<Submitted>();
@@ -168,7 +170,9 @@ impl Access {
             detail: response.extensions().get::<Detail>(),
             status: response.status().as_u16(),
             outcome,
-            reason: refusal.map(|refusal| &*refusal.0),
+            reason: refusal
+                .map(|refusal| &*refusal.0)
+                .or(is_overloaded.then_some("overloaded")),
         };
         let written = self.record(entry, &request.headers, connection);
         written.await;
