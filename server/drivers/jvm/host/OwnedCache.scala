@@ -143,7 +143,7 @@ final class OwnedCache(
       cache: => Unit): Unit = {
     val owners = if (isOfCatalog(plan, name)) Set.empty[String] else callers()
     // A view may have kept the entry of an earlier run.
-    find().filter(entry => listed(entry.plan) != listed(plan)).foreach(dropIfOrphan)
+    find().filterNot(entry => hasSameInput(plan, entry.plan)).foreach(dropIfOrphan)
     val isNew = find().isEmpty
     cache
     // Runs that overlap must not hand old data on for ever.
@@ -198,7 +198,8 @@ object OwnedCache {
 
   /** False if the source may have changed in between without a sign, as a database can. */
   private def hasSameInput(plan: LogicalPlan, cached: LogicalPlan): Boolean =
-    listed(plan) == listed(cached) && plan.collectLeaves().forall {
+    listed(plan) == listed(cached) && plan.collectWithSubqueries { case part => part }.forall {
+      case part if part.children.nonEmpty => true
       case _: Range | _: LocalRelation => true
       case leaf => listed(leaf).nonEmpty || cached.exists(_ eq leaf)
     }
