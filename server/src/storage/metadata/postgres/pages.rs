@@ -12,15 +12,15 @@ use tokio_postgres::{Client, Error, Row};
 const PAGES: &str = "SELECT * FROM (
     SELECT found.*, page.place, sum(octet_length(value)) OVER
         (ORDER BY page.place, found.rank ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING) AS before
-    FROM unnest($1, $2, $3, $4) WITH ORDINALITY page (folder, start, records, backwards, place),
+    FROM unnest($1, $2, $4) WITH ORDINALITY page (folder, start, backwards, place),
     LATERAL (
         SELECT *, row_number() OVER (ORDER BY name) AS rank FROM (SELECT * FROM doyen_records
             WHERE NOT page.backwards AND folder = page.folder AND name > page.start
-            ORDER BY name LIMIT page.records) ascending
+            ORDER BY name LIMIT $3) ascending
         UNION ALL
         SELECT *, row_number() OVER (ORDER BY name DESC) FROM (SELECT * FROM doyen_records
             WHERE page.backwards AND folder = page.folder AND name < page.start
-            ORDER BY name DESC LIMIT page.records) descending
+            ORDER BY name DESC LIMIT $3) descending
     ) found
 ) sums WHERE before IS NULL OR before <= $5 ORDER BY place, rank";
 
@@ -65,15 +65,13 @@ async fn fetch(client: &Client, pages: &[(&Key, &Page)], bytes: usize) -> Result
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let folders: Vec<_> = pages.iter().map(|(key, _)| format!("{key}/")).collect();
     let starts: Vec<_> = pages.iter().map(|(_, page)| page.start()).collect();
-    let limits: Vec<_> = pages
-        .iter()
-        .map(|(_, page)| number(page.records.max(1) + 1))
-        .collect();
+    // One limit for all pages, because the planner cannot estimate one that varies.
+    let largest = pages.iter().fold(1, |max, (_, page)| page.records.max(max));
     let backwards: Vec<_> = pages.iter().map(|(_, page)| page.backwards).collect();
     let given: [(&(dyn ToSql + Sync), Type); 5] = [
         (&folders, Type::TEXT_ARRAY),
         (&starts, Type::TEXT_ARRAY),
-        (&limits, Type::INT8_ARRAY),
+        (&number(largest + 1), Type::INT8),
         (&backwards, Type::BOOL_ARRAY),
         (&number(bytes), Type::INT8),
     ];
