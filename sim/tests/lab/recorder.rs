@@ -227,6 +227,15 @@ fn the_golden_recordings_replay_to_their_decisions() {
 }
 
 #[test]
+fn a_recording_of_a_released_server_replays_to_its_end() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/released-recordings");
+    let (code, out, err) = sim(&["replay", folder, "--any-version"]);
+    assert_eq!(code, 0, "{err}");
+    assert!(err.contains("454 steps with 313 decisions match"), "{err}");
+    assert!(out.contains("in epoch 2"), "{out}");
+}
+
+#[test]
 fn the_recordings_of_all_servers_make_one_picture() {
     let page = tempfile::NamedTempFile::new().unwrap();
     let file = page.path().to_str().unwrap();
