@@ -258,6 +258,8 @@ impl Admission {
             Class::Read | Class::PatientRead | Class::Write => RESERVE_SEATS,
         };
         let share = self.limit.get().div_ceil(self.flows.len().max(1));
+        // A server's limit may be at its minimum while other servers fill the store.
+        let share = share.max(RESERVE_SEATS);
         !self.is_full() || (held < share && self.reserve_taken < reserve)
     }
 

@@ -189,3 +189,20 @@ fn the_limit_follows_the_slower_kind_of_operation_while_it_is_in_use() {
         assert_eq!(limit.get(), expected, "{commit_ms} ms, {demand} at once");
     }
 }
+
+#[test]
+fn a_modest_user_has_four_seats_at_the_smallest_limit() {
+    let (mut server, _) = Server::full();
+    for _ in 0..200 {
+        server.send(INITIAL, "flood", Class::Write);
+        let sent = server.now;
+        server.now = sent.after(ROUND_TRIP * 2);
+        server
+            .admission
+            .store_responded(server.now, Access::Read, sent);
+        server.admission.store_called(server.now);
+    }
+    assert_eq!(server.admission.status(server.now).limit, MIN);
+    let modest = server.send(4, "modest", Class::Write);
+    assert_eq!(server.count(&modest, Some(Ok(()))), 4);
+}
