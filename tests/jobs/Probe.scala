@@ -47,9 +47,9 @@ package alpha {
         case "own-pool" =>
           val pool = java.util.concurrent.Executors.newFixedThreadPool(1)
           val read: java.util.concurrent.Callable[List[String]] = () => Files.all.distinct
-          pool.submit(read).get
-          while (!new java.io.File(argument).exists) Thread.sleep(20)
-          try pool.submit(read).get
+          var seen = pool.submit(read).get.toSet
+          while (!new java.io.File(argument).exists) seen ++= pool.submit(read).get
+          try (seen ++ pool.submit(read).get).toList
           finally pool.shutdown()
         case "static" => everywhere(sc)(List(Kept.query))
         case "share" => namedRdds.update("files", sc.parallelize(Seq(0)).flatMap(_ => Files.all)).id

@@ -145,23 +145,26 @@ impl Probes {
         }
     }
 
-    /// Both jobs have the code that the pools run, so only a thread's creator tells them apart.
+    /// All jobs have the code that the pools run, so only a thread's creator tells them apart.
+    /// One job reads without a pause while the others start and end.
     async fn own_pools_read_their_jobs_files(&self) {
         let folder = tempfile::tempdir().unwrap();
         let gate = folder.path().join("gate");
-        let mut jobs = Vec::new();
-        for (cp, word) in [("report-test", "test"), ("settings,report-test", "front")] {
-            let config = json!({"do": "own-pool", "with": gate});
-            jobs.push((self.context.start(cp, "sigma.Probe", config).await, word));
+        let config = json!({"do": "own-pool", "with": gate});
+        let reader = self
+            .context
+            .start("report-test", "sigma.Probe", config)
+            .await;
+        let without_waiting = ("own-pool", folder.path().to_str().unwrap());
+        for _ in 0..30 {
+            self.sees("settings,report-test", "sigma", without_waiting, "front")
+                .await;
         }
         std::fs::write(gate, "").unwrap();
-        let mut logs = String::new();
-        for (id, word) in jobs {
-            let report = self.context.end(&id).await;
-            assert_eq!(report["result"], json!([word]), "{report:#}");
-            logs += &self.context.log(&id);
-        }
-        assert!(logs.contains("in which their jars differ"), "{logs}");
+        let report = self.context.end(&reader).await;
+        assert_eq!(report["result"], json!(["test"]), "{report:#}");
+        let log = self.context.log(&reader);
+        assert!(log.contains("in which their jars differ"), "{log}");
     }
 
     async fn each_jar_has_its_jdbc_driver(&self) {

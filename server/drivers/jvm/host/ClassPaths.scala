@@ -36,9 +36,11 @@ private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
    * thread may have been made by another job, and a named object may be another job's code.
    */
   def current: List[Jar] = {
-    val own = ClassPaths.ofThread
+    // Decided once: the owner changes between known and unknown as other jobs start and end.
+    val owner = Ownership.current
+    val own = ClassPaths.ofThread(owner)
     val alone = set.slots.keys.toList.sorted.filterNot(used.flatten.toSet).map(List(_))
-    val first = own.fold(Ownership.suspects.map(_.slots))(List(_))
+    val first = own.fold(Ownership.suspects(owner).map(_.slots))(List(_))
     val candidates = (first ++ used ++ alone).distinct.map(jarsOf)
     // `ConfigFactory.load` comes here for each call, and a stack trace is slow.
     if (own.isDefined && candidates.tail.forall(_.isEmpty)) candidates.head
@@ -56,7 +58,7 @@ private[doyen] final class ClassPaths(set: JarSet, base: ClassLoader) {
   def warnIfInDoubt(name: String, chosen: List[Jar]): Unit = if (Ownership.isInstalled) {
     def source(jars: List[Jar]) = jars.find(_.resources.contains(name))
     def checksum(jars: List[Jar]) = source(jars).map(_.resources(name))
-    val suspects = Ownership.suspects
+    val suspects = Ownership.suspects(Ownership.current)
     if (suspects.exists(job => checksum(jarsOf(job.slots)) != checksum(chosen))) {
       val ids = suspects.map(_.id).sorted.mkString(" or ")
       val from = source(chosen).fold("finds none")(jar => s"reads that of ${jar.name}")
@@ -102,12 +104,12 @@ private[doyen] object ClassPaths {
   /** The Spark local property with the slots of the job's jars, in the order of its `cp`. */
   val SlotsProperty = "doyen.job.jars"
 
-  /** The slots of the job for which the calling thread works. */
-  def ofThread: Option[List[Int]] = Option(TaskContext.get()) match {
+  /** The slots of the job for which the calling thread works, given its current owner. */
+  def ofThread(owner: Option[Owner]): Option[List[Int]] = Option(TaskContext.get()) match {
     case Some(task) =>
       val property = Option(task.getLocalProperty(SlotsProperty))
       property.map(_.split(',').toList.filter(_.nonEmpty).map(_.toInt))
-    case None => Jobs.current.map(_.slots)
+    case None => Jobs.of(owner).map(_.slots)
   }
 }
 

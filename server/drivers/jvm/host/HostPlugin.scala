@@ -48,7 +48,7 @@ final class HostPlugin extends SparkPlugin {
     }
 
     override def onTaskStart(): Unit =
-      for (jars <- HostPlugin.jars; slots <- ClassPaths.ofThread) {
+      for (jars <- HostPlugin.jars; slots <- ClassPaths.ofThread(Ownership.current)) {
         jars.classPaths.enter(slots, Thread.currentThread.getContextClassLoader)
       }
 

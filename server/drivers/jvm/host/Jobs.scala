@@ -136,7 +136,10 @@ private[doyen] object Jobs {
   def owner(thread: Thread): Option[String] = Option(owners.get(thread))
 
   /** The job for which the calling thread works, if that is known. */
-  def current: Option[Job] = Ownership.current.collect { case Owner.Known(id) => id }.flatMap(find)
+  def current: Option[Job] = of(Ownership.current)
+
+  def of(owner: Option[Owner]): Option[Job] =
+    owner.collect { case Owner.Known(id) => id }.flatMap(find)
 
   /**
    * Cancels the job's Spark jobs and stops its streams. Returns whether there were any. Work with

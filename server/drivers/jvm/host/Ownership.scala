@@ -109,7 +109,7 @@ private[doyen] object Ownership {
     }
 
   /** The jobs that may own the calling thread's work, if that is in doubt. Its creator is first. */
-  def suspects: List[Job] = current match {
+  def suspects(owner: Option[Owner]): List[Job] = owner match {
     case Some(Owner.Unknown(likely, _)) =>
       likely.flatMap(Jobs.find).sortBy(job => !states.get.creators.contains(job))
     case _ => Nil
