@@ -49,8 +49,9 @@ package alpha {
           val read: java.util.concurrent.Callable[List[String]] = () => Files.all.distinct
           var seen = pool.submit(read).get.toSet
           while (!new java.io.File(argument).exists) seen ++= pool.submit(read).get
-          try (seen ++ pool.submit(read).get).toList
+          try seen ++= pool.submit(read).get
           finally pool.shutdown()
+          seen.toList
         case "static" => everywhere(sc)(List(Kept.query))
         case "share" => namedRdds.update("files", sc.parallelize(Seq(0)).flatMap(_ => Files.all)).id
         case "shared" => namedRdds.get[String]("files").get.collect().distinct
