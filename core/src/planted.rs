@@ -482,6 +482,16 @@ mod catalogue {
         AdmitsInArrivalOrder "admits-in-arrival-order" ["fair_goodput"],
         /// Requests that wait for an unavailable store are refused as if it were overloaded (A5).
         OutageIsOverload "outage-is-overload" ["fair_goodput"],
+
+        // Teams
+        /// A late commit hits the next binary of the same name (O2).
+        EditsNextBinary "edits-next-binary" ["authorized_changes", "atomic_uploads"],
+        /// Any user replaces or deletes a protected binary (O2).
+        ChangesForeignBinary "changes-foreign-binary" ["authorized_changes"],
+        /// A user with a grant changes the object's grants (O2).
+        GranteeShares "grantee-shares" ["authorized_changes"],
+        /// The oldest waiting job gets the slot, whoever had the last one (Q6).
+        QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],
     }
 
     thread_local! {

@@ -4,16 +4,20 @@
 use super::Env;
 use super::executor::Executor;
 use super::hosts::AttemptId;
-use crate::schedule::model::Request;
+use crate::schedule::model::{ObjectKind, Request};
+use crate::schedule::users::{ANONYMOUS, Login, grantee};
 use crate::trace::seen::{NodeId, Sink, TaskSeen};
 use doyen_core::identity::JobId;
 use doyen_core::input::Command;
-use doyen_core::jobs::catalog::Edit;
+use doyen_core::jobs::catalog::{Edit, GrantChange, Requester, Shareable};
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::records::call::CallOperation;
+use doyen_core::records::context::NameRecord;
 use doyen_core::records::data::{DATA_OBJECT, DataRecord};
+use doyen_core::records::grants::Right;
 use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion, ClassPathEntry, Payload};
 use doyen_core::records::layout::Layout;
+use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::records::reports::Segment;
 use doyen_core::store::encode;
 use doyen_core::store::key::Key;
@@ -57,10 +61,30 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let id = self.new_id();
         let is_charged = matches!(what, Request::UploadData { .. });
         let account = self.schedule.account(&user).filter(|_| is_charged);
-        let edit = match what {
+        let login = Login(user);
+        let Some(edit) = self.edit(&layout, what, &id, &login) else {
+            return;
+        };
+        (self.sink).task_seen(
+            self.now,
+            &TaskSeen::ChangeAuthenticated {
+                id: &id,
+                user: &login.0,
+                what,
+            },
+        );
+        self.start_change(self.nodes[node].life, layout, (edit, account), id, what);
+    }
+
+    /// Stores the request's object, if it has one. `None` if what it names is not found.
+    fn edit(&mut self, layout: &Layout, what: &Request, id: &str, login: &Login) -> Option<Edit> {
+        let user = login.0.clone();
+        let requester = (user != ANONYMOUS)
+            .then(|| Requester::new(Box::new(login.clone()), UploadPolicy::Protected));
+        Some(match what {
             Request::UploadBinary { binary, content } => {
                 let hash = hash(u64::from(*content));
-                self.put_object(&hash, &id);
+                self.put_object(&hash, id);
                 let version = BinaryVersion {
                     hash,
                     binary_type: BinaryType::Jar,
@@ -68,26 +92,65 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     // Tells the versions of two uploads apart.
                     bytes: self.events,
                 };
-                Edit::upload_binary(binary.clone(), version)
+                match requester {
+                    Some(requester) => Edit::upload_binary_as(binary.clone(), version, requester),
+                    None => Edit::upload_binary(binary.clone(), version),
+                }
             }
-            Request::DeleteBinary { binary } => Edit::delete_binary(binary.clone()),
+            Request::DeleteBinary { binary } => match requester {
+                Some(requester) => Edit::delete_binary_as(binary.clone(), requester),
+                None => Edit::delete_binary(binary.clone()),
+            },
             Request::UploadData { file } => {
                 let object = format!("{}-{DATA_OBJECT}{id}", hash(0));
-                self.put_object(&object, &id);
-                Edit::add_data_file(
-                    DataRecord::new(
-                        file.clone(),
-                        object,
-                        1,
-                        account.as_ref().map(|_| user).unwrap_or_default(),
-                    ),
-                    instant,
-                )
+                self.put_object(&object, id);
+                Edit::add_data_file(DataRecord::new(file.clone(), object, 1, user), instant)
             }
-            Request::DeleteData { file } => Edit::delete_data_files(self.data_files(&layout, file)),
-            other => unreachable!("{other:?} changes no binary or data file"),
-        };
-        self.start_change(self.nodes[node].life, layout, (edit, account), id, what);
+            Request::DeleteData { file } => Edit::delete_data_files(self.data_files(layout, file)),
+            Request::DeleteDataFile { file } => {
+                let is_own = |key: &Key| {
+                    self.record::<DataRecord>(key)
+                        .is_some_and(|file| file.user == user)
+                };
+                let (key, object) = self
+                    .data_files(layout, file)
+                    .into_iter()
+                    .find(|(key, _)| is_own(key))?;
+                Edit::delete_data_file(key, object)
+            }
+            Request::UploadApplicationFile { content } => {
+                let hash = hash(u64::from(*content));
+                self.put_object(&hash, id);
+                Edit::add_application_file(user, hash, 1)
+            }
+            Request::Grant {
+                object,
+                name,
+                to,
+                revoke,
+            } => {
+                let change = GrantChange {
+                    principal: Box::new(login.clone()),
+                    grantee: grantee(to),
+                    right: (!revoke).then_some(Right::Use),
+                };
+                Edit::change_grant(self.shareable(layout, *object, name)?, change)
+            }
+            other => unreachable!("{other:?} is no edit of the catalog"),
+        })
+    }
+
+    fn shareable(&self, layout: &Layout, kind: ObjectKind, name: &str) -> Option<Shareable> {
+        Some(match kind {
+            ObjectKind::Binary => Shareable::Binary(name.to_owned()),
+            ObjectKind::Context => Shareable::Context(
+                self.record::<NameRecord>(&layout.context_name(name))?
+                    .context,
+            ),
+            ObjectKind::DataFile => {
+                Shareable::DataFile(self.data_files(layout, name).into_iter().next()?.0)
+            }
+        })
     }
 
     fn data_files(&self, layout: &Layout, prefix: &str) -> Vec<(Key, String)> {

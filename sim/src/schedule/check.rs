@@ -333,7 +333,11 @@ fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
         Request::UploadBinary { binary, .. } | Request::DeleteBinary { binary } => {
             name(at("binary"), binary)
         }
-        Request::UploadData { file } | Request::DeleteData { file } => name(at("file"), file),
+        Request::UploadData { file }
+        | Request::DeleteData { file }
+        | Request::DeleteDataFile { file } => name(at("file"), file),
+        Request::UploadApplicationFile { .. } => Ok(()),
+        Request::Grant { name: object, .. } => name(at("name"), object),
         Request::CreateBatch { batch, lasts, .. } => {
             name(at("batch"), batch)?;
             time(at("lasts"), *lasts)

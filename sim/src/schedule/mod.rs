@@ -20,6 +20,7 @@ mod path;
 pub(crate) mod quotas;
 pub mod settings;
 mod tagged;
+pub(crate) mod users;
 mod words;
 
 #[doc(hidden)]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 pub use super::crash_point::{Accident, Act, Family};
 pub use super::fault::{Fault, FaultKind, LaunchFault, ManagerFault, Topology};
+pub use super::users::ObjectKind;
 pub use super::words::{At, AtError, Target, TargetError};
 
 /// The version of the format that this release writes.
@@ -366,6 +367,28 @@ pub enum Request {
         /// The client's own name of it.
         object: String,
     },
+    /// `DELETE /data/<name>` of the user's oldest data file with this prefix.
+    DeleteDataFile {
+        /// The prefix of its name.
+        file: String,
+    },
+    /// Uploads a file for an application.
+    UploadApplicationFile {
+        /// Stands for its bytes.
+        content: u32,
+    },
+    /// Gives the right to use an object.
+    Grant {
+        /// The object's kind.
+        object: ObjectKind,
+        /// The object's name.
+        name: String,
+        /// A user, or `@` and a role.
+        to: String,
+        /// Takes the right away instead.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        revoke: bool,
+    },
 }
 
 impl Request {
@@ -382,7 +405,7 @@ impl Request {
         )
     }
 
-    /// Whether it changes a binary or a data file. Such a request does not reach a server's core process.
+    /// Whether it changes an upload or a grant. Such a request does not reach a server's core process.
     pub(crate) const fn is_of_catalog(&self) -> bool {
         matches!(
             self,
@@ -390,6 +413,9 @@ impl Request {
                 | Self::DeleteBinary { .. }
                 | Self::UploadData { .. }
                 | Self::DeleteData { .. }
+                | Self::DeleteDataFile { .. }
+                | Self::UploadApplicationFile { .. }
+                | Self::Grant { .. }
         )
     }
 }

@@ -148,7 +148,13 @@ impl Ask {
             ],
             Request::DeleteContext { .. } => &[FORCE, PINNED],
             Request::Submit { .. } => &[PINNED, CALLBACK, BINARY, USER],
-            Request::UploadData { .. } | Request::CreateBatch { .. } => &[USER],
+            Request::UploadBinary { .. }
+            | Request::DeleteBinary { .. }
+            | Request::DeleteDataFile { .. }
+            | Request::UploadApplicationFile { .. }
+            | Request::Grant { .. }
+            | Request::UploadData { .. }
+            | Request::CreateBatch { .. } => &[USER],
             Request::CreateSession { .. } => &[USER, FIT],
             _ => &[],
         }
@@ -207,10 +213,10 @@ impl Ask {
         self.option(BINARY)
     }
 
-    /// The owner of what it creates.
+    /// Its sender, who owns what it creates.
     pub(crate) fn user(&self) -> String {
         let user = self.option(USER).ok().flatten();
-        user.unwrap_or_else(|| "anonymous".to_owned())
+        user.unwrap_or_else(|| super::users::ANONYMOUS.to_owned())
     }
 
     /// # Errors

@@ -118,6 +118,19 @@ pub(crate) fn request(request: &Request) -> String {
         }
         Request::DeleteBinary { binary } => format!("to delete binary {binary}"),
         Request::UploadData { file } => format!("to store a data file {file}"),
+        Request::DeleteDataFile { file } => format!("to delete one data file {file}"),
+        Request::UploadApplicationFile { content } => {
+            format!("to store content {content} for an application")
+        }
+        Request::Grant {
+            object,
+            name,
+            to,
+            revoke,
+        } => match revoke {
+            true => format!("to stop sharing {} {name} with {to}", object.noun()),
+            false => format!("to share {} {name} with {to}", object.noun()),
+        },
         Request::DeleteData { file } => format!("to delete the data files {file}"),
         Request::CreateBatch { batch, lasts, .. } => format!("to run {batch}, which lasts {lasts}"),
         Request::CreateSession { session, .. } => format!("to create {session}"),

@@ -341,6 +341,15 @@ pub enum TaskSeen<'a> {
         /// Its name.
         name: &'a str,
     },
+    /// A server identified the sender of the change that it takes next.
+    ChangeAuthenticated {
+        /// The request's id.
+        id: &'a str,
+        /// Its sender.
+        user: &'a str,
+        /// The request.
+        what: &'a Request,
+    },
     /// A server took a request to change a binary or a data file.
     ChangeRequested {
         /// The server's node.

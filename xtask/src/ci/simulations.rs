@@ -30,13 +30,14 @@ const SHORT: [(&str, &str); 7] = [
 
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
 
-pub(super) const SUITES: [(&str, &str); 11] = [
+pub(super) const SUITES: [(&str, &str); 12] = [
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: floods", "run --suite sim/suites/floods.toml"),
     ("long: seldom", "run --suite sim/suites/seldom.toml"),
     ("long: restarts", "run --suite sim/suites/restarts.toml"),
     ("long: quotas", "run --suite sim/suites/quotas.toml"),
+    ("long: teams", "run --suite sim/suites/teams.toml"),
     ("long: spares", "run --suite sim/suites/spares.toml"),
     ("long: overload", "run --suite sim/suites/overload.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),

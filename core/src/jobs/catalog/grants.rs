@@ -3,6 +3,7 @@
 use super::owners::{Effect, SameBinary};
 use super::{ChangeError, Changed, Decide, Decision, Edit};
 use crate::identity::ContextId;
+use crate::planted::planted;
 use crate::records::context::ContextRecord;
 use crate::records::data::DataRecord;
 use crate::records::grants::{ContextGrants, GrantError, Grantee, Grants, Principal, Right};
@@ -87,6 +88,7 @@ impl Sharing {
     fn apply(&self, owner: Option<&str>, mut grants: Grants) -> Result<Grants, ChangeError> {
         let change = &self.change;
         let right = owner.and_then(|owner| grants.right_of(owner, &*change.principal));
+        planted!(GranteeShares => let right = right.map(|_| Right::Own));
         if right != Some(Right::Own) {
             return Err(ChangeError::NotOwner);
         }

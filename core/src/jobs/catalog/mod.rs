@@ -25,6 +25,7 @@ use crate::store::RecordError;
 use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Query, Snapshot, Transaction, TransactionId};
 use crate::time::{Stamp, Time};
+use owners::{Effect, SameBinary};
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -107,14 +108,15 @@ impl Edit {
     /// Adds a version, whose object is stored, to a binary.
     #[must_use]
     pub fn upload_binary(name: String, version: BinaryVersion) -> Self {
-        Self(Box::new(binaries::Upload::new(name, version)))
+        let upload = binaries::Upload::new(name, version);
+        SameBinary::around(Box::new(upload), Effect::Keeps)
     }
 
     /// Deletes all versions of a binary. Their objects stay: another name, or a job that was submitted
     /// meanwhile, may have the same content.
     #[must_use]
     pub fn delete_binary(name: String) -> Self {
-        Self(Box::new(binaries::Deletion::new(name)))
+        SameBinary::around(Box::new(binaries::Deletion::new(name)), Effect::Deletes)
     }
 
     /// Records a data file whose object is stored. Its name is the prefix in `file.name` with the

@@ -2,6 +2,7 @@
 
 use super::binaries::{Deletion, Upload};
 use super::{ChangeError, Decide, Decision, Edit};
+use crate::planted::planted;
 use crate::records::Rest;
 use crate::records::grants::Principal;
 use crate::records::job::{BinaryRecord, BinaryVersion};
@@ -31,6 +32,7 @@ impl Requester {
 
     pub(super) fn check(&self, binary: &BinaryRecord) -> Result<(), ChangeError> {
         let is_allowed = self.policy.may_change(binary, &*self.principal);
+        planted!(ChangesForeignBinary => let is_allowed = true);
         is_allowed.then_some(()).ok_or(ChangeError::NotOwner)
     }
 
@@ -96,6 +98,7 @@ enum Deletions {
 
 impl SameBinary {
     pub(super) fn around(edit: Box<dyn Decide>, effect: Effect) -> Edit {
+        planted!(EditsNextBinary => return Edit(edit));
         Edit(Box::new(Self {
             edit,
             effect,

@@ -2,6 +2,7 @@
 //! (rule Q6).
 
 use crate::identity::JobId;
+use crate::planted::planted;
 use crate::records::job::JobRecord;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,6 +21,7 @@ impl Turns {
         if free == 0 {
             return chosen;
         }
+        planted!(QueueIgnoresUsers => return waiting.take(free).map(|job| job.id.clone()).collect());
         // A new user goes behind all who wait already, but before the one who has just had a turn.
         let served_last = self.0.pop_back();
         let mut queues: BTreeMap<&str, VecDeque<&JobId>> = BTreeMap::new();

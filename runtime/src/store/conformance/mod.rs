@@ -9,6 +9,7 @@ mod bounds;
 mod differential;
 mod faults;
 mod metadata;
+mod reused_names;
 mod watch;
 
 pub use binaries::check_binaries;
@@ -35,6 +36,7 @@ pub async fn check_metadata(make: impl Fn() -> Arc<dyn MetaDataDao>) {
     metadata::check_guards(&one).await;
     metadata::check_absence(&one).await;
     metadata::check_versions_start_over(&one).await;
+    reused_names::check_late_commits(&one).await;
     metadata::check_all_or_nothing(&one).await;
     metadata::check_later_operations_see_earlier_ones(&one).await;
     metadata::check_folders(&one).await;

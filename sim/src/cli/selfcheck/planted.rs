@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
-/// situations, gossip floods, the other downing strategies, quotas, warm spares and overload.
-const SUITES: [&str; 9] = [
+/// situations, gossip floods, the other downing strategies, quotas, warm spares, overload and teams.
+const SUITES: [&str; 10] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
@@ -36,6 +36,7 @@ const SUITES: [&str; 9] = [
     include_str!("../../../suites/quotas.toml"),
     include_str!("../../../suites/spares.toml"),
     include_str!("../../../suites/overload.toml"),
+    include_str!("../../../suites/teams.toml"),
 ];
 
 /// How a bug was found.

@@ -4,3 +4,6 @@ pub(super) mod fair_goodput;
 pub(super) mod goodput_recovery;
 pub(super) mod harmless_load;
 pub(super) mod sustained_goodput;
+
+#[cfg(test)]
+mod tests;

@@ -375,6 +375,20 @@ mod tests {
     }
 
     #[test]
+    fn the_holder_has_limited_time_to_follow_a_late_end_of_a_driver() {
+        let mut history = History::cluster(Convergence::default(), vec![]);
+        history
+            .creates_context(&server(1, 1), "c")
+            .phase(Phase::Converge);
+        history.wait(1_000_000).driver_ends(1, "c", true);
+        looks(history.wait(100), true);
+        assert_eq!(history.verdict(), Ok(()));
+        history.wait(10_000).driver_ends(1, "c", true);
+        looks(&mut history, true);
+        assert_eq!(history.fails(), "convergence/records");
+    }
+
+    #[test]
     fn servers_without_a_seed_node_converge_without_a_cluster() {
         for (seed, rests) in [("s2", true), ("s1", false)] {
             let mut history = History::new(Convergence::default(), vec![]);

@@ -3,6 +3,7 @@
 pub(super) mod callback_delivery;
 pub(super) mod consistent_job_status;
 pub(super) mod exact_quotas;
+pub(super) mod fair_turns;
 pub(super) mod idempotency;
 pub(super) mod job_admission;
 pub(super) mod no_foreign_context;

@@ -4,7 +4,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | an acknowledged upload was recorded; a deletion that is refused deleted nothing | nothing |
-//! | no upload is recorded twice, and one of a binary keeps its earlier versions | no deletion of what it uploads before its last commit arrives |
+//! | no upload is in the store twice, and one of a binary keeps its earlier versions | nothing |
 //! | a binary is not deleted while a job uses it that was accepted before the request | nothing |
 //!
 //! Rules W3, W4.
@@ -30,8 +30,6 @@ pub(crate) struct AtomicUploads {
     requests: BTreeMap<String, ChangeRequest>,
     /// The versions of each binary.
     binaries: BTreeMap<Key, Vec<BinaryVersion>>,
-    /// When each binary was last deleted. The versions of its record start over then.
-    deleted: BTreeMap<Key, Time>,
     /// The request that created each data file.
     files: BTreeMap<Key, String>,
 }
@@ -100,11 +98,10 @@ impl AtomicUploads {
             match (&what, value) {
                 (Request::UploadBinary { .. }, Some(value)) => {
                     let record = value.read::<BinaryRecord>().unwrap_or_default();
-                    self.uploaded(at, key, record, began)?;
+                    self.uploaded(at, key, record)?;
                 }
                 (Request::DeleteBinary { binary }, _) => {
                     self.binaries.remove(key);
-                    self.deleted.insert(key.clone(), at);
                     check_unused(at, binary, began, facts)?;
                 }
                 (Request::UploadData { file }, Some(value))
@@ -119,25 +116,16 @@ impl AtomicUploads {
                     );
                     self.files.insert(key.clone(), id.to_owned());
                 }
-                _ => _ = self.files.remove(key),
+                (_, None) => _ = self.files.remove(key),
+                _ => {}
             }
         }
         Ok(())
     }
 
-    fn uploaded(
-        &mut self,
-        at: Time,
-        key: &Key,
-        record: BinaryRecord,
-        began: Time,
-    ) -> Result<(), Violation> {
+    fn uploaded(&mut self, at: Time, key: &Key, record: BinaryRecord) -> Result<(), Violation> {
         let (name, versions) = (record.name, record.versions);
         let before = self.binaries.remove(key).unwrap_or_default();
-        if self.deleted.get(key) >= Some(&began) {
-            self.binaries.insert(key.clone(), versions);
-            return Ok(());
-        }
         let is_kept = before
             .iter()
             .take(BINARY_VERSIONS_MAX - 1)
@@ -177,6 +165,8 @@ impl AtomicUploads {
         );
         let is_true = match outcome {
             Ok(_) => request.has_committed || !is_upload,
+            // Its object may have been deleted after a try in doubt, and the grant with it.
+            Err(ChangeError::NotFound) if matches!(request.what, Request::Grant { .. }) => true,
             Err(ChangeError::NotFound | ChangeError::InUse(_) | ChangeError::Full) => {
                 !request.has_committed
             }

@@ -46,6 +46,8 @@ pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> 
         return stored.written_by.0 == object && is_in_history(job, facts);
     }
     let is_used = match kind(key) {
+        // A list of a user's uploads says who may use an object, and does not keep it (O4).
+        Kind::Other if key.as_str().contains("/uploads/") => false,
         Kind::Context | Kind::Other => true,
         Kind::Job => {
             let job = facts.records.jobs.get(&JobId::new(key.name()));

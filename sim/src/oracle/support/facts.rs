@@ -13,7 +13,7 @@ use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Command, Input};
 use doyen_core::output::{Output, StopReason};
 use doyen_core::records::cluster::Roster;
-use doyen_core::records::context::IntentNumber;
+use doyen_core::records::context::{DriverPhase, IntentNumber, LifeRecord};
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome, Transaction};
 use doyen_core::time::Time;
@@ -114,7 +114,7 @@ pub struct Facts {
     pub gossip: Option<u64>,
     /// The time of the last client request, not counting the reads of the final check.
     pub asked: Time,
-    /// When a record of a context, a context operation or a job last changed.
+    /// When a record of a context, a context operation or a job last changed, or a driver recorded its end.
     pub progressed: Time,
     /// The running jobs and their drivers.
     pub runs: BTreeMap<JobId, Incarnation>,
@@ -448,6 +448,12 @@ impl Facts {
             let by = written.by.incarnation;
             self.changes = self.records.commit(written.transaction, at, *stamp, by);
             let progresses = |change: &Change| {
+                // A driver may end by itself at any time, and the holder needs a moment to follow.
+                if let Change::Life(_, step) = change {
+                    let has_ended =
+                        |status: &LifeRecord| matches!(status.phase, DriverPhase::Ended { .. });
+                    return step.now().is_some_and(has_ended) && !step.was().is_some_and(has_ended);
+                }
                 matches!(
                     change,
                     Change::Call(..)

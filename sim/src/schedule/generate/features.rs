@@ -1,5 +1,5 @@
 //! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, Livy's API, quotas, warm spares and overload. A suite's weight for one is
+//! that pass, Livy's API, quotas, teams, warm spares and overload. A suite's weight for one is
 //! the percentage of runs that have it.
 
 use super::profile::Profile;
@@ -19,10 +19,11 @@ const STORAGE: &str = "binary-store";
 const DAYS: &str = "days";
 const LIVY: &str = "livy";
 const QUOTAS: &str = "quotas";
+const TEAMS: &str = "teams";
 const OVERLOAD: &str = "overload";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 8] = [
-    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD,
+pub(super) const FEATURES: [&str; 9] = [
+    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD, TEAMS,
 ];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
@@ -58,6 +59,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
     }
     if has(QUOTAS, 0) {
         super::quotas::add(schedule, &mut Stream::of(seed, "users"));
+    }
+    if has(TEAMS, 0) {
+        super::teams::add(schedule, &mut Stream::of(seed, "edits"));
     }
     if has(SPARES, 0) {
         super::spares::add(schedule, &mut Stream::of(seed, "pools"));
@@ -252,7 +256,7 @@ fn delete_under_a_long_job(schedule: &mut Schedule, stream: &mut Stream) {
 }
 
 /// Commits lose their responses for five seconds, in which data files come and go.
-fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Stream) {
+pub(super) fn lose_responses(schedule: &mut Schedule, from: At, stream: &mut Stream) {
     let until = At(from.0 + 5_000_000).min(schedule.phases.heal);
     let kind = FaultKind::AnswersLost {
         targets: Vec::new(),

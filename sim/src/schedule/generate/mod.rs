@@ -13,6 +13,7 @@ mod spares;
 mod strategies;
 mod stream;
 pub mod swarm;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod timing;

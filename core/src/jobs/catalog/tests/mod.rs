@@ -91,6 +91,21 @@ fn an_upload_in_doubt_does_not_replace_a_later_one() {
 }
 
 #[test]
+fn a_late_commit_without_a_login_does_not_hit_the_next_binary_of_its_name() {
+    for edit in [upload("late"), Edit::delete_binary("b".into())] {
+        let mut store = StoreModel::new();
+        run(&mut store, upload("old"), None).unwrap();
+        let replaced: Doubt<'_> = &|store, late| {
+            run(store, Edit::delete_binary("b".into()), None).unwrap();
+            run(store, upload("next"), None).unwrap();
+            let (outcome, _) = store.commit(late, Stamp(1));
+            assert!(matches!(outcome, CommitOutcome::Refused { .. }));
+        };
+        run(&mut store, edit, Some(replaced)).unwrap();
+    }
+}
+
+#[test]
 fn a_data_file_in_doubt_is_recorded_once_beside_another_upload() {
     for is_committed in [true, false] {
         let mut store = StoreModel::new();

@@ -10,7 +10,7 @@ use super::kinds;
 use crate::backend::Ran;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::FaultKind;
-use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
+use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, TaskSeen, Written};
 use doyen_core::config::Config;
 use doyen_core::identity::{ContextId, Identity, Role};
 use doyen_core::input::{EffectReport, Input, Ticket};
@@ -73,6 +73,30 @@ impl History {
             self.violation = self.oracle.seen(self.at, seen, &self.facts).err();
         }
         self
+    }
+
+    /// Feeds one observation of a background task.
+    pub(crate) fn sees_task(&mut self, seen: &TaskSeen<'_>) {
+        self.facts.load.observe(self.at, seen);
+        if self.violation.is_none() {
+            self.violation = self.oracle.task_seen(self.at, seen, &self.facts).err();
+        }
+    }
+
+    /// A background task of the first server commits a transaction.
+    pub(crate) fn task_commits(&mut self, transaction: &Transaction) {
+        let stamp = Stamp(1_000_000 + self.at.as_millis());
+        let (outcome, changed) = self.store.commit(transaction, stamp);
+        let store = self.store.clone();
+        self.sees_task(&TaskSeen::Store(Written {
+            by: &server(1, 1),
+            transaction,
+            outcome: &outcome,
+            told: true,
+            changed: &changed,
+            store: &store,
+            stamp,
+        }));
     }
 
     /// Lets milliseconds pass.

@@ -1,0 +1,95 @@
+//! Scripted histories of a site under load.
+
+use super::fair_goodput::FairGoodput;
+use super::goodput_recovery::GoodputRecovery;
+use super::harmless_load::HarmlessLoad;
+use super::sustained_goodput::SustainedGoodput;
+use crate::oracle::Oracle;
+use crate::oracle::support::history::{History, server};
+use crate::schedule::load::{Load, LoadRequest};
+use crate::schedule::model::{At, FaultKind};
+use crate::trace::seen::{LoadOutcome, TaskSeen};
+
+/// One user submits at this rate to a site that must serve 20 a second. Fault 0 is a store outage.
+fn loaded(oracle: impl Oracle + 'static, rate: u32) -> History {
+    let outage = FaultKind::StoreAway {
+        targets: vec![],
+        refuses: false,
+    };
+    let mut history = History::cluster(oracle, vec![outage]);
+    history.facts.load.promised_rate = 20;
+    history.facts.load.loads = vec![Load {
+        at: At(0),
+        until: At::from_secs(100),
+        user: "ann".into(),
+        ask: LoadRequest::Submit,
+        context: "c".into(),
+        rate,
+        timeout: At::from_secs(10),
+        retries: 0,
+    }];
+    history
+}
+
+fn answer(history: &mut History, outcome: LoadOutcome) {
+    let sent = history.now();
+    history.sees_task(&TaskSeen::LoadAnswered {
+        load: 0,
+        sent,
+        outcome,
+    });
+}
+
+fn serve(history: &mut History, rate: u32, seconds: u32) {
+    for _ in 0..seconds {
+        (0..rate).for_each(|_| answer(history, LoadOutcome::Served));
+        history.wait(1_000);
+    }
+    history.looks();
+}
+
+#[test]
+fn goodput_must_reach_the_promised_rate() {
+    let mut history = loaded(SustainedGoodput, 100);
+    serve(&mut history, 20, 6);
+    assert_eq!(history.verdict(), Ok(()));
+    serve(&mut history, 19, 1);
+    assert_eq!(history.fails(), "sustained_goodput/collapse");
+}
+
+#[test]
+fn goodput_must_return_after_an_outage() {
+    let mut history = loaded(GoodputRecovery, 100);
+    history
+        .fault(0, true, &[1, 2, 3])
+        .wait(2_000)
+        .fault(0, false, &[1, 2, 3]);
+    serve(&mut history, 0, 3);
+    serve(&mut history, 20, 6);
+    assert_eq!(history.verdict(), Ok(()));
+    serve(&mut history, 0, 20);
+    assert_eq!(history.fails(), "goodput_recovery/stays down");
+}
+
+#[test]
+fn only_a_user_who_floods_may_be_refused() {
+    let mut flood = loaded(FairGoodput, 100);
+    answer(&mut flood, LoadOutcome::Refused);
+    assert_eq!(flood.verdict(), Ok(()));
+    let mut modest = loaded(FairGoodput, 10);
+    answer(&mut modest, LoadOutcome::Refused);
+    assert_eq!(modest.fails(), "fair_goodput/starved");
+    answer(modest.fault(0, true, &[1, 2, 3]), LoadOutcome::Refused);
+    assert_eq!(modest.fails(), "fair_goodput/outage");
+}
+
+#[test]
+fn the_singleton_moves_only_after_a_fault() {
+    let mut history = loaded(HarmlessLoad, 100);
+    history.claims(&server(2, 1), &server(2, 1));
+    assert_eq!(history.fails(), "harmless_load/singleton");
+    history
+        .fault(0, true, &[1, 2, 3])
+        .claims(&server(3, 1), &server(3, 1));
+    assert_eq!(history.verdict(), Ok(()));
+}
