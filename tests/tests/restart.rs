@@ -153,6 +153,32 @@ async fn the_keeper_ends_the_jobs_of_a_paused_driver_before_they_start_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_awaits_the_kill_of_a_driver_that_is_paused_with_its_keeper() {
+    needs!(Heavy);
+    let cluster = cluster(1).await;
+    let api = cluster.api(0);
+    let policy = [
+        ("doyen.restart.policy", "on-failure"),
+        ("doyen.restart.lease", "10s"),
+    ];
+    create(&api, &policy).await;
+    let job = Job::start(&cluster, "job").await;
+    let process = job.running(1).await;
+    let keeper = leftovers::with_verb(cluster.path(), "keeper");
+    let paused = drivers(&cluster)[0];
+    send(keeper[0].pid, Fault::Stop).unwrap();
+    send(paused, Fault::Stop).unwrap();
+    let launched = wait::until("the next driver is launched", SOON * 2, async || {
+        let next = drivers(&cluster).into_iter().find(|pid| *pid != paused);
+        next.ok_or("no other driver".to_owned())
+    });
+    launched.await.unwrap();
+    assert!(!procfs::is_alive(process));
+    job.running(2).await;
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_reports_its_end_only_after_the_jobs_of_a_paused_keeper_are_gone() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);

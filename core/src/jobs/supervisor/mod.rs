@@ -178,6 +178,10 @@ impl Supervisor {
                     );
                     error.stack.clone_from(last_output);
                     self.local(context).over = Some(error);
+                } else if (self.locals.get(context))
+                    .is_some_and(|local| driver.is_some() && local.killed == *driver)
+                {
+                    self.local(context).confirmed_dead = *driver;
                 }
             }
             EffectReport::Launched {

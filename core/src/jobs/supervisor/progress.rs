@@ -29,6 +29,8 @@ pub(super) struct Progress {
     pub(super) kill_at: Option<Time>,
     /// The given-up driver whose kill this holder has requested.
     pub(super) killed: Option<Incarnation>,
+    /// The same driver, once a server has reported its death.
+    pub(super) confirmed_dead: Option<Incarnation>,
     /// Proof of the attempt's death, or the failure of its launch: why it is over.
     pub(super) over: Option<JobError>,
     /// What the launcher last said that the launch waits for (M1).

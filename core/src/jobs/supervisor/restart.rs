@@ -3,7 +3,7 @@
 //! | the context's record | the holder |
 //! |---|---|
 //! | `RUNNING` or `RESTARTING`, and the attempt ends | clears the owner; `RESTARTING`, or gives up |
-//! | `RESTARTING`, no intent | waits for the back-off, then records a launch |
+//! | `RESTARTING`, no intent | waits for the back-off and a lost driver's kill, then records a launch |
 //! | `RESTARTING`, a launch | as for a new context; `RUNNING` once the driver is ready |
 
 use super::Supervisor;
@@ -23,6 +23,9 @@ const CAUSE_BYTES_MAX: usize = 1_024;
 
 /// A restart waits for the proof of death, so a driver with a lease is checked this often.
 const LEASED_VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a restart waits for a reachable server to kill a driver that was declared lost.
+const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What follows the end of an attempt.
 #[derive(Debug, PartialEq, Eq)]
@@ -137,13 +140,30 @@ impl Supervisor {
     ) {
         let context = &records.context.value;
         let backoff = |policy: RestartPolicy| policy.backoff(context.restarts().consecutive);
-        let delay = context.restart_policy().map_or(Duration::ZERO, backoff);
+        let mut delay = context.restart_policy().map_or(Duration::ZERO, backoff);
+        if self.awaits_kill(node, records) {
+            delay = delay.max(KILL_TIMEOUT);
+        }
         let due = self.local(id).since.after(delay);
         if node.now() < due {
             self.wake(due);
         } else {
             self.supersede(node, id, records);
         }
+    }
+
+    /// E8: whether the last attempt was declared lost, and its server can still report the kill.
+    fn awaits_kill(&mut self, node: &NodeHandle<'_>, records: &ContextRecords) -> bool {
+        let context = &records.context.value;
+        let owner = &records.owner.value;
+        let (Some(lost), Some(server)) = (&owner.given_up, context.server()) else {
+            return false;
+        };
+        // The record keeps a lost driver through later attempts.
+        let is_last = owner.intent.0 <= lost.intent.0.saturating_add(1);
+        let is_reachable = (node.members().iter())
+            .any(|member| node.is_alive(member) && member.address.to_string() == server);
+        is_last && is_reachable && self.local(&context.id).confirmed_dead != Some(lost.owner.driver)
     }
 }
 
