@@ -45,6 +45,27 @@ groups:
         annotations:
           summary: "The singleton of {{ $labels.job }} moves again and again."
 
+      - alert: DoyenReloadFailed
+        expr: doyen_config_last_reload_successful == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refused its configuration file."
+
+      - alert: DoyenLoginFileInvalid
+        expr: doyen_login_file_valid == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use {{ $labels.key }}."
+
+      - alert: DoyenCredentialExpiring
+        expr: doyen_credential_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a credential ({{ $labels.kind }}) that expires within a week."
+
       - alert: DoyenStoreUnavailable
         expr: doyen_store_age_seconds > 30
         for: 1m

@@ -10,6 +10,9 @@ tests:
       - { series: 'doyen_singleton_holder{job="doyen",instance="a"}', values: 1x30 }
       - { series: 'doyen_singleton_holder{job="doyen",instance="b"}', values: 0x30 }
       - { series: 'doyen_singleton_epoch{job="doyen",instance="a"}', values: 7x15 8x15 }
+      - { series: 'doyen_credential_expiry_timestamp_seconds{job="doyen"}', values: 700000x30 }
+      - { series: 'doyen_login_file_valid{job="doyen"}', values: 1x30 }
+      - { series: 'doyen_config_last_reload_successful{job="doyen"}', values: 1x30 }
       - { series: 'doyen_seed_nodes{job="doyen",instance="a"}', values: 2x30 }
       - { series: 'doyen_members{job="doyen",role="server",reachable="true"}', values: 2x30 }
       - { series: 'doyen_store_age_seconds{job="doyen",instance="a"}', values: 1x30 }
@@ -46,6 +49,9 @@ tests:
       - { series: 'doyen_admission_delay_seconds{job="doyen",instance="a"}', values: 1x30 }
       - { series: 'doyen_open_context_operations_oldest_age_seconds{job="doyen"}', values: 25x30 }
       - { series: 'doyen_queue_oldest_age_seconds{job="doyen"}', values: 0+60x30 }
+      - { series: 'doyen_credential_expiry_timestamp_seconds{job="doyen"}', values: 600000x30 }
+      - { series: 'doyen_login_file_valid{job="doyen"}', values: 0x30 }
+      - { series: 'doyen_config_last_reload_successful{job="doyen"}', values: 0x30 }
       - { series: 'doyen_callbacks_total{job="doyen",outcome="given-up"}', values: 0x20 1x10 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -66,4 +72,7 @@ tests:
           - { labels: '{alertname="DoyenOverloaded"}', value: 1 }
           - { labels: '{alertname="DoyenAdmissionSlow"}', value: 1 }
           - { labels: '{alertname="DoyenQueueStalled"}', value: 1 }
+          - { labels: '{alertname="DoyenCredentialExpiring"}', value: 1 }
+          - { labels: '{alertname="DoyenLoginFileInvalid"}', value: 1 }
+          - { labels: '{alertname="DoyenReloadFailed"}', value: 1 }
           - { labels: '{alertname="DoyenCallbacksGivenUp"}', value: 1 }

@@ -100,6 +100,12 @@ async fn https_speaks_both_versions_and_takes_a_new_certificate() {
     })
     .await
     .unwrap();
+    // The certificate in use is valid until 2200.
+    let expiry = "doyen_credential_expiry_timestamp_seconds{kind=\"https\"} 7258118400\n";
+    let url = format!("https://{}/metrics", cluster.server(0).http_address());
+    let scrape = trusting(old.ca_file()).build().unwrap().get(url).send();
+    let scrape = scrape.await.unwrap().text().await.unwrap();
+    assert!(scrape.contains(expiry), "{scrape}");
     new.issue("server").unwrap();
     until_live(&cluster, || trusting(new.ca_file())).await;
     stop_clean(cluster, &[]).await;

@@ -196,7 +196,11 @@ pub(crate) struct QuotaIndex {
 impl Layout {
     /// See [`QuotaRecord`].
     pub(crate) fn quota(&self, quota: &Quota, resource: Resource) -> Key {
-        let folder = self.root().child("quota").child(resource.name());
-        folder.child(&quota.id)
+        self.quotas(resource).child(&quota.id)
+    }
+
+    /// The folder of these records.
+    pub(crate) fn quotas(&self, resource: Resource) -> Key {
+        self.root().child("quota").child(resource.name())
     }
 }

@@ -22,7 +22,10 @@ pub use http::server::{Peer, ServeLimits, serve, serve_with};
 pub use http::settings::{HttpSettings, ParseBody};
 
 use crate::config::features::data::JobDefaults;
+use crate::config::reload::ReloadStatus;
 use crate::service::{self, Service};
+use crate::support::reloadable::Reloadable;
+use crate::tasks::credentials::CredentialStatus;
 use axum::Router;
 use doyen_core::config::Strategy;
 use doyen_core::identity::Address;
@@ -56,6 +59,8 @@ pub(crate) struct Extras {
     /// Whether the HTTP port uses TLS.
     pub(crate) is_https: bool,
     pub(crate) meters: Meters,
+    pub(crate) credentials: Reloadable<CredentialStatus>,
+    pub(crate) reload: Reloadable<ReloadStatus>,
     /// `spark.jobserver.ha.masters`.
     pub(crate) seeds: Vec<Address>,
     pub(crate) strategy: Strategy,

@@ -7,6 +7,7 @@ mod connect;
 mod driver;
 mod heeded;
 mod import;
+mod reload;
 mod request_thread;
 mod server;
 mod stores;
@@ -25,7 +26,6 @@ use crate::support::exit::Failure;
 use crate::support::text::fail;
 use std::path::Path;
 use std::process::ExitCode;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// Runs one job server until it is told to stop. The file of `settings` must still be as it was.
 #[must_use]
@@ -38,7 +38,7 @@ pub fn server(settings: Settings) -> ExitCode {
 
 pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
     crate::support::allocator::release_large_buffers();
-    in_runtime(server::run(configuration))
+    block_on(server::run(configuration))
 }
 
 /// Runs the driver of one context until the context ends. The file of `settings` must still be as
@@ -97,8 +97,16 @@ pub fn store(args: StoreArgs) -> ExitCode {
     run_store(&args.data_dir, args.idle_exit)
 }
 
-/// One thread runs everything but file I/O and a server's requests.
+/// Runs a process that has nothing to reload.
 fn in_runtime(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
+    block_on(async {
+        survive_hangups()?;
+        run.await
+    })
+}
+
+/// One thread runs everything but file I/O and a server's requests.
+fn block_on(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -106,10 +114,7 @@ fn in_runtime(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(exit::FAILED, &format!("cannot start: {error}")),
     };
-    let ended = runtime.block_on(async {
-        survive_hangups()?;
-        run.await
-    });
+    let ended = runtime.block_on(run);
     runtime.shutdown_background();
     match ended {
         Ok(code) => ExitCode::from(code),
@@ -120,11 +125,10 @@ fn in_runtime(run: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
 /// SIGHUP comes from log rotation, a reload or a closed terminal. By default it would end the process
 /// in a way that systemd takes for a clean exit. It is handled, not ignored: children would inherit that.
 fn survive_hangups() -> Result<(), Failure> {
-    let mut hangups = signal(SignalKind::hangup())
-        .map_err(|error| Failure::failed(format!("cannot handle SIGHUP: {error}")))?;
+    let mut hangups = reload::hangups()?;
     tokio::spawn(async move {
         while hangups.recv().await.is_some() {
-            tracing::info!("SIGHUP is ignored: the configuration is read only at the start");
+            tracing::info!("SIGHUP is ignored: only servers reload their configuration");
         }
     });
     Ok(())

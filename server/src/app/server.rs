@@ -17,6 +17,7 @@ use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use crate::storage::metadata::folders::FolderList;
 use crate::support::exit;
 use crate::support::exit::Failure;
+use crate::support::reloadable::Reloadable;
 use crate::tasks::Supervisor;
 use crate::tasks::recorder::{CloseOnDrop, Recorded, Recorder};
 use crate::{api, service};
@@ -71,6 +72,7 @@ impl Site<'_> {
         access: Access,
         meters: Meters,
         connect: Option<api::connect::Port>,
+        hangups: Signal,
     ) -> Result<axum::Router, Failure> {
         let Self {
             settings, features, ..
@@ -84,6 +86,8 @@ impl Site<'_> {
             connect,
             console: super::tasks::console(self),
             core_runtime,
+            credentials: super::tasks::credentials(self, logins.clone())?,
+            reload: Reloadable::default(),
             job_defaults: job_defaults.map_err(Failure::usage)?,
             is_https: features.tls.https.is_some(),
             meters,
@@ -103,15 +107,18 @@ impl Site<'_> {
             followers: super::tasks::followers(self),
             memory: features.memory,
             livy: Some(features.livy.clone()),
+            locks: Reloadable::new(features.locks.clone()),
             quotas: service::quotas::Quotas::new(features.quotas.clone()),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };
+        super::reload::start(self, &of_service, hangups, of_api.reload.clone());
         Ok(api::router_with(http, of_api, of_service))
     }
 }
 
 pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
+    let hangups = super::reload::hangups()?;
     crate::admin::preflight::require(&configuration)?;
     let Configuration { settings, features } = configuration;
     let https = https(&features)?;
@@ -134,10 +141,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
     let (surroundings, seen) = watch::channel(Surroundings::default());
     let launcher = launcher(&settings, &features, &data_dir, &metadata, seen)?;
     let cluster_mode = Arc::clone(&launcher.mode);
-    let effects: Arc<dyn Launcher> = Arc::new(Effects {
-        launcher,
-        binaries: Arc::clone(&binaries),
-    });
+    let effects = effects(launcher, Arc::clone(&binaries));
     let recorder = Recorder::new(&features.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
     let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
@@ -162,7 +166,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         binaries: Arc::clone(&binaries),
         settings: http_settings(&settings, &features, &data_dir)?,
     };
-    let router = site.router(parts, access, meters, connect)?;
+    let router = site.router(parts, access, meters, connect, hangups)?;
     let mut signals = Signals::new()?;
     let stopped = async {
         tokio::select! {
@@ -220,6 +224,10 @@ fn launcher(
     });
     let local = Arc::new(local);
     Ok(ClusterLauncher { mode, local })
+}
+
+fn effects(launcher: ClusterLauncher, binaries: Arc<dyn BinaryDao>) -> Arc<dyn Launcher> {
+    Arc::new(Effects { launcher, binaries })
 }
 
 /// Half of the descriptors stay free for files, drivers and stores.

@@ -2,18 +2,22 @@
 
 use super::server::Site;
 use crate::api::console::{Console, Journal};
+use crate::auth::Logins;
 use crate::auth::signature::Signer;
 use crate::config::features::callbacks::SECRET_FILE;
 use crate::engine::cluster::ClusterMode;
 use crate::engine::leftovers::keep_removing;
 use crate::engine::spark::class_archive::keep_archive;
 use crate::net::client::CA_FILE;
+use crate::net::tls::expiry::Expiry;
 use crate::net::tls::pem::authorities;
 use crate::service::Followers;
 use crate::service::contexts::spares::Spares;
 use crate::support::exit::Failure;
+use crate::support::reloadable::Reloadable;
 use crate::tasks::backlog::{LastBacklog, keep_measuring};
 use crate::tasks::callbacks::{self, Counts, Parts};
+use crate::tasks::credentials::{self, Credential, CredentialStatus};
 use crate::tasks::log_cleanup::keep_cleaning;
 use crate::tasks::lost_drivers::{Killer, keep_killing};
 use crate::tasks::sweep::{Sweeper, sweep};
@@ -104,6 +108,26 @@ fn follow_events(
     });
 }
 
+/// Starts watching the files of logins, and the expiry of certificates and tokens.
+pub(super) fn credentials(
+    site: &Site<'_>,
+    logins: Option<Arc<Logins>>,
+) -> Result<Reloadable<CredentialStatus>, Failure> {
+    let mut ports = Vec::new();
+    if let Some(https) = site.features.tls.https.clone() {
+        let expiry = Expiry::open(https.identity, https.clients)?;
+        ports.push((Credential::Https, Arc::new(expiry)));
+    }
+    if let Some(cluster) = site.features.tls.cluster.clone() {
+        let expiry = Expiry::open(cluster.identity, Some(cluster.trust))?;
+        ports.push((Credential::Cluster, Arc::new(expiry)));
+    }
+    let status = Reloadable::default();
+    let task = credentials::watch(logins, ports, status.clone());
+    site.tasks.spawn("the check of credentials", task);
+    Ok(status)
+}
+
 /// The pools of warm spares. Starts counting their hand-outs.
 pub(super) fn spares(site: &Site<'_>) -> Spares {
     let features = site.features;
@@ -114,7 +138,7 @@ pub(super) fn spares(site: &Site<'_>) -> Spares {
         features.connect.is_some(),
     ]);
     let spares = Spares {
-        pools: features.spares.clone(),
+        pools: Reloadable::new(features.spares.clone()),
         site: of_drivers.to_string(),
         counts: Arc::default(),
     };

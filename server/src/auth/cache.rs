@@ -31,6 +31,14 @@ impl Cache {
         })
     }
 
+    /// A cache with the same settings and no entry.
+    pub(super) fn emptied(&self) -> Self {
+        Self {
+            entries: Mutex::default(),
+            ..*self
+        }
+    }
+
     /// `user` is empty for a bearer token.
     pub(super) fn key(&self, user: &str, secret: &str) -> Key {
         let hasher = Sha256::new_with_prefix(self.salt).chain_update(user.len().to_be_bytes());

@@ -1,7 +1,7 @@
 //! Who sent a request, and whose objects they may use.
 
 use super::{ANONYMOUS, Identity, Permission, UserName};
-use doyen_core::records::grants::Principal;
+use doyen_core::records::grants::{Principal, Right};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -86,6 +86,17 @@ impl Caller {
     /// context would run as the server's user.
     pub(crate) fn may_access(&self, owner: &str) -> bool {
         self.has(Permission::AllUsers) || self.is(owner) || (owner == ANONYMOUS && !self.is_proxied)
+    }
+
+    /// The right that this caller has without a grant to a context or data file of this owner.
+    ///
+    /// What was created without a login belongs to the site. Other users' jobs depend on it, so
+    /// only an administrator may stop or delete it.
+    pub(crate) fn right_to(&self, owner: &str) -> Option<Right> {
+        if self.has(Permission::AllUsers) || self.is(owner) {
+            return Some(Right::Own);
+        }
+        self.may_access(owner).then_some(Right::Use)
     }
 
     /// The user that this caller's contexts must run as.

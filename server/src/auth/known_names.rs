@@ -1,7 +1,7 @@
 //! The users and roles that a server knows, against which a typed name is checked.
 
 use super::identity::{check_name, check_role, lower_case};
-use super::settings::LoginSettings;
+use super::settings::{Grants, LoginSettings};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The names in the configuration, the token file and `shiro.ini`.
@@ -16,16 +16,16 @@ pub(crate) struct KnownNames {
 }
 
 impl KnownNames {
-    pub(super) fn of_settings(settings: &LoginSettings) -> Self {
+    pub(super) fn of_settings(settings: &LoginSettings, grants: &Grants) -> Self {
         let mut names = Self {
-            users: settings.grants.users.keys().cloned().collect(),
-            roles: settings.grants.roles.keys().cloned().collect(),
+            users: grants.users.keys().cloned().collect(),
+            roles: grants.roles.keys().cloned().collect(),
             members: BTreeMap::new(),
             has_other_users: settings.client_certificates
                 || settings.keycloak.is_some()
                 || settings.oidc.is_some(),
         };
-        for (user, roles) in &settings.grants.roles_of_users {
+        for (user, roles) in &grants.roles_of_users {
             names.add_member(user, roles);
         }
         names

@@ -36,11 +36,12 @@ pub(crate) use known_names::KnownNames;
 pub(crate) use outbound::is_confidential;
 pub(crate) use permission::{Permission, Permissions};
 
+use crate::support::reloadable::Reloadable;
 use cache::Cache;
 use keycloak::Keycloak;
 use oidc::Oidc;
 use rustls::ClientConfig;
-use settings::LoginSettings;
+use settings::{Grants, LoginSettings};
 use shiro::Shiro;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -70,14 +71,21 @@ pub(crate) struct OpenError {
     pub(crate) message: String,
 }
 
+/// Replaced together, so that a login in flight cannot cache old permissions under new grants.
+struct Roles {
+    grants: Grants,
+    cache: Cache,
+}
+
 /// The logins of one server.
 pub(crate) struct Logins {
+    /// As at the start. The current grants are in `roles`.
     settings: LoginSettings,
     tokens: Option<Watched<Tokens>>,
     shiro: Option<(Watched<Shiro>, Arc<ClientConfig>)>,
     keycloak: Option<Keycloak>,
     oidc: Option<Oidc>,
-    cache: Cache,
+    roles: Reloadable<Roles>,
     throttle: Throttle,
     provider_calls: Semaphore,
     /// What an operator should know about the files.
@@ -97,7 +105,10 @@ impl Logins {
             shiro: None,
             keycloak: None,
             oidc: None,
-            cache: Cache::new(settings.cache_ttl).map_err(at("doyen.access.cache-ttl"))?,
+            roles: Reloadable::new(Roles {
+                grants: settings.grants.clone(),
+                cache: Cache::new(settings.cache_ttl).map_err(at("doyen.access.cache-ttl"))?,
+            }),
             throttle: Throttle::default(),
             provider_calls: Semaphore::new(PROVIDER_CALLS_MAX),
             warnings: Vec::new(),
@@ -112,8 +123,8 @@ impl Logins {
             logins.tokens = Some(opened.map_err(at("doyen.token-file"))?);
         }
         if let Some(file) = &settings.shiro_file {
-            let grants = settings.grants.clone();
-            let opened = Watched::open(file, move |text| Shiro::parse(text, &grants));
+            let roles = logins.roles.clone();
+            let opened = Watched::open(file, move |text| Shiro::parse(text, &roles.get().grants));
             let opened = opened.map_err(at("access-control.shiro.config.path"))?;
             logins.warnings = opened.warnings();
             logins.shiro = Some((opened, Arc::new(tls()?)));
@@ -128,13 +139,42 @@ impl Logins {
         Ok(logins)
     }
 
+    /// If the grants differ, cached logins are dropped.
+    pub(crate) fn set_grants(&self, grants: Grants) {
+        let current = self.roles.get();
+        if current.grants != grants {
+            let cache = current.cache.emptied();
+            self.roles.set(Roles { grants, cache });
+        }
+    }
+
+    /// The key of each file of logins, and whether the file can be used.
+    pub(crate) async fn check_files(&self) -> Vec<(&'static str, bool)> {
+        let mut files = Vec::new();
+        if let Some(file) = &self.tokens {
+            let is_valid = self.in_time(file.recent()).await.is_ok();
+            files.push(("doyen.token-file", is_valid));
+        }
+        if let Some((file, _)) = &self.shiro {
+            let is_valid = self.in_time(file.recent()).await.is_ok();
+            files.push(("access-control.shiro.config.path", is_valid));
+        }
+        files
+    }
+
+    /// When the next valid token of the token file expires.
+    pub(crate) async fn next_token_expiry(&self) -> Option<time::OffsetDateTime> {
+        let tokens = self.in_time(self.tokens.as_ref()?.recent()).await;
+        tokens.ok()?.next_expiry()
+    }
+
     pub(crate) const fn takes_bearer_tokens(&self) -> bool {
         self.tokens.is_some() || self.oidc.is_some() || self.keycloak.is_some()
     }
 
     /// The users and roles that the configuration and the files name now.
     pub(crate) async fn known_names(&self) -> Result<KnownNames, Rejection> {
-        let mut names = KnownNames::of_settings(&self.settings);
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
         if let Some(file) = &self.tokens {
             self.in_time(file.latest()).await?.add_names(&mut names);
         }
@@ -144,21 +184,24 @@ impl Logins {
         Ok(names)
     }
 
-    /// The same as of a moment ago, which mostly needs no look at the files.
+    /// The same as of a moment ago, which mostly needs no look at the files. An invalid file counts
+    /// with its last valid content, so that its users stay charged to their roles.
     pub(crate) async fn recent_names(&self) -> Result<KnownNames, Rejection> {
-        let mut names = KnownNames::of_settings(&self.settings);
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
         if let Some(file) = &self.tokens {
-            self.in_time(file.recent()).await?.add_names(&mut names);
+            let content = self.in_time(async { Ok(file.last_valid().await) });
+            content.await?.add_names(&mut names);
         }
         if let Some((file, _)) = &self.shiro {
-            self.in_time(file.recent()).await?.add_names(&mut names);
+            let content = self.in_time(async { Ok(file.last_valid().await) });
+            content.await?.add_names(&mut names);
         }
         Ok(names)
     }
 
     /// The same right after [`Self::open`].
     pub(crate) fn names_at_start(&self) -> KnownNames {
-        let mut names = KnownNames::of_settings(&self.settings);
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
         if let Some(tokens) = self.tokens.as_ref().and_then(Watched::peek) {
             tokens.add_names(&mut names);
         }
@@ -180,8 +223,9 @@ impl Logins {
             }
             Credentials::Certificate(name) if self.settings.client_certificates => {
                 let name = UserName::exact(name);
-                let permissions = self.settings.grants.of(&name, std::iter::empty());
-                let roles = self.settings.grants.roles_of(&name, std::iter::empty());
+                let grants = &self.roles.get().grants;
+                let permissions = grants.of(&name, std::iter::empty());
+                let roles = grants.roles_of(&name, std::iter::empty());
                 Identity::verified(name, permissions, roles, "certificate")
             }
             Credentials::Certificate(_) => Err(Rejection::Missing),
@@ -219,8 +263,9 @@ impl Logins {
     }
 
     async fn jwt(&self, token: &str) -> Verdict {
-        let (key, grants) = (self.cache.key("", token), &self.settings.grants);
-        if let Some(identity) = self.cache.get(key) {
+        let Roles { grants, cache } = &*self.roles.get();
+        let key = cache.key("", token);
+        if let Some(identity) = cache.get(key) {
             return Ok(identity);
         }
         let (identity, valid_for) = match (&self.oidc, &self.keycloak) {
@@ -231,7 +276,7 @@ impl Logins {
             }
             (None, None) => return Err(Rejection::Invalid("unknown token")),
         };
-        self.cache.insert(key, &identity, valid_for);
+        cache.insert(key, &identity, valid_for);
         Ok(identity)
     }
 
@@ -258,12 +303,13 @@ impl Logins {
     /// Whether a password of this user can be confirmed without a provider.
     fn knows(&self, user: &str) -> bool {
         let shiro = self.shiro.as_ref().and_then(|(file, _)| file.peek());
-        shiro.is_some_and(|shiro| shiro.has_user(user)) || self.cache.has_user(user)
+        shiro.is_some_and(|shiro| shiro.has_user(user)) || self.roles.get().cache.has_user(user)
     }
 
     async fn check_password(&self, user: &str, password: &str) -> Verdict {
-        let (grants, timeout) = (&self.settings.grants, self.settings.timeout);
-        let key = self.cache.key(user, password);
+        let Roles { grants, cache } = &*self.roles.get();
+        let timeout = self.settings.timeout;
+        let key = cache.key(user, password);
         let mut directories = None;
         if let Some((file, tls)) = &self.shiro {
             let shiro = file.recent().await?;
@@ -272,7 +318,7 @@ impl Logins {
             }
             directories = Some((shiro, tls));
         }
-        if let Some(identity) = self.cache.get(key) {
+        if let Some(identity) = cache.get(key) {
             return Ok(identity);
         }
         let _call = self.provider_calls.acquire().await;
@@ -285,7 +331,7 @@ impl Logins {
             (None, Some(keycloak)) => keycloak.log_in(user, password, grants).await?,
             (None, None) => return Err(Rejection::Invalid("this server takes no passwords")),
         };
-        self.cache.insert(key, &identity, valid_for);
+        cache.insert(key, &identity, valid_for);
         Ok(identity)
     }
 

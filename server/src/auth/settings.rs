@@ -56,7 +56,7 @@ pub(crate) struct OidcSettings {
 }
 
 /// The permissions that the configuration gives. They do not apply to tokens, which list their own.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Grants {
     pub(crate) roles: BTreeMap<String, Permissions>,
     pub(crate) users: BTreeMap<String, Permissions>,

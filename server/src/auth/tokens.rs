@@ -167,13 +167,22 @@ impl Tokens {
         self.0.iter().map(|(hash, token)| (hash, &*token.identity))
     }
 
-    /// Adds the users and roles of the tokens.
+    /// Adds the users and roles of the tokens. An expired token makes nobody a member.
     pub(super) fn add_names(&self, names: &mut KnownNames) {
-        for Token { identity, .. } in self.0.values() {
+        for token in self.0.values() {
+            let identity = &token.identity;
             names.users.insert(identity.name.as_str().to_owned());
             names.roles.extend(identity.roles.iter().cloned());
-            names.add_member(identity.name.as_str(), &identity.roles);
+            if !token.is_expired() {
+                names.add_member(identity.name.as_str(), &identity.roles);
+            }
         }
+    }
+
+    /// When the next valid token expires.
+    pub(super) fn next_expiry(&self) -> Option<OffsetDateTime> {
+        let valid = self.0.values().filter(|token| !token.is_expired());
+        valid.filter_map(|token| token.expires).min()
     }
 
     /// `None` for a token that the file does not have.

@@ -32,6 +32,7 @@ struct State<T> {
     parse: Parse<T>,
     text: String,
     content: Result<Arc<T>, String>,
+    last_valid: Arc<T>,
     checked: Instant,
 }
 
@@ -42,11 +43,13 @@ impl<T: Content> Watched<T> {
     ) -> Result<Self, String> {
         let text = read(path)?;
         let content = parse(&text).map_err(|error| format!("{}:{error}", path.display()))?;
+        let content = Arc::new(content);
         Ok(Self(Arc::new(Mutex::new(State {
             path: path.to_owned(),
             parse: Box::new(parse),
             text,
-            content: Ok(Arc::new(content)),
+            content: Ok(Arc::clone(&content)),
+            last_valid: content,
             checked: Instant::now(),
         }))))
     }
@@ -67,6 +70,14 @@ impl<T: Content> Watched<T> {
     /// The content as it was a moment ago.
     pub(super) async fn recent(&self) -> Result<Arc<T>, Rejection> {
         self.within(CHECK_INTERVAL).await
+    }
+
+    /// The same, or the last valid content of an invalid file. It must not be used for a login.
+    pub(super) async fn last_valid(&self) -> Arc<T> {
+        match self.recent().await {
+            Ok(content) => content,
+            Err(_) => Arc::clone(&self.0.lock().await.last_valid),
+        }
     }
 
     /// The content as it is now.
@@ -118,7 +129,8 @@ impl<T: Content> State<T> {
                 let parsed = (self.parse)(&text).map(Arc::new);
                 self.content = parsed.map_err(|error| format!("{}:{error}", self.path.display()));
                 self.text = text;
-                if self.content.is_ok() {
+                if let Ok(content) = &self.content {
+                    self.last_valid = Arc::clone(content);
                     tracing::info!(file = %self.path.display(), "logins were reloaded");
                 }
                 for warning in self.warnings() {

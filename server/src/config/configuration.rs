@@ -2,7 +2,7 @@
 
 use super::checks::{self, Context};
 use super::context_defaults::{self, object};
-use super::features::{Features, cluster_mode, downing, engine_user};
+use super::features::{Features, cluster_mode, downing, engine_user, locks};
 use super::hocon::{Input, Parsed, parse};
 use super::key::Kind;
 use super::report::{Report, Source, problem};
@@ -85,13 +85,14 @@ impl Configuration {
         downing::rename(&mut document, &mut report);
         context_settings::file::keep_hidden(&mut document, hidden, &mut report);
         context_settings::file::check(&document, &mut report);
+        let locks = locks::read(&document, &mut report);
         let values = Values::read(Some(&document), &mut report);
         let mut context = Context {
             values: &values,
             report: &mut report,
             is_site_host: scope != Scope::Nothing,
         };
-        let built = build(&mut context, file, overrides, scope);
+        let built = build(&mut context, file, overrides, scope, locks);
         let configuration = built.map(|(mut settings, mut features)| {
             settings.environment = document.environment;
             if let BinaryKind::S3(options) = &settings.binaries {
@@ -139,6 +140,7 @@ fn build(
     file: Option<PathBuf>,
     overrides: &[String],
     scope: Scope,
+    locks: locks::Locks,
 ) -> Option<(Settings, Features)> {
     let values = context.values;
     let data_dir = checks::data_dir(context);
@@ -148,7 +150,7 @@ fn build(
     let (store, binaries) = stores::stores(context, &cluster);
     checks::features(context);
     let strategy = downing::read(context, cluster.seeds.len());
-    let features = Features::read(context);
+    let features = Features::read(context, locks);
     if scope == Scope::Server {
         features.verify(context);
         refuse_pipes_of_drivers(context);

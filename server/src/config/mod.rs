@@ -33,6 +33,7 @@ mod mutation_tests;
 pub(crate) mod predecessor;
 mod protection;
 mod reader;
+pub(crate) mod reload;
 pub(crate) mod spark_settings;
 mod spray;
 mod stores;

@@ -46,7 +46,9 @@ fn shown(key: &str, value: &Typed) -> String {
         _ if is_secret(key) => HIDDEN.to_owned(),
         Typed::Text(text) if holds_secret(&text.as_str().into()) => HIDDEN.to_owned(),
         // The keys of the other objects are the names of users and roles.
-        Typed::Json(json) if key.starts_with("spark.") || key == "doyen.spares" => {
+        Typed::Json(json)
+            if key.starts_with("spark.") || matches!(key, "doyen.spares" | "doyen.locks") =>
+        {
             masked("", json).to_string()
         }
         _ => value.shown(),

@@ -24,6 +24,9 @@ pub(crate) enum Error {
     /// The request is wrong, and a repeat would be too.
     #[error("{0}")]
     Invalid(String),
+    /// A setting breaks a rule of `doyen.locks`.
+    #[error("{0}")]
+    SettingLocked(String),
     #[error("this Idempotency-Key was used with another request")]
     KeyMismatch,
     /// The job of this idempotency key has run, and is no longer kept.

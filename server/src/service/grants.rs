@@ -1,7 +1,7 @@
 //! The rights that callers have to shared objects: to contexts, and so to the jobs in them.
 
-use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::auth::{ANONYMOUS, Permission};
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
@@ -59,6 +59,10 @@ impl Kind {
     pub(super) fn refusal(self, name: &str, owner: &str, needed: Right) -> Error {
         let what = format!("{} {name} belongs to {owner}", self.noun());
         Error::NotAllowed(match needed {
+            Right::Own if owner == ANONYMOUS => format!(
+                "{} {name} belongs to the site: only a user with all-users may do this",
+                self.noun()
+            ),
             Right::Own => format!("{what}: only its owner or a user with all-users may do this"),
             Right::See | Right::Use => {
                 format!("{what}, and you may only see it: ask {owner} for the right to use it")

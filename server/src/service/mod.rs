@@ -25,6 +25,7 @@ pub(crate) mod logs;
 mod overload;
 mod payload;
 mod private_uploads;
+mod quota_reload;
 pub(crate) mod quotas;
 mod reads;
 mod rounds;
@@ -47,9 +48,11 @@ pub(crate) use settings::Settings;
 use crate::auth::Logins;
 use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
+use crate::config::features::locks::Locks;
 use crate::config::features::memory::RequestMemory;
 use crate::storage::metadata::folders::FolderList;
 use crate::support::lock::lock;
+use crate::support::reloadable::Reloadable;
 use crate::tasks::Supervisor;
 use crate::tasks::backlog::{Backlog, LastBacklog};
 use crate::tasks::callbacks::Counts;
@@ -86,6 +89,7 @@ pub(crate) struct Extras {
     /// Without them, Livy's objects are followed only once this server has created one.
     pub(crate) livy: Option<LivySettings>,
     pub(crate) quotas: quotas::Quotas,
+    pub(crate) locks: Reloadable<Locks>,
     pub(crate) tasks: Supervisor,
     /// Without it, a list reads every hour of the retention, and the jobs of every context.
     pub(crate) folders: Option<Arc<dyn FolderList>>,
@@ -147,6 +151,7 @@ impl Service {
         });
         contexts::configured::start(&service);
         contexts::spares::start(&service);
+        quota_reload::start(&service);
         if service.extras.livy.is_some() {
             livy::start(&service);
         }

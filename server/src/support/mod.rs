@@ -19,6 +19,8 @@ pub(crate) mod lock;
 #[cfg(feature = "server")]
 pub(crate) mod memory_limit;
 pub(crate) mod named_file;
+#[cfg(feature = "server")]
+pub(crate) mod reloadable;
 #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "timeouts"))]
 pub(crate) mod retry;
 pub mod rotated;

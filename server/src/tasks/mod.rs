@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod callbacks;
+pub(crate) mod credentials;
 pub(crate) mod log_cleanup;
 pub(crate) mod lost_drivers;
 pub(crate) mod recorder;

@@ -1,6 +1,7 @@
 //! The next step of an object. Pure: every server comes to the same one.
 
 use super::Policy;
+use super::revocation::is_revoked;
 use super::scene::{ContextStatus, JobStatus, Scene, spare_of};
 use super::writer::Writer;
 use crate::identity::{CallId, ContextId, JobId};
@@ -51,6 +52,13 @@ pub(super) fn next(
     let expiry = expiry(scene, observed);
     let expired = expiry.filter(|(left, _)| left.is_zero());
     record.end = end(scene).or(expired.map(|(_, cause)| End::new(Outcome::Expired, cause)));
+    if record.end.is_none() && is_revoked(scene, &writer.layout) {
+        let cause = format!(
+            "the right to use context {} was revoked",
+            record.context_name
+        );
+        record.end = Some(End::new(Outcome::Failure, cause));
+    }
     if record.end.is_some() {
         record.planned = record.planned.filter(|_| !record.owns_context);
         return Ok(Next::Commit(writer.replace(scene, &record)));

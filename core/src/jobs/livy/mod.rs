@@ -20,6 +20,7 @@ mod lifecycle;
 mod operation;
 mod reconciler;
 mod report;
+mod revocation;
 mod scene;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ pub use creation::{NewContext, NewObject};
 pub use operation::{Operation, OperationError};
 pub use reconciler::{Notifications, Reconciler, ReconcilerRequest};
 pub use report::{Report, State, Statement, StatementState};
+pub use revocation::SessionLogin;
 pub use writer::Writer;
 
 use std::time::Duration;

@@ -174,6 +174,7 @@ pub(super) fn context_keys(layout: &Layout, record: &ObjectRecord) -> Vec<Key> {
         let creation = CallId::new(id.as_str());
         keys.extend([layout.call(&creation), layout.settled(&creation)]);
     }
+    keys.extend(super::revocation::grants_key(layout, record));
     keys.extend(record.stop_call.as_ref().map(|call| layout.call(call)));
     keys
 }

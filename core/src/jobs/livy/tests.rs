@@ -350,3 +350,40 @@ fn a_session_ends_with_its_variables_and_not_with_any_failed_job() {
         assert_eq!(session.statements.submitted, if ends { 1 } else { 2 });
     }
 }
+
+#[test]
+fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
+    for (grants, ends) in [
+        (json!({}), true),
+        (json!({"users": {"bob": "see"}}), true),
+        (
+            json!({"users": {"Bob": "use"}, "roles": {"bi": "use"}}),
+            true,
+        ),
+        (json!({"users": {"bob": "use"}}), false),
+        (
+            json!({"users": {"bob": "see"}, "roles": {"etl": "use"}}),
+            false,
+        ),
+    ] {
+        let mut site = Site::new();
+        let id = site.session(Timeouts::default());
+        site.post(id).unwrap();
+        site.post(id).unwrap();
+        site.reconcile(1);
+        let mut session = site.object(id).unwrap();
+        session.details =
+            json!({"login": {"user": "bob", "ignores_case": false, "roles": ["etl"]}});
+        let key = site.layout.livy_object(id);
+        let version = site.store.get(&key).unwrap().version;
+        let shared = json!({"context": "shared", "owner": "ann", "grants": grants});
+        site.commit(|transaction, layout| {
+            (transaction.put(key, encode(&session), version))
+                .create(layout.context_grants(&session.context), encode(&shared))
+        });
+        site.reconcile(1);
+        assert_eq!(site.object(id).unwrap().end.is_some(), ends, "{grants}");
+        let job = site.layout.job(&session.context, &session.job.unwrap());
+        assert_eq!(site.get::<JobRecord>(&job).unwrap().kill, ends, "{grants}");
+    }
+}

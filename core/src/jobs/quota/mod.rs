@@ -11,9 +11,11 @@
 mod admission;
 mod census;
 mod demand;
+mod invalidation;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
 pub(super) use admission::{Admission, Verdict};
+pub use invalidation::{invalidate_bound, quota_records};
 pub use tasks::{Charged, Refusal, RoomCheck, Usage, UsageSurvey};

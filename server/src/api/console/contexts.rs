@@ -13,6 +13,7 @@ use crate::service::grants::Kind;
 use crate::service::jobs::list::{JobQuery, Load, loads};
 use crate::service::selection::Search;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::grants::Right;
 use doyen_core::time::Stamp;
 use maud::{Markup, html};
 
@@ -212,7 +213,8 @@ fn spark_ui(address: Option<&str>) -> Markup {
 }
 
 fn stop(name: &str, context: &ContextRecord, caller: &Caller) -> Markup {
-    let may_stop = caller.has(Permission::ContextsDelete) && caller.may_access(&context.user);
+    let may_stop = caller.has(Permission::ContextsDelete)
+        && caller.right_to(&context.user) == Some(Right::Own);
     if context.state.is_final() || !may_stop {
         return html! {};
     }

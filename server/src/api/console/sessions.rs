@@ -55,7 +55,7 @@ fn card(session: &Overview, caller: &Caller) -> Markup {
                 "Session " (number)
                 (badge(session.state.name()))
                 span class="muted" {
-                    @if let Some(name) = &record.name { (name) " · " }
+                    @if let Some(name) = crate::service::livy::names::shown(&record.owner, record.name.as_deref()) { (name) " · " }
                     (Details::of(record).kind()) " · " (record.owner)
                     @if !record.owns_context { " · attached" }
                     @if let Some(end) = &record.end { " · " (end.cause) }

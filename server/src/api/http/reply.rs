@@ -78,7 +78,7 @@ fn without_code(failure: Error) -> Response {
         Error::Forbidden(permission) => forbidden(permission),
         Error::NotFound(_) => error(StatusCode::NOT_FOUND, &text),
         Error::NotTheOwner(_) => Refusal::of_other_user(error(StatusCode::NOT_FOUND, &text)),
-        Error::Invalid(_) => error(bad, &text),
+        Error::Invalid(_) | Error::SettingLocked(_) => error(bad, &text),
         Error::KeyMismatch => error(StatusCode::UNPROCESSABLE_ENTITY, &text),
         Error::Expired(_) => error(StatusCode::GONE, &text),
         Error::NoRows(_) => error(StatusCode::CONFLICT, &text),

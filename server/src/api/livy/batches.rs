@@ -61,7 +61,7 @@ impl From<Batch> for LivyBatch {
         let (record, application) = (batch.record, batch.application);
         Self {
             id: record.id.number,
-            name: record.name,
+            name: crate::service::livy::names::shown(&record.owner, record.name.as_deref()),
             owner: super::owner(record.owner),
             proxy_user: record.proxy_user,
             state: word(batch.state),

@@ -66,7 +66,7 @@ impl From<Session> for LivySession {
         let details = Details::of(&record);
         Self {
             id: record.id.number,
-            name: record.name,
+            name: crate::service::livy::names::shown(&record.owner, record.name.as_deref()),
             owner: super::owner(record.owner),
             proxy_user: record.proxy_user,
             state: session.state.name(),

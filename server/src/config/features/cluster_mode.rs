@@ -25,6 +25,7 @@ pub(in crate::config) const SHIPPED: &[&str] = &[
 /// What only servers use of that. These keys, and the files that they name, stay on their hosts.
 pub(in crate::config) const SERVERS_ONLY: &[&str] = &[
     "doyen.access",
+    "doyen.locks",
     "doyen.quotas",
     "doyen.callbacks",
     "doyen.cluster-mode",

@@ -11,6 +11,7 @@ pub(crate) mod downing;
 pub(crate) mod engine_user;
 pub(crate) mod lifecycle;
 pub(crate) mod livy;
+pub(crate) mod locks;
 pub(crate) mod memory;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
@@ -33,6 +34,7 @@ pub(crate) struct Features {
     pub(crate) connect: Option<connect::ConnectSettings>,
     pub(crate) data: data::DataSettings,
     pub(crate) livy: livy::LivySettings,
+    pub(crate) locks: locks::Locks,
     pub(crate) memory: memory::RequestMemory,
     pub(crate) observe: observe::ObserveSettings,
     pub(crate) quotas: quotas::QuotaSettings,
@@ -55,6 +57,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         downing::KEYS,
         lifecycle::KEYS,
         livy::KEYS,
+        locks::KEYS,
         memory::KEYS,
         object_stores::KEYS,
         observe::KEYS,
@@ -70,7 +73,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
 
 impl Features {
     /// Reads and checks them; what is wrong goes to the report.
-    pub(super) fn read(context: &mut Context<'_>) -> Self {
+    pub(super) fn read(context: &mut Context<'_>, locks: locks::Locks) -> Self {
         let access = access::read(context);
         Self {
             quotas: quotas::read(context, &access),
@@ -80,6 +83,7 @@ impl Features {
             connect: connect::read(context),
             data: data::read(context),
             livy: livy::read(context),
+            locks,
             memory: memory::read(context),
             observe: observe::read(context),
             recorder: recorder::read(context),
@@ -98,5 +102,6 @@ impl Features {
         engine_user::verify(self.access.engine_user.as_deref(), context);
         self.access.verify(context);
         self.quotas.verify(&self.access, context);
+        self.locks.verify(&self.access, context.report);
     }
 }

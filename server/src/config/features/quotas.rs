@@ -43,7 +43,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
 /// The limits as they are written; `None` is [`UNLIMITED`].
 type Written = BTreeMap<Resource, Option<u64>>;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QuotaSettings {
     default: Written,
     users: BTreeMap<String, Written>,

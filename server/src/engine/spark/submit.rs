@@ -17,11 +17,8 @@ use crate::engine::java_options::{java_property, kerberos_option};
 use crate::engine::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec};
 use crate::engine::managers::spark_submit::{is_padded, properties_text};
 use crate::engine::result::RESULT_BYTES_MAX;
-use crate::support::hex::hex;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
-use doyen_core::store::key::escape;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -185,7 +182,7 @@ impl Submission<'_> {
             "link_folder": settings.flag(context_files::LINK_FILES).then(|| base.folder.work()),
             "program": base.environment.get(PROGRAM),
             "data_files": base.environment.get(DATA_FILES),
-            "warehouse": self.warehouse(),
+            "warehouse": self.warehouse()?,
             "named_timeout_ms": self.named_object_timeout()?.as_millis(),
             "result_bytes_max": RESULT_BYTES_MAX,
         }))
@@ -227,16 +224,16 @@ impl Submission<'_> {
         defaults.chain(self.conf.defaults.clone()).collect()
     }
 
-    /// Hive's folder, by the context's name: only one JVM at a time can open its metastore. An
+    /// Hive's folder, by name and owner: only one JVM at a time can open its metastore. An
     /// ad-hoc context has a name that never comes again, so it gets none; nor does a spare.
-    fn warehouse(&self) -> Option<PathBuf> {
-        const NAME_BYTES_MAX: usize = 200;
+    fn warehouse(&self) -> Result<Option<PathBuf>, JobError> {
         let context = &self.base.context;
-        let name = match escape(&context.name) {
-            name if name.len() <= NAME_BYTES_MAX && !name.contains('%') => name,
-            _ => hex(&Sha256::digest(&context.name)),
-        };
-        (!context.adhoc && !context.is_spare()).then(|| self.base.folder.warehouses().join(name))
+        if context.adhoc || context.is_spare() {
+            return Ok(None);
+        }
+        super::warehouse::choose(&self.base.folder, &context.name, &context.user)
+            .map(Some)
+            .map_err(|error| failed(format!("cannot choose the Hive warehouse: {error}")))
     }
 
     fn named_object_timeout(&self) -> Result<Duration, JobError> {

@@ -5,6 +5,8 @@
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
 #[cfg(feature = "server")]
+pub(crate) mod expiry;
+#[cfg(feature = "server")]
 pub(crate) mod https;
 #[cfg(feature = "server")]
 mod keystore;

@@ -33,6 +33,10 @@ impl Identity {
 
     /// Reads it. A certificate that no peer would accept because of its dates is an error.
     pub(super) fn load(&self) -> Result<Arc<SingleCertAndKey>, String> {
+        Ok(Arc::new(self.certified_key()?.into()))
+    }
+
+    pub(super) fn certified_key(&self) -> Result<CertifiedKey, String> {
         let (file, (chain, key)) = match self {
             Self::Pem { certificate, key } => (
                 certificate,
@@ -45,7 +49,7 @@ impl Identity {
         }
         let shown = file.display();
         match CertifiedKey::from_der(chain, key, &provider()) {
-            Ok(certified) => Ok(Arc::new(certified.into())),
+            Ok(certified) => Ok(certified),
             Err(rustls::Error::InconsistentKeys(_)) => Err(format!(
                 "the private key does not belong to the first certificate of {shown}"
             )),
@@ -84,10 +88,13 @@ impl Trust {
     }
 
     pub(super) fn load(&self) -> Result<Arc<RootCertStore>, String> {
-        let certificates = match self {
-            Self::Pem(file) => pem::certificates(file)?,
-            Self::Keystore(keystore) => keystore.certificates()?,
-        };
-        pem::roots(self.file(), certificates).map(Arc::new)
+        pem::roots(self.file(), self.certificates()?).map(Arc::new)
+    }
+
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        match self {
+            Self::Pem(file) => pem::certificates(file),
+            Self::Keystore(keystore) => keystore.certificates(),
+        }
     }
 }

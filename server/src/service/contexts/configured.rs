@@ -4,7 +4,8 @@
 //! so each is started once for the cluster.
 
 use super::settings::{self, Layer};
-use crate::auth::ANONYMOUS;
+use crate::auth::caller::Caller;
+use crate::auth::{ANONYMOUS, Permission};
 use crate::service::{Error, Service};
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
@@ -24,6 +25,22 @@ pub(crate) fn start(service: &Arc<Service>) {
             service.extras.tasks.spawn("spark.contexts", task);
         }
     }
+}
+
+/// Refuses a stored name that the configuration uses. A user who took it while its context is down
+/// would keep that context from starting, and could share their own to receive other users' jobs.
+pub(super) fn check_unreserved(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<(), Error> {
+    if caller.has(Permission::AllUsers) || !service.extras.configured_contexts.contains_key(name) {
+        return Ok(());
+    }
+    // Clients that create a context unless it exists rely on the status and the first words.
+    Err(Error::Invalid(format!(
+        "context {name} exists in spark.contexts, which reserves its name: choose another"
+    )))
 }
 
 async fn ensure(service: Arc<Service>, name: String, settings: Value) {

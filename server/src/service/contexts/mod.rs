@@ -172,6 +172,7 @@ pub(crate) async fn check_name(
         let text = format!("context name of {length} bytes is too long: at most {NAME_BYTES_MAX}");
         return Err(Error::Invalid(text));
     }
+    configured::check_unreserved(service, caller, &name)?;
     Ok(NewName(name))
 }
 
@@ -190,7 +191,7 @@ pub(crate) async fn create(
     let settings = settings::resolve(service, settings.for_caller(caller)).await;
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
     idempotency::unless_known(service, key.as_ref(), service.check_space()).await?;
-    let has_pools = !service.extras.spares.pools.is_empty();
+    let has_pools = !service.extras.spares.pools.get().is_empty();
     let call = creation(service, caller.owner(), &name, settings.text, key);
     let answer = match quotas::account(service, caller).await? {
         Some(account) => service.gateway.call_charged(call, account).await,

@@ -204,7 +204,7 @@ pub(super) async fn resolve(
         let granted = || grants::right_in(service, caller, &id);
         let right = match is_granted {
             true => service.patiently(patience, granted).await?,
-            false => Some(Right::Own),
+            false => caller.right_to(&owner),
         };
         match right {
             Some(right) if right >= usage.needs() => {

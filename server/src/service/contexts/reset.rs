@@ -7,6 +7,7 @@ use crate::service::{Error, Service};
 use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::grants::Right;
 use doyen_core::records::history::Stop;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
@@ -47,7 +48,7 @@ async fn of_caller(service: &Service, caller: &Caller) -> Result<Vec<ContextReco
     caller.require(Permission::ContextsReset)?;
     let live = service.patiently(service.settings.gateway_hold, || super::all_live(service));
     let mut live = live.await?;
-    live.retain(|context| caller.may_access(&context.user));
+    live.retain(|context| caller.right_to(&context.user) == Some(Right::Own));
     Ok(live)
 }
 

@@ -8,6 +8,7 @@ use crate::config::features::spares::PoolSettings;
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use crate::support::lock::lock;
+use crate::support::reloadable::Reloadable;
 use doyen_core::output::ClusterEvent;
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
@@ -29,7 +30,7 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 /// What the configuration says about spares.
 #[derive(Default)]
 pub(crate) struct Spares {
-    pub(crate) pools: Vec<PoolSettings>,
+    pub(crate) pools: Reloadable<Vec<PoolSettings>>,
     /// What a driver takes from its server, and not from its context's settings. It is part of a fit.
     pub(crate) site: String,
     pub(crate) counts: Arc<Counts>,
@@ -99,15 +100,24 @@ impl PoolStatus {
 }
 
 pub(crate) fn start(service: &Arc<Service>) {
-    if !service.extras.spares.pools.is_empty() {
-        (service.extras.tasks).spawn("doyen.spares", keep(Arc::clone(service)));
-    }
+    let mut settings = service.extras.spares.pools.subscribe();
+    let weak = Arc::downgrade(service);
+    service.extras.tasks.spawn("doyen.spares", async move {
+        let has_pools = settings.wait_for(|pools| !pools.is_empty()).await.is_ok();
+        if has_pools && let Some(service) = weak.upgrade() {
+            keep(service).await;
+        }
+    });
 }
 
 /// Gives core the pools whenever they change, and after each new incarnation of this server.
 async fn keep(service: Arc<Service>) {
     let (mut resolve_at, mut pools, mut told) = (Instant::now(), None, None);
+    let mut settings = service.extras.spares.pools.subscribe();
     loop {
+        if settings.borrow_and_update().has_changed() {
+            resolve_at = Instant::now();
+        }
         if Instant::now() >= resolve_at
             && let Some(resolved) = resolve(&service).await
         {
@@ -127,7 +137,7 @@ async fn keep(service: Arc<Service>) {
 /// Resolves the templates; `None` while the store is unavailable.
 async fn resolve(service: &Service) -> Option<Vec<Pool>> {
     let mut templates = BTreeMap::new();
-    for pool in &service.extras.spares.pools {
+    for pool in &*service.extras.spares.pools.get() {
         let template = match settings::resolve(service, Layer::of_configured(&pool.template)).await
         {
             Ok(resolved) => Template::new(service, pool, &resolved.text),
@@ -155,7 +165,7 @@ async fn resolve(service: &Service) -> Option<Vec<Pool>> {
 pub(crate) fn counts(service: &Service) -> BTreeMap<(String, &'static str), u64> {
     let spares = &service.extras.spares;
     let mut counts = lock(&spares.counts.0).clone();
-    for pool in &spares.pools {
+    for pool in &*spares.pools.get() {
         for (pool, outcome) in [
             (&*pool.name, "taken"),
             (&*pool.name, "empty"),
@@ -196,7 +206,7 @@ pub(in crate::service) async fn of_contexts(
     contexts: &[ContextRecord],
 ) -> Result<Vec<PoolStatus>, Error> {
     let mut pools = BTreeMap::<String, PoolStatus>::new();
-    for pool in &service.extras.spares.pools {
+    for pool in &*service.extras.spares.pools.get() {
         pools.entry(pool.name.clone()).or_default().size = pool.size;
     }
     let spares = contexts

@@ -163,10 +163,8 @@ pub(super) async fn find(
 }
 
 pub(crate) fn right_to(caller: &Caller, file: &DataRecord) -> Option<Right> {
-    match caller.may_access(&file.user) {
-        true => Some(Right::Own),
-        false => file.grants().right_of(&file.user, caller),
-    }
+    let granted = || file.grants().right_of(&file.user, caller);
+    caller.right_to(&file.user).or_else(granted)
 }
 
 /// A caller without any right gets the error for a missing file.

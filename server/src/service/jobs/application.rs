@@ -135,6 +135,11 @@ pub(crate) async fn prepare(
     caller.require(Permission::JobsStart)?;
     service.check_ready()?;
     let conf = application.settings()?;
+    if application.context.is_some() {
+        let locks = service.extras.locks.get();
+        let policy = settings::locks::Policy::of(&locks, caller);
+        (conf.iter()).try_for_each(|(name, value)| policy.check(name, value))?;
+    }
     let (place, proxy_user) = match &application.context {
         Some(name) => (shared_place(service, caller, name, &conf, key).await?, None),
         None => own_place(service, caller, &conf).await?,

@@ -215,7 +215,7 @@ async fn same_place(
             }
             let prefix = submit::context_prefix(caller, reused.proxy_user.as_deref());
             let label = job.main_class.trim_start_matches(PREFIX);
-            let (name, adhoc) = submit::adhoc(service, &prefix, label, context.settings);
+            let (name, adhoc) = submit::adhoc(service, &prefix, label, reused.text);
             Ok(Place {
                 name,
                 pin: None,

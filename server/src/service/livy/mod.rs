@@ -8,6 +8,7 @@ pub(crate) mod batches;
 pub(crate) mod launch;
 mod local_files;
 pub(crate) mod log;
+pub(crate) mod names;
 mod reconciler;
 mod session_context;
 pub(crate) mod sessions;
@@ -25,9 +26,11 @@ use crate::config::features::livy::RETENTION;
 use crate::storage::records::record;
 use crate::support::lock::lock;
 use crate::support::retry::RetryPolicy;
+use doyen_core::identity::ContextId;
 use doyen_core::jobs::livy::{
     Action, NewObject, Operation, OperationError, Policy, Report, State, Writer,
 };
+use doyen_core::records::grants::{ContextGrants, Right};
 use doyen_core::records::livy::{Kind, NumberRecord, ObjectId, ObjectRecord, Outcome};
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
@@ -85,6 +88,8 @@ pub(crate) struct Client<'a> {
     /// What it creates runs as this user, and it sees only what does.
     do_as: Option<&'a str>,
     deadline: Instant,
+    /// It also reaches the sessions that others have attached to these contexts.
+    owned_contexts: Vec<ContextId>,
 }
 
 impl<'a> Client<'a> {
@@ -96,6 +101,7 @@ impl<'a> Client<'a> {
         let client = Self {
             caller,
             do_as,
+            owned_contexts: Vec::new(),
             deadline: Instant::now() + deadline::left_of(service.settings.request_timeout * 9 / 10),
         };
         do_as.map_or(Ok(()), |user| client.check_proxy_user(user))?;
@@ -114,6 +120,25 @@ impl<'a> Client<'a> {
                 other => return other,
             }
         }
+    }
+
+    /// The same client as the owner of its shared contexts. Only for seeing and ending sessions.
+    async fn as_context_owner(&self, service: &Service) -> Result<Self, Error> {
+        let read = || async {
+            let folder = service.layout()?.shared_contexts();
+            let own = |shared: ContextGrants| {
+                (shared.right_of(self.caller) == Some(Right::Own)).then_some(shared.context)
+            };
+            (service.read_pages(vec![folder], "a context's grants", own)).await
+        };
+        let owned_contexts = match self.caller.has(crate::auth::Permission::AllUsers) {
+            true => Vec::new(),
+            false => self.patiently(read).await?.into_iter().flatten().collect(),
+        };
+        Ok(Self {
+            owned_contexts,
+            ..*self
+        })
     }
 
     fn time_left(&self) -> Duration {
@@ -140,7 +165,8 @@ impl<'a> Client<'a> {
             (Some(proxy), Some(_)) => self.caller.is(proxy),
             (proxy, _) => proxy.as_ref().unwrap_or(&object.owner) == user,
         };
-        self.caller.may_access(&object.owner) && self.do_as.is_none_or(runs_as)
+        let is_guest = !object.owns_context && self.owned_contexts.contains(&object.context);
+        (is_guest || self.caller.may_access(&object.owner)) && self.do_as.is_none_or(runs_as)
     }
 }
 
@@ -171,7 +197,7 @@ fn writer(service: &Service) -> Result<Writer, Error> {
 pub(crate) async fn create(
     service: &Arc<Service>,
     client: &Client<'_>,
-    object: NewObject,
+    mut object: NewObject,
 ) -> Result<Report, Error> {
     start(service);
     let (kind, name) = (object.kind, object.name.clone().unwrap_or_default());
@@ -180,6 +206,16 @@ pub(crate) async fn create(
         return Err(Error::Invalid(text));
     }
     client.patiently(|| ready(service.check_ready())).await?;
+    if object.name.is_some()
+        && let Some(private) = names::private(service, client.caller, &name)
+    {
+        // A name that the caller holds outside their namespace is still a duplicate.
+        match find(service, client, kind, &name).await {
+            Ok(held) if held.name == object.name && client.caller.is(&held.owner) => {}
+            Err(error) if error.is_transient() => return Err(error),
+            _ => object.name = Some(private),
+        }
+    }
     let account = client.patiently(|| quotas::account(service, client.caller));
     let account = account.await?;
     let _turn = service.livy.turns.take(Contended::Counter(kind)).await;
@@ -219,9 +255,13 @@ pub(crate) async fn find(
         let number = match id.bytes().all(|byte| byte.is_ascii_digit()) {
             true => id.parse().ok(),
             false => {
-                let key = layout.livy_name(kind, id);
-                let found = read(key.clone()).await?;
-                record::<NumberRecord>(&found, &key, "a name").map(|name| name.value.number)
+                let private = names::private(service, client.caller, id);
+                let private = private.map(|name| layout.livy_name(kind, &name));
+                let keys = Vec::from_iter(private.into_iter().chain([layout.livy_name(kind, id)]));
+                let found = service.read(Query::keys(keys.clone())).await?;
+                (keys.iter())
+                    .find_map(|key| record::<NumberRecord>(&found, key, "a name"))
+                    .map(|name| name.value.number)
             }
         };
         let Some(id) = number.map(|number| kind.id(number)) else {

@@ -11,7 +11,7 @@ use crate::service::logs::Owner;
 use crate::service::{Error, Service};
 use crate::support::text::cut;
 use doyen_core::identity::JobId;
-use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, State};
+use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin, State};
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::Payload;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, Timeouts};
@@ -68,6 +68,9 @@ pub(crate) struct Details {
     pub(crate) request: LivySessionRequest,
     /// The head of its log.
     notes: Vec<String>,
+    /// Core ends an attached session when this login may not use the context.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    login: Option<SessionLogin>,
 }
 
 /// `Dead` is shown only once the log has the cause: clients read that once, and at once.
@@ -150,6 +153,10 @@ pub(crate) async fn create(
     let resolved = client.patiently(resolve).await?;
     let (context, proxy_user) = (resolved.context, resolved.proxy_user);
     details.notes.extend(resolved.misfit);
+    if matches!(context, NewContext::Existing { .. }) {
+        let roles = client.caller.roles().map(str::to_owned).collect();
+        details.login = SessionLogin::of(client.caller, roles);
+    }
     // It also names the session in the driver.
     let token = uuid::Uuid::new_v4().to_string();
     let close = Statement {
@@ -240,6 +247,7 @@ fn details(session: &mut NewSession) -> Result<Details, Error> {
         rows: rows.transpose()?,
         request,
         notes,
+        login: None,
     })
 }
 
@@ -250,6 +258,7 @@ pub(crate) async fn list(
     size: usize,
 ) -> Result<Page<Session>, Error> {
     client.caller.require(Permission::JobsRead)?;
+    let client = &client.as_context_owner(service).await?;
     let Page { total, items } = super::list(service, client, Kind::Session, from, size).await?;
     let memory = &service.limits.memory.empty_share(client.caller.name());
     let described = stream::iter(items).map(|report| async move {
@@ -266,7 +275,7 @@ pub(crate) async fn get(
     id: &str,
 ) -> Result<Session, Error> {
     client.caller.require(Permission::JobsRead)?;
-    let report = act(service, client, id, Action::Get(0..0)).await?;
+    let report = manage(service, client, id, Action::Get(0..0)).await?;
     (client.patiently(|| describe(service, client, &report))).await
 }
 
@@ -277,7 +286,7 @@ pub(crate) async fn state(
     id: &str,
 ) -> Result<(u32, SessionState), Error> {
     client.caller.require(Permission::JobsRead)?;
-    let report = act(service, client, id, Action::Get(0..0)).await?;
+    let report = manage(service, client, id, Action::Get(0..0)).await?;
     let read = || super::log::is_complete(service, &report, log_owner(&report));
     let is_complete = client.patiently(read).await?;
     let state = SessionState::of(&report.state, is_complete);
@@ -300,13 +309,13 @@ pub(crate) async fn log(
 /// Ends a session, and waits until nothing of it runs. It can still be read.
 pub(crate) async fn stop(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
     client.caller.require(Permission::JobsDelete)?;
-    act(service, client, id, Action::Stop).await.map(drop)
+    manage(service, client, id, Action::Stop).await.map(drop)
 }
 
 /// The same, and removes it. The jobs of its statements stay in the history.
 pub(crate) async fn delete(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
     client.caller.require(Permission::JobsDelete)?;
-    act(service, client, id, Action::Delete).await.map(drop)
+    manage(service, client, id, Action::Delete).await.map(drop)
 }
 
 pub(super) async fn act(
@@ -316,6 +325,23 @@ pub(super) async fn act(
     action: Action,
 ) -> Result<Report, Error> {
     let session = super::find(service, client, Kind::Session, id).await?;
+    super::act(service, client, session, action).await
+}
+
+/// As [`act`], and also for the owner of the context that the session is attached to.
+async fn manage(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    action: Action,
+) -> Result<Report, Error> {
+    let session = match super::find(service, client, Kind::Session, id).await {
+        Err(Error::NotTheOwner(_)) => {
+            let owner = client.as_context_owner(service).await?;
+            super::find(service, &owner, Kind::Session, id).await?
+        }
+        found => found?,
+    };
     super::act(service, client, session, action).await
 }
 

@@ -8,6 +8,7 @@ use super::{Error, Service};
 use crate::auth::ANONYMOUS;
 use crate::auth::caller::Caller;
 use crate::config::features::quotas::QuotaSettings;
+use crate::support::reloadable::Reloadable;
 use crate::support::task_runner::run_task;
 use doyen_core::jobs::quota::{Charged, RoomCheck};
 use doyen_core::jobs::task::Task;
@@ -25,7 +26,7 @@ const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 /// What a server keeps for quotas. The default has none.
 #[derive(Default)]
 pub(crate) struct Quotas {
-    settings: QuotaSettings,
+    pub(crate) settings: Reloadable<QuotaSettings>,
     /// By user.
     turns: Turns<String>,
     refusals: [AtomicU64; Resource::ALL.len()],
@@ -34,7 +35,7 @@ pub(crate) struct Quotas {
 impl Quotas {
     pub(crate) fn new(settings: QuotaSettings) -> Self {
         Self {
-            settings,
+            settings: Reloadable::new(settings),
             ..Self::default()
         }
     }
@@ -42,14 +43,14 @@ impl Quotas {
     /// The own quota of a user, who may be the caller under another spelling.
     fn of_user(&self, caller: &Caller, user: &str) -> Quota {
         let is_user = |name: &str| name == user || (caller.is(user) && caller.is(name));
-        let limits = (user != ANONYMOUS).then(|| self.settings.of_user(is_user));
+        let limits = (user != ANONYMOUS).then(|| self.settings.get().of_user(is_user));
         Quota::of_user(user, limits.unwrap_or_default())
     }
 }
 
 /// The quota of each role. `caller` is the user that they are for, if that has logged in.
 async fn of_roles(service: &Service, caller: Option<&Caller>) -> Result<Vec<Quota>, Error> {
-    let roles = &service.extras.quotas.settings.roles;
+    let roles = &service.extras.quotas.settings.get().roles;
     let Some(logins) = service.extras.logins.as_ref().filter(|_| !roles.is_empty()) else {
         return Ok(Vec::new());
     };
@@ -75,7 +76,7 @@ pub(super) async fn account_of(
     owner: &str,
 ) -> Result<Option<Account>, Error> {
     let all = &service.extras.quotas;
-    if !all.settings.is_on() || owner == ANONYMOUS {
+    if !all.settings.get().is_on() || owner == ANONYMOUS {
         return Ok(None);
     }
     let mut quotas = vec![all.of_user(caller, owner)];

@@ -17,7 +17,7 @@ pub(crate) struct Entry {
 
 /// Whether any limit is configured.
 pub(crate) fn has_quotas(service: &Service) -> bool {
-    service.extras.quotas.settings.is_on()
+    service.extras.quotas.settings.get().is_on()
 }
 
 /// The caller and the caller's roles that have a quota. With `all-users`, all such roles, and every user who
@@ -29,10 +29,11 @@ pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<Entry
     let mut survey = UsageSurvey::new(&service.layout()?, &roles);
     let usage = run_task(&mut survey, service, ready).await;
     let usage = usage.map_err(Error::StoreUnavailable)?;
+    let settings = quotas.settings.get();
     let mut users = BTreeSet::from([caller.owner()]);
     if sees_all {
         users.extend(usage.users());
-        users.extend(quotas.settings.named_users());
+        users.extend(settings.named_users());
     }
     let entry = |quota: Quota, member| Entry {
         used: usage.of(&quota, member),
@@ -53,7 +54,7 @@ pub(in crate::service) async fn highest_ratios(
     service: &Service,
 ) -> Result<BTreeMap<Resource, f64>, Error> {
     let mut highest = BTreeMap::new();
-    if !service.extras.quotas.settings.is_on() {
+    if !service.extras.quotas.settings.get().is_on() {
         return Ok(highest);
     }
     for Entry { quota, used } in list(service, &Caller::default()).await? {

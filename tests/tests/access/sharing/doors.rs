@@ -205,5 +205,6 @@ async fn each_right_holds_on_every_door() {
         expect(api, &format!("GET /jobs/{}", site.job), 404).await;
     }
     site.alice.delete_context("team").await.unwrap();
-    site.alice.delete_context("common").await.unwrap();
+    let operator = site.server.bearer(&site.tokens.add("operator", &["*"]));
+    operator.delete_context("common").await.unwrap();
 }

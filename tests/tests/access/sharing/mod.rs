@@ -2,6 +2,8 @@
 
 mod doors;
 mod grants;
+mod leftovers;
+mod site_contexts;
 mod uploads;
 
 use super::support::{Server, TokenFile};

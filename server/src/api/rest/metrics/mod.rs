@@ -1,5 +1,6 @@
 //! This server's metrics: `GET /metricz` in spark-jobserver's format, and [`prometheus`].
 
+mod configuration;
 mod exposition;
 mod histogram;
 mod meters;

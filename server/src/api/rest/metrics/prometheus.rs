@@ -18,6 +18,7 @@ pub(crate) async fn get(app: &App) -> Response {
     let meters = &app.extras.meters;
     let workload = workload::get(&app.service).await;
     let mut out = Exposition::default();
+    super::configuration::write(&mut out, app);
     cluster(&mut out, app);
     requests(&mut out, meters);
     overload(&mut out, app);

@@ -133,7 +133,7 @@ impl Fixed {
 pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
     // No client chooses its own fit.
     (settings.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
-    if service.extras.spares.pools.is_empty() || asked.is_for_application {
+    if service.extras.spares.pools.get().is_empty() || asked.is_for_application {
         return None;
     }
     let mut fixed = Fixed::of(settings);

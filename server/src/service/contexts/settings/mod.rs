@@ -5,6 +5,7 @@ mod application;
 mod class_path;
 pub(crate) mod fit;
 mod isolation;
+pub(in crate::service) mod locks;
 pub(in crate::service) mod reuse;
 
 use crate::auth::caller::Caller;
@@ -321,6 +322,8 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     let asked = asked.reviewed();
     class_path::refuse_resolved(service, &asked)?;
     let mut settings = merged(&asked, &service.settings.context_defaults);
+    let locks = service.extras.locks.get();
+    locks::Policy::of(&locks, &asked.caller).enforce(&asked, &mut settings)?;
     context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
     let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
     if asked.is_for_application {
@@ -374,8 +377,7 @@ fn merged(asked: &Layer, defaults: &Value) -> Layer {
     let defaulted = Value::from(defaulted);
     let mut settings = asked.clone().over(below);
     if let Some(user) = &asked.proxy_user {
-        let is_other = |path: &str| spark_key(path).is_none_or(|found| found.key != PROXY_USER);
-        settings.values.retain(|path, _| is_other(path));
+        settings.values.retain(|path, _| !names_proxy_user(path));
         settings.set(PROXY_USER, user.as_str().into());
     }
     for (name, list) in [
@@ -394,6 +396,11 @@ fn merged(asked: &Layer, defaults: &Value) -> Layer {
         settings.set(STOP_ON_ERROR, true.into());
     }
     settings
+}
+
+/// The driver drops empty keys at the start of a path.
+fn names_proxy_user(path: &str) -> bool {
+    spark_key(path.trim_start_matches('.')).is_some_and(|found| found.key == PROXY_USER)
 }
 
 /// False if something else is in the way.
@@ -526,6 +533,14 @@ mod tests {
             layers(&body, "cp=a&cp=b", &json!({})).to_json(),
             json!({"cp": "b", "doyen": {"warnings": warnings}})
         );
+    }
+
+    #[test]
+    fn a_leading_dot_does_not_choose_another_proxy_user() {
+        let mut asked = Layer::of_query(pairs(".passthrough.spark.proxy.user=bob")).unwrap();
+        asked.proxy_user = Some("ann".into());
+        let expected = json!({"spark": {"proxy": {"user": "ann"}}});
+        assert_eq!(merged(&asked, &json!({})).to_json(), expected);
     }
 
     #[test]

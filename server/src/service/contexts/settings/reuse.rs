@@ -1,9 +1,10 @@
 //! The stored settings of an ad-hoc context, for a new one. The server's rules may have changed since.
 
 use super::class_path::KEYS;
-use super::{Layer, PROXY_USER, isolation};
+use super::locks::Policy;
+use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user};
 use crate::auth::caller::Caller;
-use crate::config::spark_settings::spark_key;
+use crate::config::context_settings::spare::OWN_PREFIX;
 use crate::service::class_path::texts;
 use crate::service::{Error, Service};
 use doyen_core::records::job::{BinaryType, ClassPathEntry};
@@ -11,6 +12,8 @@ use serde_json::Value;
 
 /// What the settings name.
 pub(in crate::service) struct Reused {
+    /// The settings, with what the current locks add.
+    pub(in crate::service) text: String,
     pub(in crate::service) proxy_user: Option<String>,
     /// The versions of binaries on the context's class path.
     pub(in crate::service) class_path: Vec<ClassPathEntry>,
@@ -29,7 +32,7 @@ pub(in crate::service) fn check(
     let proxy_user = stored.get(PROXY_USER).and_then(Value::as_str);
     let proxy_user = proxy_user.map(str::to_owned);
     if let Some(own) = caller.proxy_user() {
-        let is_spelling = |path: &&String| spark_key(path).is_some_and(|it| it.key == PROXY_USER);
+        let is_spelling = |path: &&String| names_proxy_user(path);
         let spellings = stored.values.keys().filter(is_spelling).count();
         if spellings > 1 || proxy_user.as_deref().is_none_or(|user| !caller.is(user)) {
             return Err(Error::NotAllowed(format!(
@@ -40,13 +43,24 @@ pub(in crate::service) fn check(
     }
     let entries = stored.get("doyen.class-path").and_then(Value::as_array);
     let class_path = entries.into_iter().flatten().filter_map(jar).collect();
+    let mut defaults = Layer::default();
+    defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
+    let mut asked = stored.clone();
+    (asked.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
+    let mut locked = stored.clone();
+    Policy::of(&service.extras.locks.get(), caller).enforce(&asked, &mut locked)?;
+    let text = if locked.values == stored.values {
+        text.to_owned()
+    } else {
+        // The spares that fitted the old settings do not fit these.
+        (locked.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
+        bounded(&locked.to_json()).map_err(Error::Invalid)?
+    };
     if service.extras.has_engine_user {
-        let mut defaults = Layer::default();
-        defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
-        (stored.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
-        isolation::check(&stored, text).map_err(Error::Invalid)?;
+        isolation::check(&asked, &text).map_err(Error::Invalid)?;
     }
     Ok(Reused {
+        text,
         proxy_user,
         class_path,
     })

@@ -1,0 +1,81 @@
+//! SIGHUP: applies the quotas, roles, locks and pools of the configuration file, all or none.
+//!
+//! Drivers use none of these, and keep getting the texts that the server started with.
+
+use super::server::Site;
+use crate::config::Configuration;
+use crate::config::features::Features;
+use crate::config::reload::ReloadStatus;
+use crate::service::Extras;
+use crate::support::exit::Failure;
+use crate::support::reloadable::Reloadable;
+use std::sync::Arc;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+pub(super) fn hangups() -> Result<Signal, Failure> {
+    signal(SignalKind::hangup())
+        .map_err(|error| Failure::failed(format!("cannot handle SIGHUP: {error}")))
+}
+
+/// Call it on the requests' runtime: that has one thread, so no request runs during the switch.
+pub(super) fn start(
+    site: &Site<'_>,
+    service: &Extras,
+    mut hangups: Signal,
+    published: Reloadable<ReloadStatus>,
+) {
+    let at_start = Arc::new(Configuration {
+        settings: site.settings.clone(),
+        features: site.features.clone(),
+    });
+    let apply = applier(service);
+    site.tasks
+        .spawn("the reload of the configuration", async move {
+            let mut status = ReloadStatus::default();
+            while hangups.recv().await.is_some() {
+                let configuration = Arc::clone(&at_start);
+                let read = tokio::task::spawn_blocking(move || configuration.reload()).await;
+                match read.unwrap_or_else(|error| Err(at_start.refusal(&error.to_string()))) {
+                    Ok(reload) => {
+                        apply(reload.features);
+                        status.errors.clear();
+                        status.needs_restart = reload.needs_restart;
+                    }
+                    Err(errors) => status.errors = errors,
+                }
+                published.set(status.clone());
+                log(&status);
+            }
+        });
+}
+
+fn applier(service: &Extras) -> impl Fn(Features) + use<> {
+    let logins = service.logins.clone();
+    let quotas = service.quotas.settings.clone();
+    let locks = service.locks.clone();
+    let pools = service.spares.pools.clone();
+    move |features| {
+        if let Some(logins) = &logins {
+            logins.set_grants(features.access.logins.grants);
+        }
+        if *quotas.get() != features.quotas {
+            quotas.set(features.quotas);
+        }
+        locks.set(features.locks);
+        pools.set(features.spares);
+    }
+}
+
+fn log(status: &ReloadStatus) {
+    for error in &status.errors {
+        tracing::error!(event = "config-reload-failed", %error, "SIGHUP changed nothing");
+    }
+    if status.errors.is_empty() {
+        let needs_restart = status.needs_restart.join(", ");
+        tracing::info!(
+            event = "config-reloaded",
+            needs_restart,
+            "SIGHUP reloaded the configuration"
+        );
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the configuration of a running server again, and compares it with that of its start.
+
+use super::features::Features;
+use super::hocon::Input;
+use super::report::Problem;
+use super::{Configuration, Scope, document};
+use crate::support::named_file;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The keys and blocks that take effect without a restart.
+const RELOADED: [&str; 6] = [
+    "doyen.access.default-roles",
+    "doyen.access.roles",
+    "doyen.access.users",
+    "doyen.locks",
+    "doyen.quotas",
+    "doyen.spares",
+];
+
+/// A valid configuration.
+pub(crate) struct Reload {
+    pub(crate) features: Features,
+    /// The other keys that differ from the start.
+    pub(crate) needs_restart: Vec<String>,
+}
+
+/// The outcome of a server's reloads.
+#[derive(Clone, Default)]
+pub(crate) struct ReloadStatus {
+    /// Why the last one was refused.
+    pub(crate) errors: Vec<Problem>,
+    /// As of the last one that was applied.
+    pub(crate) needs_restart: Vec<String>,
+}
+
+impl ReloadStatus {
+    /// They leave out the errors' messages, which may quote a value: `/readyz` needs no login.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(error) = self.errors.first() {
+            let place = error.place.as_deref().unwrap_or("the configuration");
+            warnings.push(format!(
+                "the last reload changed nothing: an error in {place}; see the server's log"
+            ));
+        }
+        if !self.needs_restart.is_empty() {
+            let keys = self.needs_restart.join(", ");
+            warnings.push(format!("these changed keys need a restart: {keys}"));
+        }
+        warnings
+    }
+}
+
+impl Configuration {
+    /// Reads the file with the checks of a start. `self` is what the server started with.
+    pub(crate) fn reload(&self) -> Result<Reload, Vec<Problem>> {
+        let file = self.settings.config_file.as_deref();
+        if file.is_some_and(named_file::is_pipe) {
+            return Err(self.refusal("a pipe cannot be read again; restart the server"));
+        }
+        let variables = self.settings.environment.clone();
+        let overrides = &self.settings.overrides;
+        let (read, report) = Self::inspect(Input::File(file), overrides, variables, Scope::Server);
+        let Some(read) = read.filter(|_| report.errors.is_empty()) else {
+            return Err(report.errors);
+        };
+        // An emptied file is valid, and would lift every limit.
+        if read.features.access.logins.is_on() != self.features.access.logins.is_on() {
+            return Err(self.refusal("only a restart switches logins on or off"));
+        }
+        for warning in report.warnings() {
+            tracing::warn!("{warning}");
+        }
+        let before = self.fixed_values()?;
+        let after = read.fixed_values()?;
+        let mut keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        keys.retain(|key| before.get(*key) != after.get(*key));
+        Ok(Reload {
+            features: read.features,
+            needs_restart: keys.into_iter().cloned().collect(),
+        })
+    }
+
+    /// The values that a reload does not apply, by key.
+    fn fixed_values(&self) -> Result<BTreeMap<String, Value>, Vec<Problem>> {
+        let Self { settings, features } = self;
+        let document = document::of_snapshot(settings, &features.snapshot, &settings.overrides);
+        let document = document.map_err(|error| self.refusal(&error))?;
+        let mut values = BTreeMap::new();
+        let mut open = vec![(String::new(), document.root.to_json())];
+        while let Some((key, value)) = open.pop() {
+            match value {
+                _ if RELOADED.contains(&key.as_str()) => {}
+                Value::Object(fields) if key.is_empty() => open.extend(fields),
+                Value::Object(fields) => {
+                    let fields = fields.into_iter();
+                    open.extend(fields.map(|(name, value)| (format!("{key}.{name}"), value)));
+                }
+                _ => drop(values.insert(key, value)),
+            }
+        }
+        Ok(values)
+    }
+
+    /// An error about the file as a whole.
+    pub(crate) fn refusal(&self, message: &str) -> Vec<Problem> {
+        let file = self.settings.config_file.as_ref();
+        vec![Problem {
+            place: file.map(|file| file.display().to_string()),
+            key: None,
+            message: message.to_owned(),
+        }]
+    }
+}
