@@ -490,6 +490,8 @@ mod catalogue {
         ChangesForeignBinary "changes-foreign-binary" ["authorized_changes"],
         /// A user with a grant changes the object's grants (O2).
         GranteeShares "grantee-shares" ["authorized_changes"],
+        /// The creator of an object keeps an owner's rights after handing it over (O2).
+        CreatorKeepsRights "creator-keeps-rights" ["authorized_changes"],
         /// The oldest waiting job gets the slot, whoever had the last one (Q6).
         QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],
     }

@@ -3,6 +3,8 @@
 //! The grants of a binary or data file lie in its record, and go with it. Only the singleton holder
 //! writes a context's record, so a context's grants have a record of their own, under the context's id.
 //! They hold until the context ends.
+//!
+//! An object belongs to its creator until it is handed over. Its grants then name the owner.
 
 use super::Rest;
 use super::context::ContextRecord;
@@ -11,6 +13,7 @@ use super::extension::Extension;
 use super::job::BinaryRecord;
 use super::layout::Layout;
 use crate::identity::ContextId;
+use crate::planted::planted;
 use crate::store::key::Key;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,8 +68,9 @@ impl Right {
     }
 }
 
-/// The receiver of a right.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The receiver of a right, or an owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Grantee {
     /// One user.
     User(String),
@@ -113,6 +117,8 @@ pub struct Grants {
     users: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     roles: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<Grantee>,
     #[serde(flatten)]
     rest: Rest,
 }
@@ -152,10 +158,35 @@ impl Grants {
         users.chain(roles).filter_map(known)
     }
 
-    /// The right of a principal to an object that has this owner and these grants.
+    /// The owner, if the object was handed over.
+    #[must_use]
+    pub const fn new_owner(&self) -> Option<&Grantee> {
+        self.owner.as_ref()
+    }
+
+    /// The owner of an object that has this creator and these grants.
+    #[must_use]
+    pub fn owner(&self, creator: &str) -> Grantee {
+        let creator = || Grantee::User(creator.to_owned());
+        self.owner.clone().unwrap_or_else(creator)
+    }
+
+    /// The other grants stay. One to the new owner goes, or it would outlast their ownership.
+    pub(crate) fn hand_over(&mut self, owner: &Grantee) {
+        match owner {
+            Grantee::User(user) => self.users.remove(user),
+            Grantee::Role(role) => self.roles.remove(role),
+        };
+        self.owner = Some(owner.clone());
+    }
+
+    /// The right of a principal to an object that has this creator and these grants.
     #[must_use]
     pub fn right_of(&self, owner: &str, principal: &dyn Principal) -> Option<Right> {
-        if principal.is_administrator() || principal.is_user(owner) {
+        let is_creator = || principal.is_user(owner);
+        let is_owner = (self.new_owner()).map_or_else(is_creator, |new| new.includes(principal));
+        planted!(CreatorKeepsRights => let is_owner = is_owner || is_creator());
+        if principal.is_administrator() || is_owner {
             return Some(Right::Own);
         }
         let own = self
@@ -173,13 +204,14 @@ impl Grants {
 }
 
 /// The grants of a context that has been shared. It stays without grants until the context has ended,
-/// so that the owner can still kill the jobs of former grantees.
+/// so that the owner can still kill the jobs of former grantees. After a hand-over it stays as long as
+/// the context is in the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ContextGrants {
     /// The context.
     pub context: ContextId,
-    /// Its owner.
+    /// Its creator, who owns it until it is handed over.
     pub owner: String,
     /// Its grants.
     pub grants: Grants,
@@ -215,12 +247,26 @@ impl BinaryRecord {
         GRANTS.get(&self.rest).unwrap_or_default()
     }
 
+    /// Its owner, also after a hand-over.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn current_owner(&self) -> Option<Grantee> {
+        Some(self.grants().owner(self.owner()?))
+    }
+
     pub(crate) fn set_grants(&mut self, grants: &Grants) {
         grants.write(&mut self.rest);
     }
 }
 
 impl DataRecord {
+    /// Its owner, also after a hand-over.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn current_owner(&self) -> Grantee {
+        self.grants().owner(&self.user)
+    }
+
     /// Its grants.
     #[doc(hidden)]
     #[must_use]

@@ -45,7 +45,7 @@ impl UploadPolicy {
 }
 
 impl BinaryRecord {
-    /// Its owner; `None` if it was uploaded without a login, imported, or stored by an older release.
+    /// Its first owner; `None` if it was uploaded without a login, imported, or stored by an older release.
     #[doc(hidden)]
     #[must_use]
     pub fn owner(&self) -> Option<&str> {

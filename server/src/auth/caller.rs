@@ -1,7 +1,7 @@
 //! Who sent a request, and whose objects they may use.
 
 use super::{ANONYMOUS, Identity, Permission, UserName};
-use doyen_core::records::grants::{Principal, Right};
+use doyen_core::records::grants::{Grantee, Principal, Right};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -92,11 +92,11 @@ impl Caller {
     ///
     /// What was created without a login belongs to the site. Other users' jobs depend on it, so
     /// only an administrator may stop or delete it.
-    pub(crate) fn right_to(&self, owner: &str) -> Option<Right> {
-        if self.has(Permission::AllUsers) || self.is(owner) {
+    pub(crate) fn right_to(&self, owner: &Grantee) -> Option<Right> {
+        if self.has(Permission::AllUsers) || owner.includes(self) {
             return Some(Right::Own);
         }
-        self.may_access(owner).then_some(Right::Use)
+        matches!(owner, Grantee::User(user) if self.may_access(user)).then_some(Right::Use)
     }
 
     /// The user that this caller's contexts must run as.
@@ -136,10 +136,8 @@ impl Caller {
     }
 
     /// The name under which this caller sees a context, if at all.
-    pub(crate) fn visible_name<'a>(&self, stored: &'a str, owner: &str) -> Option<&'a str> {
-        if !self.may_access(owner) {
-            return None;
-        }
+    pub(crate) fn visible_name<'a>(&self, stored: &'a str, owner: &Grantee) -> Option<&'a str> {
+        self.right_to(owner)?;
         if !self.is_proxied {
             return Some(stored);
         }

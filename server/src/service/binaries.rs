@@ -2,6 +2,7 @@
 
 use super::catalog::{change, charged_change};
 use super::grants::Kind;
+use super::owners::owner_name;
 use super::{Error, NAME_BYTES_MAX, Service, quotas, upload};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -62,7 +63,7 @@ impl Binary {
             uploader,
         });
         Some(Self {
-            owner: record.owner().map(str::to_owned),
+            owner: record.current_owner().as_ref().map(owner_name),
             newest: versions.next()?,
             earlier: versions.collect(),
             may_use: right >= Right::Use,
@@ -145,8 +146,8 @@ pub(super) async fn newest(
     });
     match found.await? {
         Ok((record, Right::See)) => {
-            let owner = record.owner().unwrap_or_default();
-            Err(Kind::Binary.refusal(name, owner, Right::Use))
+            let owner = record.grants().owner(record.owner().unwrap_or_default());
+            Err(Kind::Binary.refusal(name, &owner, Right::Use))
         }
         Ok((record, _)) => Ok(record.versions.into_iter().next().ok_or(Absent::Missing)),
         Err(absent) => Ok(Err(absent)),
@@ -186,8 +187,8 @@ async fn check_may_change(
     match found.await? {
         Ok((_, Right::Own)) | Err(Absent::Missing) => Ok(()),
         Err(Absent::Hidden) => Err(if_hidden),
-        Ok((record, _)) => Err(match record.owner() {
-            Some(owner) => Kind::Binary.refusal(name, owner, Right::Own),
+        Ok((record, _)) => Err(match record.current_owner() {
+            Some(owner) => Kind::Binary.refusal(name, &owner, Right::Own),
             None => Error::NotAllowed(format!(
                 "binary {name} has no owner, so only a user with all-users may replace or delete it"
             )),

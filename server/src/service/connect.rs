@@ -102,11 +102,7 @@ async fn locate(
     let current = endpoint.filter(|endpoint| Some(endpoint.value.driver) == driver);
     Ok(current.map(|endpoint| {
         let key = TunnelKey::derive(&cluster.value.secret, &context.id, endpoint.value.driver);
-        let watch = (!caller.may_access(&context.user)).then(|| GrantWatch {
-            caller: caller.clone(),
-            context: context.id,
-            needed: Right::Use,
-        });
+        let watch = GrantWatch::of_context(caller, &context, Right::Use);
         (endpoint.value, key, watch)
     }))
 }

@@ -2,11 +2,12 @@
 
 use crate::auth::caller::Caller;
 use crate::auth::{ANONYMOUS, Permission};
+use crate::service::owners::{Owners, is_site, owner_name};
 use crate::service::{Error, Service};
 use crate::storage::records::record;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::grants::{ContextGrants, Right};
+use doyen_core::records::grants::{ContextGrants, Grantee, Right};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, Snapshot};
 use futures_util::stream::BoxStream;
@@ -56,10 +57,15 @@ impl Kind {
     }
 
     /// The error for a caller who sees an object, and lacks the right that a request needs.
-    pub(super) fn refusal(self, name: &str, owner: &str, needed: Right) -> Error {
+    pub(super) fn refusal(self, name: &str, owner: &Grantee, needed: Right) -> Error {
+        let is_of_site = is_site(owner);
+        let owner = match owner {
+            Grantee::User(user) => user.clone(),
+            Grantee::Role(_) => owner.to_string(),
+        };
         let what = format!("{} {name} belongs to {owner}", self.noun());
         Error::NotAllowed(match needed {
-            Right::Own if owner == ANONYMOUS => format!(
+            Right::Own if is_of_site => format!(
                 "{} {name} belongs to the site: only a user with all-users may do this",
                 self.noun()
             ),
@@ -73,7 +79,11 @@ impl Kind {
 
 /// The shared contexts that a caller owns or has a grant for. The caller sees all jobs in them.
 #[derive(Default)]
-pub(super) struct SharedContexts(BTreeSet<ContextId>);
+pub(super) struct SharedContexts {
+    visible: BTreeSet<ContextId>,
+    /// Also of those that the caller may not see.
+    pub(super) owners: Owners,
+}
 
 impl SharedContexts {
     /// Those that have not ended; none for a caller who sees everything anyway.
@@ -81,8 +91,17 @@ impl SharedContexts {
         if caller.has(Permission::AllUsers) {
             return Ok(Self::default());
         }
-        let (layout, mut all) = (service.layout()?, all_rights(service, caller).await?);
-        all.retain(|_, right| right.is_some());
+        Self::with_owners(service, caller).await
+    }
+
+    /// The same, but also a caller who sees everything gets the owners.
+    pub(super) async fn with_owners(service: &Service, caller: &Caller) -> Result<Self, Error> {
+        if service.extras.logins.is_none() {
+            return Ok(Self::default());
+        }
+        let layout = service.layout()?;
+        let (mut all, owners) = all_rights(service, caller).await?;
+        all.retain(|_, right| right.is_some() && !caller.has(Permission::AllUsers));
         let (ids, mut live) = (Vec::from_iter(all.into_keys()), BTreeSet::new());
         for ids in ids.chunks(RECORDS_PER_READ) {
             let query = Query::keys(ids.iter().map(|id| layout.life(id)));
@@ -90,11 +109,14 @@ impl SharedContexts {
             let is_live = |id: &&ContextId| found.records.contains_key(&layout.life(id));
             live.extend(ids.iter().filter(is_live).cloned());
         }
-        Ok(Self(live))
+        Ok(Self {
+            visible: live,
+            owners,
+        })
     }
 
     pub(super) fn contains(&self, context: &ContextId) -> bool {
-        self.0.contains(context)
+        self.visible.contains(context)
     }
 
     /// Adds those that were shared since, and returns whether the caller still has a right to the
@@ -105,10 +127,12 @@ impl SharedContexts {
         caller: &Caller,
     ) -> Result<bool, Error> {
         let mut is_intact = true;
-        for (context, right) in all_rights(service, caller).await? {
+        let (rights, owners) = all_rights(service, caller).await?;
+        self.owners = owners;
+        for (context, right) in rights {
             match right {
-                Some(_) => drop(self.0.insert(context)),
-                None => is_intact &= !self.0.remove(&context),
+                Some(_) => drop(self.visible.insert(context)),
+                None => is_intact &= !self.visible.remove(&context),
             }
         }
         Ok(is_intact)
@@ -124,17 +148,24 @@ fn right_at(found: &Snapshot, key: &Key, caller: &Caller) -> Option<Right> {
 async fn all_rights(
     service: &Service,
     caller: &Caller,
-) -> Result<BTreeMap<ContextId, Option<Right>>, Error> {
-    let (folder, mut rights) = (service.layout()?.shared_contexts(), BTreeMap::new());
+) -> Result<(BTreeMap<ContextId, Option<Right>>, Owners), Error> {
+    let folder = service.layout()?.shared_contexts();
+    let mut rights = BTreeMap::new();
+    let mut owners = Owners::default();
     let mut next = Some(Query::default().with_page(folder.clone(), RECORDS_PER_READ));
     while let Some(query) = next {
         let found = service.read(query.clone()).await?;
         for (key, _) in found.in_folder(&folder) {
-            rights.insert(ContextId::new(key.name()), right_at(&found, key, caller));
+            let shared = record::<ContextGrants>(&found, key, "a context's grants");
+            let right = shared.and_then(|shared| {
+                owners.note(&shared.value);
+                shared.value.right_of(caller)
+            });
+            rights.insert(ContextId::new(key.name()), right);
         }
         next = query.next_pages(&found);
     }
-    Ok(rights)
+    Ok((rights, owners))
 }
 
 /// The caller's right to a context that is shared and has not ended.
@@ -157,34 +188,72 @@ pub(super) async fn check_still_usable(
     caller: &Caller,
     context: &ContextRecord,
 ) -> Result<(), Error> {
-    if caller.may_access(&context.user)
+    if holds_for_good(caller, context) {
+        return Ok(());
+    }
+    let owners = Owners::read(service, std::slice::from_ref(&context.id)).await?;
+    let owner = owners.of(context);
+    if caller.right_to(&owner).is_some()
         || right_in(service, caller, &context.id).await? >= Some(Right::Use)
     {
         return Ok(());
     }
-    let (name, owner) = (&context.name, &context.user);
+    let (name, owner) = (&context.name, owner_name(&owner));
     Err(Error::NotAllowed(format!(
         "you may no longer use context {name}: ask {owner} to share it again"
     )))
 }
 
-/// The right to a shared context that an open stream relies on.
+/// Whether no revocation or hand-over can take the caller's right to this context away.
+fn holds_for_good(caller: &Caller, context: &ContextRecord) -> bool {
+    caller.has(Permission::AllUsers) || (context.user == ANONYMOUS && caller.may_access(ANONYMOUS))
+}
+
+/// The right to a context that an open stream relies on.
 pub(crate) struct GrantWatch {
-    pub(super) caller: Caller,
-    pub(super) context: ContextId,
-    pub(super) needed: Right,
+    caller: Caller,
+    context: ContextId,
+    needed: Right,
+    /// An owner keeps the stream while the store is unavailable.
+    is_owner: bool,
 }
 
 impl GrantWatch {
+    pub(super) fn new(caller: &Caller, context: ContextId, needed: Right) -> Self {
+        Self {
+            caller: caller.clone(),
+            context,
+            needed,
+            is_owner: false,
+        }
+    }
+
+    /// For a stream of the context itself; `None` if the caller cannot lose the right.
+    pub(super) fn of_context(
+        caller: &Caller,
+        context: &ContextRecord,
+        needed: Right,
+    ) -> Option<Self> {
+        (!holds_for_good(caller, context)).then(|| Self {
+            is_owner: caller.is(&context.user),
+            ..Self::new(caller, context.id.clone(), needed)
+        })
+    }
+
     /// Returns when the right is gone, or cannot be checked. The end of the context does not count:
     /// its streams then end by themselves, and whole.
     pub(crate) async fn revoked(&self, service: &Service) -> Error {
         let mut failing_since = None;
+        let mut is_owner = self.is_owner;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            match self.holds(service).await {
-                Ok(true) => failing_since = None,
-                Ok(false) => return Error::NotAllowed("the grant was revoked".to_owned()),
+            match self.right(service).await {
+                Ok(right) if right >= Some(self.needed) => {
+                    is_owner = right == Some(Right::Own);
+                    failing_since = None;
+                }
+                Ok(_) => return Error::NotAllowed("the grant was revoked".to_owned()),
+                Err(_) if is_owner => {}
                 Err(error) => {
                     if failing_since.get_or_insert_with(Instant::now).elapsed() >= UNCHECKED_MAX {
                         return error;
@@ -194,11 +263,15 @@ impl GrantWatch {
         }
     }
 
-    async fn holds(&self, service: &Service) -> Result<bool, Error> {
+    async fn right(&self, service: &Service) -> Result<Option<Right>, Error> {
         let key = service.layout()?.context_grants(&self.context);
         let found = service.read(Query::keys([key.clone()])).await?;
-        let has_ended = !found.records.contains_key(&key);
-        Ok(has_ended || right_at(&found, &key, &self.caller) >= Some(self.needed))
+        // Without a record the context was never shared, or has ended.
+        Ok(match found.records.contains_key(&key) {
+            true => right_at(&found, &key, &self.caller),
+            false if self.is_owner => Some(Right::Own),
+            false => Some(self.needed),
+        })
     }
 
     /// The same content, which ends with an error once the right is gone.

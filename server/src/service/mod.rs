@@ -23,6 +23,7 @@ pub(crate) mod limits;
 pub(crate) mod livy;
 pub(crate) mod logs;
 mod overload;
+pub(crate) mod owners;
 mod payload;
 mod private_uploads;
 mod quota_reload;

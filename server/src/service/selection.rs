@@ -1,9 +1,11 @@
 //! The filters that the list of jobs and the events have in common.
 
 use super::grants::SharedContexts;
+use super::owners::owner_name;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use doyen_core::identity::ContextId;
+use doyen_core::records::context::ContextRecord;
 
 /// Which jobs and contexts a caller wants to see.
 #[derive(Clone, Default)]
@@ -53,6 +55,18 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn admits(&self, status: &str, context: &ContextId, name: &str, user: &str) -> bool {
+        self.is_wanted(status, context, name, user)
+            && (self.caller.may_access(user) || self.shared.contains(context))
+    }
+
+    pub(super) fn admits_context(&self, context: &ContextRecord) -> bool {
+        let owner = self.shared.owners.of(context);
+        let status = context.state.name();
+        self.is_wanted(status, &context.id, &context.name, &owner_name(&owner))
+            && (self.caller.right_to(&owner).is_some() || self.shared.contains(&context.id))
+    }
+
+    fn is_wanted(&self, status: &str, context: &ContextId, name: &str, user: &str) -> bool {
         let is_its = |wanted: &str| {
             wanted == name
                 || wanted == context.as_str()
@@ -63,7 +77,6 @@ impl Selection {
         self.admits_status(status)
             && self.criteria.context.as_deref().is_none_or(is_its)
             && self.criteria.user.as_deref().is_none_or(is_owner)
-            && (self.caller.may_access(user) || self.shared.contains(context))
     }
 
     /// Whether it may pass over whole classes of jobs.

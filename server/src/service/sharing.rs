@@ -1,9 +1,10 @@
-//! Sharing: an owner gives users and roles the right to see or to use an object.
+//! Sharing: an owner gives users and roles the right to see or to use an object, or hands it over.
 
 use super::catalog::{FailedChange, change};
 use super::contexts::names::{self, Usage};
 use super::grants::Kind;
-use super::{Error, NAME_BYTES_MAX, Service, binaries, data};
+use super::owners::is_site;
+use super::{Error, NAME_BYTES_MAX, Service, binaries, data, livy};
 use crate::auth::caller::Caller;
 use crate::auth::{ANONYMOUS, Permission};
 use crate::storage::records::record;
@@ -15,20 +16,26 @@ use doyen_core::store::transaction::Query;
 /// The owner of an object, and its grants: all for the owner, and for others those that apply to them.
 pub(crate) struct GrantList {
     /// `None` for what was created without a login.
-    pub(crate) owner: Option<String>,
+    pub(crate) owner: Option<Grantee>,
+    /// Whether the caller may change them.
+    pub(crate) is_manager: bool,
     pub(crate) grants: Vec<(Grantee, Right)>,
 }
 
 /// An object that the caller may see.
 struct Found {
     object: Shareable,
-    owner: Option<String>,
+    owner: Option<Grantee>,
     grants: Grants,
 }
 
 impl Found {
     fn is_managed_by(&self, caller: &Caller) -> bool {
-        caller.has(Permission::AllUsers) || self.owner.as_ref().is_some_and(|user| caller.is(user))
+        caller.has(Permission::AllUsers)
+            || self
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.includes(caller))
     }
 }
 
@@ -46,6 +53,7 @@ pub(crate) async fn list(
     Ok(GrantList {
         grants: grants.collect(),
         owner: found.owner,
+        is_manager: sees_all,
     })
 }
 
@@ -86,6 +94,52 @@ pub(crate) async fn set(
     Ok(is_idle.then(|| warning.to_owned()))
 }
 
+/// Makes a user or a role the owner. The former one keeps no right.
+pub(crate) async fn hand_over(
+    service: &Service,
+    caller: &Caller,
+    (kind, name): (Kind, &str),
+    to: &Grantee,
+) -> Result<(), Error> {
+    caller.require(kind.permission_to_share())?;
+    service.check_ready()?;
+    let timeout = service.settings.gateway_hold;
+    let found = service.patiently(timeout, || find(service, caller, kind, name));
+    let found = found.await?;
+    let object = format!("{} {name}", kind.noun());
+    if !found.is_managed_by(caller) {
+        let site = || Grantee::User(ANONYMOUS.to_owned());
+        return Err(kind.refusal(name, &found.owner.unwrap_or_else(site), Right::Own));
+    }
+    if kind == Kind::Context {
+        let check = || check_lasting(service, caller, name);
+        service.patiently(timeout, check).await?;
+    }
+    check_known(service, to).await?;
+    let edit = Edit::hand_over(found.object, Box::new(caller.clone()), to.clone());
+    let changed = change(service, edit, timeout).await?;
+    changed
+        .map(drop)
+        .map_err(|failed| failure(&object, to, failed))
+}
+
+/// Refuses a context whose end is not up to its owner.
+async fn check_lasting(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
+    let (context, _) = names::find(service, caller, name, Usage::Read).await?;
+    let why = if context.user == ANONYMOUS {
+        "it belongs to the site"
+    } else if context.adhoc {
+        "it ends with its job"
+    } else if livy::sessions::has_own_context(service, &context.id).await? {
+        "it ends with its Livy session"
+    } else {
+        return Ok(());
+    };
+    Err(Error::Invalid(format!(
+        "context {name} cannot be handed over: {why}"
+    )))
+}
+
 async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Result<Found, Error> {
     if name.len() > NAME_BYTES_MAX {
         return Err(Error::NotFound(format!(
@@ -93,7 +147,7 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
             kind.noun()
         )));
     }
-    let (object, owner, grants) = match kind {
+    let (object, creator, grants) = match kind {
         Kind::Binary => {
             let binary = binaries::visible(service, caller, name).await?;
             let owner = binary.owner().map(str::to_owned);
@@ -119,7 +173,7 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
     };
     Ok(Found {
         object,
-        owner: owner.filter(|owner| owner != ANONYMOUS),
+        owner: (creator.map(|creator| grants.owner(&creator))).filter(|owner| !is_site(owner)),
         grants,
     })
 }
@@ -127,9 +181,21 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
 async fn check_grantee(
     service: &Service,
     caller: &Caller,
-    owner: &str,
+    owner: &Grantee,
     grantee: &Grantee,
 ) -> Result<(), Error> {
+    let text = match grantee {
+        Grantee::User(user) if grantee == owner => {
+            format!("{user} is the owner, and needs no grant")
+        }
+        Grantee::Role(_) if grantee == owner => format!("{owner} is the owner, and needs no grant"),
+        Grantee::User(user) if caller.is(user) => "you cannot give a right to yourself".to_owned(),
+        Grantee::User(_) | Grantee::Role(_) => return check_known(service, grantee).await,
+    };
+    Err(Error::Invalid(text))
+}
+
+async fn check_known(service: &Service, grantee: &Grantee) -> Result<(), Error> {
     let Some(logins) = &service.extras.logins else {
         let text = "this server has no logins, so every caller may use everything";
         return Err(Error::Invalid(text.to_owned()));
@@ -140,12 +206,6 @@ async fn check_grantee(
         )
     })?;
     let checked = match grantee {
-        Grantee::User(user) if user == owner => {
-            Err(format!("{user} is the owner, and needs no grant"))
-        }
-        Grantee::User(user) if caller.is(user) => {
-            Err("you cannot give a right to yourself".to_owned())
-        }
         Grantee::User(user) => known.check_user(user),
         Grantee::Role(role) => known.check_role(role),
     };
@@ -155,7 +215,7 @@ async fn check_grantee(
 fn failure(object: &str, grantee: &Grantee, failed: FailedChange) -> Error {
     match &failed.error {
         ChangeError::NotFound | ChangeError::NotOwner => {
-            Error::NotFound(format!("{object} was deleted just now"))
+            Error::NotFound(format!("{object} was deleted or handed over just now"))
         }
         ChangeError::Grant(GrantError::Missing) => Error::NotFound(format!(
             "{object} has no grant to {grantee}; the case of a name matters"

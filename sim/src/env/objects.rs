@@ -110,13 +110,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Request::DeleteDataFile { file } => {
                 let is_own = |key: &Key| {
                     self.record::<DataRecord>(key)
-                        .is_some_and(|file| file.user == user)
+                        .is_some_and(|file| file.current_owner().includes(login))
                 };
                 let (key, object) = self
                     .data_files(layout, file)
                     .into_iter()
                     .find(|(key, _)| is_own(key))?;
-                Edit::delete_data_file(key, object)
+                Edit::delete_data_file(key, object).of_own_files(Box::new(login.clone()))
             }
             Request::UploadApplicationFile { content } => {
                 let hash = hash(u64::from(*content));
@@ -135,6 +135,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     right: (!revoke).then_some(Right::Use),
                 };
                 Edit::change_grant(self.shareable(layout, *object, name)?, change)
+            }
+            Request::HandOver { object, name, to } => {
+                let object = self.shareable(layout, *object, name)?;
+                Edit::hand_over(object, Box::new(login.clone()), grantee(to))
             }
             other => unreachable!("{other:?} is no edit of the catalog"),
         })

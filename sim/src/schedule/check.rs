@@ -337,7 +337,9 @@ fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
         | Request::DeleteData { file }
         | Request::DeleteDataFile { file } => name(at("file"), file),
         Request::UploadApplicationFile { .. } => Ok(()),
-        Request::Grant { name: object, .. } => name(at("name"), object),
+        Request::Grant { name: object, .. } | Request::HandOver { name: object, .. } => {
+            name(at("name"), object)
+        }
         Request::CreateBatch { batch, lasts, .. } => {
             name(at("batch"), batch)?;
             time(at("lasts"), *lasts)

@@ -389,6 +389,15 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "tagged::is_default")]
         revoke: bool,
     },
+    /// Gives an object another owner.
+    HandOver {
+        /// The object's kind.
+        object: ObjectKind,
+        /// The object's name.
+        name: String,
+        /// A user, or `@` and a role.
+        to: String,
+    },
 }
 
 impl Request {
@@ -416,6 +425,7 @@ impl Request {
                 | Self::DeleteDataFile { .. }
                 | Self::UploadApplicationFile { .. }
                 | Self::Grant { .. }
+                | Self::HandOver { .. }
         )
     }
 }

@@ -153,6 +153,7 @@ impl Ask {
             | Request::DeleteDataFile { .. }
             | Request::UploadApplicationFile { .. }
             | Request::Grant { .. }
+            | Request::HandOver { .. }
             | Request::UploadData { .. }
             | Request::CreateBatch { .. } => &[USER],
             Request::CreateSession { .. } => &[USER, FIT],

@@ -131,6 +131,9 @@ pub(crate) fn request(request: &Request) -> String {
             true => format!("to stop sharing {} {name} with {to}", object.noun()),
             false => format!("to share {} {name} with {to}", object.noun()),
         },
+        Request::HandOver { object, name, to } => {
+            format!("to hand {} {name} over to {to}", object.noun())
+        }
         Request::DeleteData { file } => format!("to delete the data files {file}"),
         Request::CreateBatch { batch, lasts, .. } => format!("to run {batch}, which lasts {lasts}"),
         Request::CreateSession { session, .. } => format!("to create {session}"),

@@ -1,5 +1,6 @@
-//! Gives and revokes grants.
+//! Gives and revokes grants, and hands objects over.
 
+use super::obsolete_grants::ObsoleteGrants;
 use super::owners::{Effect, SameBinary};
 use super::{ChangeError, Changed, Decide, Decision, Edit};
 use crate::identity::ContextId;
@@ -14,11 +15,6 @@ use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Transaction};
 use crate::store::{Versioned, decode, encode};
 use crate::time::Stamp;
-
-/// When a context is first shared, so many of the oldest shared ones are checked for their end.
-const SHARED_READ_MAX: usize = 500;
-/// So many of those that have ended are deleted, below the limit of a transaction's operations (W6).
-const ENDED_DELETED_MAX: usize = 64;
 
 /// An object that can be shared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,15 +38,22 @@ pub struct GrantChange {
     pub right: Option<Right>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    /// `None` revokes the grant.
+    Grant(Option<Right>),
+    HandOver,
+}
+
 #[derive(Debug)]
 struct Sharing {
     object: Shareable,
-    change: GrantChange,
+    principal: Box<dyn Principal>,
+    grantee: Grantee,
+    action: Action,
     /// When the binary that it has read first was created.
     created: Option<Stamp>,
-    /// The shared contexts that were listed, once this one was found to have no record.
-    others: Option<Vec<ContextId>>,
-    is_listing: bool,
+    obsolete: ObsoleteGrants,
     is_in_doubt: bool,
 }
 
@@ -58,13 +61,30 @@ impl Edit {
     /// Changes one grant of an object.
     #[must_use]
     pub fn change_grant(object: Shareable, change: GrantChange) -> Self {
+        let action = Action::Grant(change.right);
+        Self::share(object, change.principal, change.grantee, action)
+    }
+
+    /// Makes a user or a role the owner of an object. The principal is its owner or an administrator.
+    #[must_use]
+    pub fn hand_over(object: Shareable, principal: Box<dyn Principal>, owner: Grantee) -> Self {
+        Self::share(object, principal, owner, Action::HandOver)
+    }
+
+    fn share(
+        object: Shareable,
+        principal: Box<dyn Principal>,
+        grantee: Grantee,
+        action: Action,
+    ) -> Self {
         let is_binary = matches!(object, Shareable::Binary(_));
         let sharing = Box::new(Sharing {
             object,
-            change,
+            principal,
+            grantee,
+            action,
             created: None,
-            others: None,
-            is_listing: false,
+            obsolete: ObsoleteGrants::default(),
             is_in_doubt: false,
         });
         match is_binary {
@@ -84,56 +104,84 @@ fn read<T: Record>(
 }
 
 impl Sharing {
-    /// The result is written even if it is no change, so that no earlier try can land on top of it.
-    fn apply(&self, owner: Option<&str>, mut grants: Grants) -> Result<Grants, ChangeError> {
-        let change = &self.change;
-        let right = owner.and_then(|owner| grants.right_of(owner, &*change.principal));
+    /// Commits what `write` makes of the changed grants. They are written even if they are no change,
+    /// so that no earlier try can land on top of them.
+    fn apply(
+        &self,
+        creator: Option<&str>,
+        mut grants: Grants,
+        write: impl FnOnce(Grants) -> Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let right = creator.and_then(|creator| grants.right_of(creator, &*self.principal));
         planted!(GranteeShares => let right = right.map(|_| Right::Own));
         if right != Some(Right::Own) {
-            return Err(ChangeError::NotOwner);
+            // The hand-over in doubt may itself have taken the right away.
+            let is_done = self.is_in_doubt
+                && self.action == Action::HandOver
+                && grants.new_owner() == Some(&self.grantee);
+            let done = is_done.then(|| Decision::Done(Changed::default()));
+            return done.ok_or(ChangeError::NotOwner);
         }
-        match grants.set(&change.grantee, change.right) {
-            Err(GrantError::Missing) if self.is_in_doubt => Ok(grants),
-            Err(error) => Err(ChangeError::Grant(error)),
-            Ok(()) => Ok(grants),
+        match self.action {
+            Action::HandOver => grants.hand_over(&self.grantee),
+            Action::Grant(right) => match grants.set(&self.grantee, right) {
+                Err(GrantError::Missing) if self.is_in_doubt => {}
+                changed => changed.map_err(ChangeError::Grant)?,
+            },
         }
+        Ok(Decision::Commit(write(grants), Changed::default()))
     }
 
-    /// `None` if there is more to read.
     fn of_context(
         &mut self,
         layout: &Layout,
         id: &ContextId,
         found: &Snapshot,
         transaction: Transaction,
-    ) -> Result<Option<Transaction>, ChangeError> {
-        if std::mem::take(&mut self.is_listing) {
-            let folder = layout.shared_contexts();
-            let ids = found.in_folder(&folder);
-            self.others = Some(ids.map(|(key, _)| ContextId::new(key.name())).collect());
-            return Ok(None);
-        }
+    ) -> Result<Decision, ChangeError> {
         let context = read::<ContextRecord>(found, &layout.context(id), "a context")?.value;
         let key = layout.context_grants(id);
         if found.records.contains_key(&key) {
-            let mut shared = read::<ContextGrants>(found, &key, "a context's grants")?;
-            shared.value.grants = self.apply(Some(&context.user), shared.value.grants)?;
-            let content = encode(&shared.value);
-            return Ok(Some(transaction.put(key, content, shared.version)));
+            let shared = read::<ContextGrants>(found, &key, "a context's grants")?;
+            let mut record = shared.value;
+            return self.apply(Some(&context.user), record.grants.clone(), |grants| {
+                record.grants = grants;
+                transaction.put(key, encode(&record), shared.version)
+            });
         }
-        let mut shared = ContextGrants::of(&context);
-        shared.grants = self.apply(Some(&context.user), shared.grants)?;
-        let Some(others) = self.others.take() else {
-            self.is_listing = true;
-            return Ok(None);
+        let Some(obsolete) = self.obsolete.see(layout, found) else {
+            return Ok(Decision::ReadMore);
         };
-        // A context's `life` is small, and exists as long as the context is live.
-        let ended = (others.iter()).filter(|id| !found.records.contains_key(&layout.life(id)));
-        let transaction = transaction.create(key, encode(&shared));
-        let delete = |all: Transaction, id| all.delete_any(layout.context_grants(id));
-        Ok(Some(
-            ended.take(ENDED_DELETED_MAX).fold(transaction, delete),
-        ))
+        self.apply(Some(&context.user), Grants::default(), |grants| {
+            let mut record = ContextGrants::of(&context);
+            record.grants = grants;
+            let transaction = transaction.create(key, encode(&record));
+            obsolete
+                .into_iter()
+                .fold(transaction, Transaction::delete_any)
+        })
+    }
+
+    fn of_binary(
+        &mut self,
+        key: Key,
+        found: &Snapshot,
+        transaction: Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let binary = read::<BinaryRecord>(found, &key, "a binary")?;
+        if *self.created.get_or_insert(binary.created) != binary.created {
+            return Err(ChangeError::NotFound);
+        }
+        let mut record = binary.value;
+        let may_adopt = self.action == Action::HandOver && self.principal.is_administrator();
+        if record.owner().is_none() && may_adopt {
+            record.set_owner(self.principal.user_name());
+        }
+        let creator = record.owner().map(str::to_owned);
+        self.apply(creator.as_deref(), record.grants(), |grants| {
+            record.set_grants(&grants);
+            transaction.put(key, encode(&record), binary.version)
+        })
     }
 }
 
@@ -142,12 +190,9 @@ impl Decide for Sharing {
         match &self.object {
             Shareable::Binary(name) => Query::keys([layout.binary(name)]),
             Shareable::DataFile(key) => Query::keys([key.clone()]),
-            Shareable::Context(_) if self.is_listing => {
-                Query::default().with_page(layout.shared_contexts(), SHARED_READ_MAX)
-            }
             Shareable::Context(id) => {
-                let others = self.others.iter().flatten().map(|id| layout.life(id));
-                Query::keys(others.chain([layout.context(id), layout.context_grants(id)]))
+                let own_keys = [layout.context(id), layout.context_grants(id)];
+                self.obsolete.query(layout, own_keys)
             }
         }
     }
@@ -158,28 +203,18 @@ impl Decide for Sharing {
         found: &Snapshot,
         transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
-        let transaction = match self.object.clone() {
-            Shareable::Context(id) => self.of_context(layout, &id, found, transaction)?,
-            Shareable::Binary(name) => {
-                let key = layout.binary(&name);
-                let binary = read::<BinaryRecord>(found, &key, "a binary")?;
-                if *self.created.get_or_insert(binary.created) != binary.created {
-                    return Err(ChangeError::NotFound);
-                }
-                let mut record = binary.value;
-                record.set_grants(&self.apply(record.owner(), record.grants())?);
-                Some(transaction.put(key, encode(&record), binary.version))
-            }
+        match self.object.clone() {
+            Shareable::Context(id) => self.of_context(layout, &id, found, transaction),
+            Shareable::Binary(name) => self.of_binary(layout.binary(&name), found, transaction),
             Shareable::DataFile(key) => {
                 let file = read::<DataRecord>(found, &key, "a data file")?;
-                let mut record = file.value;
-                record.set_grants(&self.apply(Some(&record.user), record.grants())?);
-                Some(transaction.put(key, encode(&record), file.version))
+                let mut record = file.value.clone();
+                self.apply(Some(&file.value.user), record.grants(), |grants| {
+                    record.set_grants(&grants);
+                    transaction.put(key, encode(&record), file.version)
+                })
             }
-        };
-        Ok(transaction.map_or(Decision::ReadMore, |transaction| {
-            Decision::Commit(transaction, Changed::default())
-        }))
+        }
     }
 
     fn doubt(&mut self) {

@@ -7,6 +7,7 @@
 mod binaries;
 mod data;
 mod grants;
+mod obsolete_grants;
 mod owners;
 mod single_removal;
 mod uploads;

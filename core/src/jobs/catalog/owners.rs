@@ -1,10 +1,11 @@
-//! Changes of binaries by a user: the owner is checked on the record that the commit is guarded by.
+//! Changes of uploads by a user: the owner is checked on the record that the commit is guarded by.
 
 use super::binaries::{Deletion, Upload};
 use super::{ChangeError, Decide, Decision, Edit};
 use crate::planted::planted;
 use crate::records::Rest;
-use crate::records::grants::Principal;
+use crate::records::data::DataRecord;
+use crate::records::grants::{Principal, Right};
 use crate::records::job::{BinaryRecord, BinaryVersion};
 use crate::records::layout::Layout;
 use crate::records::ownership::UploadPolicy;
@@ -69,6 +70,50 @@ impl Edit {
         let mut deletion = Deletion::new(name);
         deletion.requester = Some(requester);
         SameBinary::around(Box::new(deletion), Effect::Deletes)
+    }
+
+    /// The same deletion of data files, which fails unless this principal owns them all.
+    #[must_use]
+    pub fn of_own_files(self, principal: Box<dyn Principal>) -> Self {
+        Self(Box::new(OwnFiles {
+            deletion: self.0,
+            principal,
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct OwnFiles {
+    deletion: Box<dyn Decide>,
+    principal: Box<dyn Principal>,
+}
+
+impl Decide for OwnFiles {
+    fn query(&self, layout: &Layout) -> Query {
+        self.deletion.query(layout)
+    }
+
+    fn decide(
+        &mut self,
+        layout: &Layout,
+        found: &Snapshot,
+        transaction: Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let (query, folder) = (self.query(layout), layout.data_files());
+        for key in query.keys.iter().filter(|key| key.is_in(&folder)) {
+            let Some(stored) = found.records.get(key) else {
+                continue;
+            };
+            let file = decode::<DataRecord>(key, "a data file", stored)?.value;
+            if file.grants().right_of(&file.user, &*self.principal) != Some(Right::Own) {
+                return Err(ChangeError::NotOwner);
+            }
+        }
+        self.deletion.decide(layout, found, transaction)
+    }
+
+    fn doubt(&mut self) {
+        self.deletion.doubt();
     }
 }
 

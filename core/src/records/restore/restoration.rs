@@ -10,7 +10,7 @@ use crate::records::callback::CallbackStatus;
 use crate::records::context::{
     ContextRecord, ContextState, DriverPhase, IntentNumber, LifeRecord, NameRecord, OwnerRecord,
 };
-use crate::records::grants::CONTEXT_GRANTS;
+use crate::records::grants::{CONTEXT_GRANTS, ContextGrants};
 use crate::records::job::{JobContextRecord, JobError, JobRecord, JobState, Payload};
 use crate::records::layout::Layout;
 use crate::records::long_lived::create_final;
@@ -101,9 +101,10 @@ impl Restoration {
         let key = self.layout.root().child(&record.path);
         let changed = match record.kind() {
             "singleton" | "pulse" | "challenge" | "split" | "call" | "owner" | "life"
-            | "context-name" | "context-last" | "job-context" | CONTEXT_GRANTS => {
+            | "context-name" | "context-last" | "job-context" => {
                 return Vec::new();
             }
+            CONTEXT_GRANTS if !names_owner(record) => return Vec::new(),
             "job" => return self.unfinished_job(key, record),
             "context" => return self.live_context(record),
             _ if is_of_livy(record) => return self.survey.livy.place(&self.layout, record),
@@ -381,4 +382,10 @@ fn without_bound(record: &SavedRecord) -> Option<Content> {
     quota.members_digest.clear();
     quota.index = None;
     Some(encode(&quota))
+}
+
+/// Whether these grants say who may read their context in the history.
+fn names_owner(grants: &SavedRecord) -> bool {
+    let record = grants.value.read::<ContextGrants>();
+    record.is_ok_and(|record| record.grants.new_owner().is_some())
 }

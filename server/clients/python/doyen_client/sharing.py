@@ -83,16 +83,22 @@ class Sharing:
         if not (response.status == 404 and response.is_repeat):
             response.success()
 
+    def hand_over(
+        self, kind: ObjectKind, name: str, *, user: str | None = None, role: str | None = None
+    ) -> None:
+        """Makes a user or a role the owner of an object. The former owner keeps no right."""
+        self._transport.call(Request("PUT", _path(kind, name, "owner"), _grantee(user, role)))
+
     def grants(self, kind: ObjectKind, name: str) -> list[Grant]:
         """The grants of an object. Others than its owner get only those that apply to them."""
         found = self._transport.call(Request("GET", _path(kind, name))).json()["grants"]
         return [Grant(grant["right"], grant.get("user"), grant.get("role")) for grant in found]
 
 
-def _path(kind: ObjectKind, name: str) -> list[str]:
+def _path(kind: ObjectKind, name: str, below: str = "grants") -> list[str]:
     if kind not in _ROOTS:
         raise ValueError(f"{kind!r} cannot be shared: expected one of {', '.join(_ROOTS)}")
-    return [_ROOTS[kind], name, "grants"]
+    return [_ROOTS[kind], name, below]
 
 
 def _grantee(user: str | None, role: str | None) -> dict[str, object]:

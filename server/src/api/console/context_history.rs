@@ -6,8 +6,10 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::Error;
 use crate::service::contexts::history::{describe_end, earlier};
+use crate::service::owners::owner_name;
 use crate::support::terminal::readable;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::grants::Grantee;
 use maud::{Markup, html};
 
 /// Nothing if the context is the first of its name and was never restarted.
@@ -15,18 +17,20 @@ pub(super) async fn card(
     app: &App,
     caller: &Caller,
     context: &ContextRecord,
+    owner: &Grantee,
 ) -> Result<Markup, Error> {
-    let mut rows = restarts(context);
-    for earlier in earlier(&app.service, caller, context).await? {
+    let mut rows = restarts(context, owner);
+    for listed in earlier(&app.service, caller, context).await? {
+        let earlier = listed.record;
         let jobs = url("/console/jobs?context=", earlier.id.as_str());
         rows.push([
             earlier.ended.map(time).unwrap_or_default(),
             badge(earlier.state.name()),
             html! { span class="clamp" { (describe_end(&earlier).unwrap_or_default()) } },
-            text(&earlier.user),
+            text(&owner_name(&listed.owner)),
             html! { @if caller.has(Permission::JobsRead) { div class="actions" { a href=(jobs) { "Jobs" } } } },
         ]);
-        rows.extend(restarts(&earlier));
+        rows.extend(restarts(&earlier, &listed.owner));
     }
     Ok(html! {
         @if !rows.is_empty() {
@@ -39,14 +43,14 @@ pub(super) async fn card(
 }
 
 /// Newest first.
-fn restarts(context: &ContextRecord) -> Vec<[Markup; 5]> {
+fn restarts(context: &ContextRecord, owner: &Grantee) -> Vec<[Markup; 5]> {
     let row = |ended: Markup, attempt: u32, cause: &str| {
         let cause = html! { span class="clamp" { "Attempt " (attempt) ": " (readable(cause)) } };
         [
             ended,
             badge("restarted"),
             cause,
-            text(&context.user),
+            text(&owner_name(owner)),
             html! {},
         ]
     };

@@ -11,9 +11,10 @@ use crate::service::contexts::history::describe_end;
 use crate::service::contexts::{self, Listed, objects};
 use crate::service::grants::Kind;
 use crate::service::jobs::list::{JobQuery, Load, loads};
+use crate::service::owners::owner_name;
 use crate::service::selection::Search;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::grants::Right;
+use doyen_core::records::grants::{Grantee, Right};
 use doyen_core::time::Stamp;
 use maud::{Markup, html};
 
@@ -49,9 +50,9 @@ pub(super) async fn list_page(
             badge(record.state.name()),
             code(record.server().unwrap_or_default()),
             slots(app, loads.get(&record.id)),
-            text(&record.user),
+            text(&owner_name(&context.owner)),
             time(record.started),
-            html! { div class="actions" { (spark_ui(record.url.as_deref())) (stop(&context.name, record, caller)) } },
+            html! { div class="actions" { (spark_ui(record.url.as_deref())) (stop(&context.name, record, &context.owner, caller)) } },
         ]
     });
     let columns = ["Name", "State", "Server", "Slots", "Owner", "Started", ""];
@@ -65,7 +66,7 @@ pub(super) async fn list_page(
         [
             link(context),
             badge(record.state.name()),
-            text(&record.user),
+            text(&owner_name(&context.owner)),
             record.ended.map(time).unwrap_or_default(),
             html! { span class="clamp" { (describe_end(record).unwrap_or_default()) } },
         ]
@@ -92,7 +93,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
         .await?;
     let record = &found.record;
     let name = caller
-        .visible_name(&record.name, &record.user)
+        .visible_name(&record.name, &found.owner)
         .unwrap_or(name);
     let loads = loads(&app.service, caller).await?;
     // This bounds the search of the history, with room for clocks that differ.
@@ -104,7 +105,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     query.criteria.context = Some(record.id.to_string());
     let recent = jobs::recent(app, caller, query).await?;
     let sessions = sessions::cards(app, caller, &record.id).await?;
-    let history = context_history::card(app, caller, record).await?;
+    let history = context_history::card(app, caller, record, &found.owner).await?;
     let objects = named_objects(app, caller, name).await?;
     let path = url("/contexts/", name);
     let sharing = sharing::card(app, caller, (Kind::Context, name), &path).await?;
@@ -116,7 +117,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
                 div class="actions" {
                     (spark_ui(found.url.as_deref()))
                     a class="button" href={ (path) "/config" } { "Settings" }
-                    (stop(name, record, caller))
+                    (stop(name, record, &found.owner, caller))
                 }
             }
             (summary(app, &found, loads.get(&record.id)))
@@ -141,7 +142,7 @@ fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup 
     facts(&[
         ("Server", code(record.server().unwrap_or_default())),
         ("Slots", html! { @if is_live { (slots(app, load)) } }),
-        ("Owner", text(&record.user)),
+        ("Owner", text(&owner_name(&found.owner))),
         ("Started", time(record.started)),
         ("Ended", record.ended.map(time).unwrap_or_default()),
         (
@@ -212,9 +213,9 @@ fn spark_ui(address: Option<&str>) -> Markup {
     }
 }
 
-fn stop(name: &str, context: &ContextRecord, caller: &Caller) -> Markup {
-    let may_stop = caller.has(Permission::ContextsDelete)
-        && caller.right_to(&context.user) == Some(Right::Own);
+fn stop(name: &str, context: &ContextRecord, owner: &Grantee, caller: &Caller) -> Markup {
+    let may_stop =
+        caller.has(Permission::ContextsDelete) && caller.right_to(owner) == Some(Right::Own);
     if context.state.is_final() || !may_stop {
         return html! {};
     }

@@ -6,6 +6,7 @@ use crate::api::App;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::grants::Kind;
+use crate::service::owners::owner_name;
 use crate::service::selection::Search;
 use crate::service::{Error, data};
 use doyen_core::records::data::DataRecord;
@@ -54,7 +55,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     let file = data::describe(&app.service, caller, name).await?;
     let sharing = sharing::card(app, caller, (Kind::DataFile, name), &url("/data/", name)).await?;
     let summary = facts(&[
-        ("Owner", text(&file.user)),
+        ("Owner", text(&owner_name(&file.current_owner()))),
         ("Size", text(&HumanBytes(file.bytes).to_string())),
         ("SHA-256", code(data::sha256(&file))),
     ]);
@@ -68,7 +69,7 @@ fn row(file: &DataRecord, caller: &Caller) -> [Markup; 5] {
         html! { a href=(url("/console/data/", &file.name)) { (file.name) } },
         checksum(data::sha256(file)),
         text(&HumanBytes(file.bytes).to_string()),
-        text(&file.user),
+        text(&owner_name(&file.current_owner())),
         html! {
             div class="actions" {
                 @if right >= Some(Right::Use) { a class="button" href=(path) download=(file.name) { "Download" } }

@@ -5,10 +5,11 @@ use super::timeline;
 use super::widgets::{self, badge, card, checksum, code, facts, table, text, time, url};
 use crate::api::App;
 use crate::api::rest::jobs::indented;
+use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::auth::{ANONYMOUS, Permission};
 use crate::service::binaries::{self, Version};
 use crate::service::jobs::{self, rerun};
+use crate::service::owners::{is_site, owner_name};
 use crate::service::{Error, contexts};
 use crate::storage::records::{error_of, how_killed};
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, Payload};
@@ -130,15 +131,18 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
     }
     let (mut path, mut place) = (url("/jobs/", job.id.as_str()) + "/rerun", String::new());
     let context = contexts::get(&app.service, caller, &job.context_name).await;
-    if let Ok(contexts::Context { record, .. }) = context
+    if let Ok(contexts::Context { record, owner, .. }) = context
         && record.id != job.context
         && !record.state.is_final()
     {
         path += &url("?context=", &record.name);
-        let (name, owner) = (&record.name, &record.user);
-        place = match owner == ANONYMOUS || caller.is(owner) {
+        let name = &record.name;
+        place = match is_site(&owner) || owner.includes(caller) {
             true => format!(", in the new context {name}"),
-            false => format!(", in the new context {name}, which belongs to {owner}"),
+            false => format!(
+                ", in the new context {name}, which belongs to {}",
+                owner_name(&owner)
+            ),
         };
     }
     let question = format!("Run this job again with the same binaries and configuration{place}?");

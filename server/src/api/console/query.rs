@@ -51,9 +51,10 @@ fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup
     let running = contexts
         .iter()
         .filter(|context| context.record.state == ContextState::Running && !context.record.adhoc);
-    // Anybody can share a context with the caller, and would then read the query and its rows.
+    // Anybody can share a context with the caller or hand it over, and would then read the query and its rows.
     let own = running
         .clone()
+        .filter(|context| caller.right_to(&context.owner).is_some())
         .find(|context| caller.may_access(&context.record.user));
     let own = own.map(|context| context.name.as_str());
     let running: Vec<&str> = running.map(|context| context.name.as_str()).collect();

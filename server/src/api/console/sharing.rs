@@ -2,7 +2,6 @@
 
 use super::widgets::{self, badge, table, text, url};
 use crate::api::App;
-use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::service::Error;
 use crate::service::grants::Kind;
@@ -21,10 +20,10 @@ pub(super) async fn card(
         Err(Error::NotFound(_)) => return Ok(html! {}),
         found => found?,
     };
-    let Some(owner) = &found.owner else {
+    if found.owner.is_none() {
         return Ok(html! {});
-    };
-    let is_manager = caller.is(owner) || caller.has(Permission::AllUsers);
+    }
+    let is_manager = found.is_manager;
     let may_share = is_manager && caller.has(kind.permission_to_share());
     let rows = found.grants.iter().map(|(grantee, right)| {
         let query = match grantee {

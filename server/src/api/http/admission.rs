@@ -57,7 +57,8 @@ impl Demand {
             | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary
             | ListContextGrants | ShareContext | ListDataGrants | ShareData | CreateBatch
             | GetBatch | GetBatchState | CreateSession | GetSession | GetSessionState
-            | PostStatement | GetStatement | CompleteCode => Self::Plain,
+            | PostStatement | GetStatement | CompleteCode | HandOverBinary | HandOverContext
+            | HandOverData => Self::Plain,
         }
     }
 

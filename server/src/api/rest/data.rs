@@ -7,6 +7,7 @@ use crate::api::http::body::{Bounded, announced};
 use crate::api::http::error_code::ErrorCode;
 use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
+use crate::service::owners::owner_name;
 use crate::service::{Error, data};
 use axum::body::{Body, Bytes};
 use axum::http::header::{
@@ -36,7 +37,8 @@ struct DataFile {
 #[derive(Serialize, ToSchema)]
 pub(super) struct ListedData<'a> {
     name: &'a str,
-    owner: &'a str,
+    /// A user, or `role:` and a role.
+    owner: String,
     bytes: u64,
     sha256: &'a str,
 }
@@ -50,7 +52,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     }
     let listed = files.iter().map(|file| ListedData {
         name: &file.name,
-        owner: &file.user,
+        owner: owner_name(&file.current_owner()),
         bytes: file.bytes,
         sha256: data::sha256(file),
     });
@@ -153,6 +155,7 @@ pub(super) fn describe_upload() -> Description {
         "listDataGrants",
         "shareData",
         "unshareData",
+        "handOverData",
     ];
     Description::new("data", "Upload a data file for jobs")
         .path("name", &prefix, text)

@@ -1,4 +1,4 @@
-//! `/grants` below a binary, a context or a data file.
+//! `/grants` and `/owner` below a binary, a context or a data file.
 
 use crate::api::App;
 use crate::api::description::common::name;
@@ -7,6 +7,7 @@ use crate::api::http::reply::{self, Failure, Outcome};
 use crate::api::http::request::{ApiRequest, Params};
 use crate::auth::audit::Detail;
 use crate::service::grants::Kind;
+use crate::service::owners::owner_name;
 use crate::service::sharing;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -18,10 +19,14 @@ use utoipa::ToSchema;
 /// The owner of an object, and its grants.
 #[derive(Serialize, ToSchema)]
 pub(super) struct GrantList {
-    /// Absent if it was created without a login.
+    /// A user, or `role:` and a role. Absent if it was created without a login.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     owner: Option<String>,
+    /// The role alone, if one is the owner.
+    #[serde(rename = "ownerRole", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    owner_role: Option<String>,
     /// Others than the owner get only those that apply to them.
     grants: Vec<Grant>,
 }
@@ -60,7 +65,11 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
         Grant { user, role, right }
     });
     let list = GrantList {
-        owner: found.owner,
+        owner: found.owner.as_ref().map(owner_name),
+        owner_role: match found.owner {
+            Some(Grantee::Role(role)) => Some(role),
+            Some(Grantee::User(_)) | None => None,
+        },
         grants: grants.collect(),
     };
     Ok(reply::json(StatusCode::OK, &list))
@@ -80,6 +89,19 @@ pub(super) async fn share(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn unshare(app: &App, request: &ApiRequest) -> Outcome {
     request.query.allow_only(&["user", "role"])?;
     Ok(set(app, request, &grantee(&request.query)?, None).await)
+}
+
+pub(super) async fn hand_over(app: &App, request: &ApiRequest) -> Outcome {
+    request.query.allow_only(&["user", "role"])?;
+    let owner = grantee(&request.query)?;
+    let changed = sharing::hand_over(&app.service, &request.caller, object(request), &owner);
+    let mut response = match changed.await {
+        Ok(()) => reply::success_with(StatusCode::OK, None, Vec::new()),
+        Err(error) => reply::of_error(error),
+    };
+    let detail = Detail::of_grant(&owner, Some(Right::Own));
+    response.extensions_mut().insert(detail);
+    Ok(response)
 }
 
 fn grantee(query: &Params) -> Result<Grantee, Failure> {
@@ -163,4 +185,13 @@ pub(super) fn describe_unshare(kind: Kind) -> Description {
             "It is revoked. Streams that rely on it end within seconds.",
         )
         .error(404, "There is no such grant.")
+}
+
+pub(super) fn describe_hand_over(kind: Kind) -> Description {
+    of_grantee(kind, "Hand over")
+        .success(200, "The grantee is the owner, on every server.")
+        .error(
+            400,
+            "The grantee is unknown, or the context cannot be handed over.",
+        )
 }

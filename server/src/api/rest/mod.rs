@@ -84,6 +84,9 @@ pub(super) async fn perform(
         Operation::UnshareBinary | Operation::UnshareContext | Operation::UnshareData => {
             grants::unshare(app, request).await
         }
+        Operation::HandOverBinary | Operation::HandOverContext | Operation::HandOverData => {
+            grants::hand_over(app, request).await
+        }
         Operation::ListQuotas => read!(quotas::list),
         Operation::Events => events::follow(app, request).await,
         Operation::Health | Operation::Live => Ok(reply::success(StatusCode::OK, None)),

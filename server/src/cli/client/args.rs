@@ -136,6 +136,9 @@ pub(crate) enum ClientVerb {
     /// Revoke the grant of a user or a role
     #[command(after_help = grants::EXAMPLES)]
     Unshare(Remote<grants::GranteeArgs>),
+    /// Make a user or a role the owner of a context, binary or data file
+    #[command(after_help = grants::HAND_OVER_EXAMPLES)]
+    HandOver(Remote<grants::HandOverArgs>),
     /// List the owner and the grants of a context, binary or data file
     #[command(after_help = grants::EXAMPLES)]
     Grants(Remote<grants::ObjectArgs>),

@@ -1,4 +1,4 @@
-//! `doyen share`, `doyen unshare`, `doyen grants` and `doyen versions`.
+//! `doyen share`, `doyen unshare`, `doyen hand-over`, `doyen grants` and `doyen versions`.
 
 use super::args::name;
 use super::output;
@@ -20,6 +20,14 @@ Examples:
 see shows the object, and of a context all its jobs with their logs and results.
 use also allows jobs in it or with it. A job runs with the settings and
 credentials of its context.";
+
+pub(super) const HAND_OVER_EXAMPLES: &str = "\
+Examples:
+  doyen hand-over context etl --to-role analysts
+  doyen hand-over binary wordcount --to-user bob
+
+Every member of a role that owns an object has an owner's rights. The former
+owner keeps none. Grants stay, and the object counts for its creator's quota.";
 
 pub(super) const VERSIONS_EXAMPLES: &str = "\
 Examples:
@@ -67,6 +75,19 @@ pub(crate) struct ShareArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("owner").required(true).args(["to_user", "to_role"])))]
+pub(crate) struct HandOverArgs {
+    #[command(flatten)]
+    object: ObjectArgs,
+    /// The user who becomes the owner
+    #[arg(long, value_name = "USER")]
+    to_user: Option<String>,
+    /// The role that becomes the owner
+    #[arg(long, value_name = "ROLE")]
+    to_role: Option<String>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct VersionsArgs {
     /// The binary
     #[arg(value_parser = name)]
@@ -74,28 +95,34 @@ pub(crate) struct VersionsArgs {
 }
 
 impl ObjectArgs {
-    fn request(&self, method: Method) -> Request {
+    fn request(&self, method: Method, below: &str) -> Request {
         let root = match self.kind {
             Kind::Context => "contexts",
             Kind::Binary => "binaries",
             Kind::Data => "data",
         };
-        Request::new(method, &[root, &self.name, "grants"])
+        Request::new(method, &[root, &self.name, below])
     }
 }
 
 impl GranteeArgs {
     fn request(&self, method: Method) -> Request {
-        let request = self.object.request(method);
+        let request = self.object.request(method, "grants");
         request
             .query("user", self.with_user.as_ref())
             .query("role", self.with_role.as_ref())
     }
 
     fn grantee(&self) -> String {
-        let role = self.with_role.as_ref().map(|role| format!("role {role}"));
-        role.or_else(|| self.with_user.clone()).unwrap_or_default()
+        user_or_role(self.with_user.as_deref(), self.with_role.as_deref())
     }
+}
+
+fn user_or_role(user: Option<&str>, role: Option<&str>) -> String {
+    role.map_or_else(
+        || user.unwrap_or_default().to_owned(),
+        |role| format!("role {role}"),
+    )
 }
 
 pub(super) async fn share(client: &Client, args: &ShareArgs, json: bool) -> Result<(), Error> {
@@ -124,6 +151,19 @@ pub(super) async fn unshare(client: &Client, args: &GranteeArgs, json: bool) -> 
     report(client, &result, &done, json)
 }
 
+pub(super) async fn hand_over(
+    client: &Client,
+    args: &HandOverArgs,
+    json: bool,
+) -> Result<(), Error> {
+    let request = (args.object.request(Method::PUT, "owner"))
+        .query("user", args.to_user.as_ref())
+        .query("role", args.to_role.as_ref());
+    let owner = user_or_role(args.to_user.as_deref(), args.to_role.as_deref());
+    let done = format!("Handed {} over to {owner}", args.object.name);
+    report(client, &client.call(&request).await?.json()?, &done, json)
+}
+
 fn report(client: &Client, result: &Value, done: &str, json: bool) -> Result<(), Error> {
     for warning in result["warnings"].as_array().into_iter().flatten() {
         let warning = output::cell(warning);
@@ -137,13 +177,16 @@ fn report(client: &Client, result: &Value, done: &str, json: bool) -> Result<(),
 }
 
 pub(super) async fn list(client: &Client, args: &ObjectArgs, json: bool) -> Result<(), Error> {
-    let response = client.call(&args.request(Method::GET)).await?;
+    let response = client.call(&args.request(Method::GET, "grants")).await?;
     let list: Value = response.json()?;
     if json {
         return output::json(&response.body);
     }
     let owner = list["owner"].as_str();
-    let owner = owner.map(|owner| vec![owner.to_owned(), String::new(), "own".to_owned()]);
+    let owner = owner.map(|owner| match list["ownerRole"].as_str() {
+        Some(role) => ["", role, "own"].map(str::to_owned).to_vec(),
+        None => [owner, "", "own"].map(str::to_owned).to_vec(),
+    });
     let columns = ["user", "role", "right"];
     let grants = list["grants"].as_array().into_iter().flatten();
     let grants = grants.map(|grant| columns.map(|name| output::cell(&grant[name])).to_vec());

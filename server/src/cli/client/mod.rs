@@ -41,6 +41,7 @@ pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode
         }),
         ClientVerb::Versions(remote) => command(remote, grants::versions),
         ClientVerb::Share(remote) => command(remote, grants::share),
+        ClientVerb::HandOver(remote) => command(remote, grants::hand_over),
         ClientVerb::Unshare(remote) => command(remote, grants::unshare),
         ClientVerb::Grants(remote) => command(remote, grants::list),
         ClientVerb::Run(args) => {

@@ -146,7 +146,7 @@ impl DataFiles {
         let file = self.record(&key).await?.filter(|file| file.name == name);
         let file = file.ok_or_else(unknown)?;
         if let Some(context) = &self.checked
-            && file.user != ANONYMOUS
+            && file.current_owner() != Grantee::User(ANONYMOUS.to_owned())
             && !self.may_use(context, &key, &file).await?
         {
             return Err(unknown());
@@ -180,8 +180,10 @@ impl DataFiles {
         file: &DataRecord,
     ) -> Result<bool, String> {
         let grants: Vec<_> = file.grants().entries().collect();
+        let owner = file.current_owner();
         let is_user = |user: &str| {
-            user == file.user || grants.contains(&(Grantee::User(user.to_owned()), Right::Use))
+            let user = Grantee::User(user.to_owned());
+            user == owner || grants.contains(&(user, Right::Use))
         };
         // Only a server knows the roles of a login, and it has checked the files that a request names.
         let is_named = |text: &str| self.layout.data_files_in(text).contains_key(key);

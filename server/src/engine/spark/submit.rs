@@ -231,7 +231,7 @@ impl Submission<'_> {
         if context.adhoc || context.is_spare() {
             return Ok(None);
         }
-        super::warehouse::choose(&self.base.folder, &context.name, &context.user)
+        super::warehouse::of_owner(&self.base.folder.warehouses(), &context.name, &context.user)
             .map(Some)
             .map_err(|error| failed(format!("cannot choose the Hive warehouse: {error}")))
     }

@@ -3,7 +3,7 @@
 //! A warehouse is never moved, because its metastore holds absolute paths.
 
 use crate::auth::ANONYMOUS;
-use crate::engine::paths::{DriverFolder, make_private};
+use crate::engine::paths::make_private;
 use crate::support::hex::hex;
 use doyen_core::store::key::escape;
 use sha2::{Digest, Sha256};
@@ -14,16 +14,8 @@ use tempfile::NamedTempFile;
 
 const NAME_BYTES_MAX: usize = 200;
 
-/// A context that is handed over keeps the warehouse that it first had on this host.
-pub(super) fn choose(driver: &DriverFolder, name: &str, owner: &str) -> io::Result<PathBuf> {
-    let owner = match owner {
-        ANONYMOUS => owner.to_owned(),
-        _ => claim(driver.path(), "warehouse-owner", owner)?,
-    };
-    of_owner(&driver.warehouses(), name, &owner)
-}
-
-fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
+/// `owner` is the context's creator, also after a hand-over.
+pub(super) fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
     let name = match escape(name) {
         name if name.len() <= NAME_BYTES_MAX && !name.contains('%') => name,
         _ => hex(&Sha256::digest(name)),

@@ -58,10 +58,11 @@ pub(crate) async fn list(
     for chunk in names.chunks(ENDED_SHOWN) {
         let keys: Vec<_> = chunk.iter().map(|(_, id)| layout.ended(id)).collect();
         let snapshot = service.read(Query::keys(keys.clone())).await?;
-        for key in &keys {
-            let context = record::<ContextRecord>(&snapshot, key, "a context");
-            contexts.extend(context.and_then(|context| Listed::of(context.value, caller)));
-        }
+        let found = keys
+            .iter()
+            .filter_map(|key| record::<ContextRecord>(&snapshot, key, "a context"));
+        let found = found.map(|context| context.value).collect();
+        contexts.extend(Listed::of_ended(service, caller, found).await?);
         if contexts.len() >= ENDED_SHOWN {
             break;
         }

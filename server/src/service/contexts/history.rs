@@ -1,5 +1,6 @@
 //! Why contexts have ended: in words, and for the earlier contexts of a name.
 
+use super::Listed;
 use crate::auth::caller::Caller;
 use crate::auth::{ANONYMOUS, Permission};
 use crate::service::{Error, Service};
@@ -63,7 +64,7 @@ pub(crate) async fn earlier(
     service: &Service,
     caller: &Caller,
     context: &ContextRecord,
-) -> Result<Vec<ContextRecord>, Error> {
+) -> Result<Vec<Listed>, Error> {
     caller.require(Permission::ContextsRead)?;
     let (layout, mut next) = (service.layout()?, context.previous());
     if !context.state.is_final() {
@@ -85,6 +86,5 @@ pub(crate) async fn earlier(
     }
     // The context itself may have ended since it was read.
     earlier.retain(|other| other.id != context.id);
-    earlier.retain(|other| caller.visible_name(&other.name, &other.user).is_some());
-    Ok(earlier)
+    Listed::of_ended(service, caller, earlier).await
 }

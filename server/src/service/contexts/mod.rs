@@ -14,6 +14,7 @@ pub(super) use names::OwnerCache;
 pub(crate) use names::explain_missing;
 
 use super::grants::SharedContexts;
+use super::owners::Owners;
 use super::{Error, NAME_BYTES_MAX, Service, idempotency, quotas};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
@@ -25,6 +26,7 @@ use doyen_core::records::call::{CallOperation, CallOutcome, DeletionMode};
 use doyen_core::records::context::{
     ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
 };
+use doyen_core::records::grants::Grantee;
 use doyen_core::store::transaction::Query;
 use names::Usage;
 use settings::Layer;
@@ -33,18 +35,35 @@ use settings::Layer;
 pub(crate) struct Listed {
     pub(crate) name: String,
     pub(crate) record: ContextRecord,
+    pub(crate) owner: Grantee,
 }
 
 impl Listed {
-    pub(crate) fn of(record: ContextRecord, caller: &Caller) -> Option<Self> {
-        let name = caller.visible_name(&record.name, &record.user)?.to_owned();
-        (!record.is_spare()).then_some(Self { name, record })
+    /// Those of a few ended contexts that the caller may see. Grants have ended with them.
+    async fn of_ended(
+        service: &Service,
+        caller: &Caller,
+        records: Vec<ContextRecord>,
+    ) -> Result<Vec<Self>, Error> {
+        let ids: Vec<_> = records.iter().map(|record| record.id.clone()).collect();
+        let owners = Owners::read(service, &ids).await?;
+        let listed = |record: ContextRecord| {
+            let owner = owners.of(&record);
+            let name = caller.visible_name(&record.name, &owner)?.to_owned();
+            (!record.is_spare()).then_some(Self {
+                name,
+                record,
+                owner,
+            })
+        };
+        Ok(records.into_iter().filter_map(listed).collect())
     }
 }
 
 /// A context, with what its driver has reported.
 pub(crate) struct Context {
     pub(crate) record: ContextRecord,
+    pub(crate) owner: Grantee,
     /// Only while it has not ended.
     pub(crate) application_id: Option<String>,
     /// Spark's web UI.
@@ -67,12 +86,19 @@ pub(crate) async fn list(service: &Service, caller: &Caller) -> Result<Vec<Liste
 
 /// The same without the permission. A context of another user has its stored name.
 pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
-    let (mut all, shared) =
-        tokio::try_join!(all_live(service), SharedContexts::of(service, caller))?;
+    let (mut all, shared) = tokio::try_join!(
+        all_live(service),
+        SharedContexts::with_owners(service, caller)
+    )?;
     all.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
     let listed = |record: ContextRecord| {
         let name = listed_name(&record, caller, &shared)?.to_owned();
-        Some(Listed { name, record })
+        let owner = shared.owners.of(&record);
+        Some(Listed {
+            name,
+            record,
+            owner,
+        })
     };
     Ok(all.into_iter().filter_map(listed).collect())
 }
@@ -84,7 +110,8 @@ pub(super) fn listed_name<'a>(
     shared: &SharedContexts,
 ) -> Option<&'a str> {
     let granted = shared.contains(&record.id).then_some(record.name.as_str());
-    caller.visible_name(&record.name, &record.user).or(granted)
+    let owner = shared.owners.of(record);
+    caller.visible_name(&record.name, &owner).or(granted)
 }
 
 /// The contexts of all users that have not ended.
@@ -111,7 +138,9 @@ pub(crate) async fn get(service: &Service, caller: &Caller, name: &str) -> Resul
     let application_id = record.application_id.clone().or(reported_id);
     let application_id = application_id.filter(|_| !record.state.is_final());
     let url = record.url.clone().or(reported_url);
+    let owners = Owners::read(service, std::slice::from_ref(&record.id)).await?;
     Ok(Context {
+        owner: owners.of(&record),
         url: url.filter(|_| application_id.is_some()),
         application_id,
         waiting_for: service.gateway.waiting_for(&record).await,

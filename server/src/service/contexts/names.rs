@@ -4,7 +4,7 @@
 use super::history::describe_end;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
-use crate::service::grants::{self, Kind};
+use crate::service::grants::Kind;
 use crate::service::{Error, Service, idempotency};
 use crate::storage::records::record;
 use crate::support::lock::lock;
@@ -12,7 +12,7 @@ use crate::support::time::instant;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord};
-use doyen_core::records::grants::Right;
+use doyen_core::records::grants::{ContextGrants, Grants, Right};
 use doyen_core::records::spare::is_slot_name;
 use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
@@ -23,20 +23,29 @@ const CACHED_MAX: usize = 4_096;
 /// The names of contexts begin with a letter.
 pub(in crate::service) const NO_CONTEXT: &str = "~";
 
-/// The owners of contexts by id. An owner never changes, once a spare has got one.
+/// By name, the id and the creator of the context that last had it. A creator never changes, once a
+/// spare has got one. With the id at hand, a name and its context's grants take one read.
 #[derive(Default)]
-pub(crate) struct OwnerCache(Mutex<BTreeMap<ContextId, Arc<str>>>);
+pub(crate) struct OwnerCache(Mutex<BTreeMap<String, (ContextId, Arc<str>)>>);
 
 impl OwnerCache {
-    fn insert(&self, id: &ContextId, owner: &str) -> Arc<str> {
-        let (mut owners, owner) = (lock(&self.0), Arc::from(owner));
-        if owners.len() >= CACHED_MAX {
-            // Ids begin with their time, so this is the oldest.
-            owners.pop_first();
+    fn insert(&self, name: &str, id: &ContextId, creator: &str) -> Arc<str> {
+        let creator = Arc::from(creator);
+        let mut known = lock(&self.0);
+        if known.len() >= CACHED_MAX && !known.contains_key(name) {
+            known.clear();
         }
-        owners.insert(id.clone(), Arc::clone(&owner));
-        owner
+        known.insert(name.to_owned(), (id.clone(), Arc::clone(&creator)));
+        creator
     }
+}
+
+/// Who may do what with the context of a name.
+struct Access {
+    id: ContextId,
+    creator: Arc<str>,
+    grants: Grants,
+    is_live: bool,
 }
 
 /// What a caller wants of a context.
@@ -79,9 +88,9 @@ impl Usage {
 /// whatever uses it later must keep to the context that was checked.
 pub(crate) struct Named {
     pub(crate) name: String,
-    /// The id and the owner of that context, unless the caller may use all.
+    /// The id and the creator of that context, unless the caller may use all.
     checked: Option<(ContextId, Arc<str>)>,
-    /// The caller relies on a grant, which holds for no other context of that owner.
+    /// The caller relies on a grant or a hand-over, which holds for no other context of that creator.
     is_granted: bool,
 }
 
@@ -196,19 +205,18 @@ pub(super) async fn resolve(
     let prefixed = [respelled.await?, own, caller.typed_stored_name(name)];
     let mut missing = usage.not_found(name);
     for name in prefixed.into_iter().flatten().chain([name.to_owned()]) {
-        let found = service.patiently(patience, || owner_of(service, &name, usage));
-        let Some((id, owner)) = found.await? else {
+        let found = service.patiently(patience, || access_to(service, &name, usage));
+        let Some(access) = found.await? else {
             continue;
         };
-        let is_granted = caller.visible_name(&name, &owner).is_none();
-        let granted = || grants::right_in(service, caller, &id);
-        let right = match is_granted {
-            true => service.patiently(patience, granted).await?,
-            false => caller.right_to(&owner),
-        };
-        match right {
+        let owner = access.grants.owner(&access.creator);
+        let own = (caller.visible_name(&name, &owner)).and(caller.right_to(&owner));
+        let has_grants = access.is_live && access.grants != Grants::default();
+        let granted = has_grants.then(|| access.grants.right_of(&access.creator, caller));
+        let is_granted = own.is_none() || access.grants.new_owner().is_some();
+        match own.or(granted.flatten()) {
             Some(right) if right >= usage.needs() => {
-                let checked = Some((id, owner));
+                let checked = Some((access.id, access.creator));
                 return Ok(Named {
                     name,
                     checked,
@@ -256,33 +264,40 @@ async fn live_in_any_case(
         .min_by_key(|stored| *stored != typed))
 }
 
-async fn owner_of(
-    service: &Service,
-    name: &str,
-    usage: Usage,
-) -> Result<Option<(ContextId, Arc<str>)>, Error> {
+async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option<Access>, Error> {
     let layout = service.layout()?;
-    let mut keys = vec![layout.context_name(name)];
+    let cache = &service.context_owners;
+    let cached = lock(&cache.0).get(name).cloned();
+    let live = layout.context_name(name);
+    let mut keys = vec![live.clone()];
     keys.extend((usage == Usage::Read).then(|| layout.last_context(name)));
-    let names = service.read(Query::keys(keys.clone())).await?;
-    let mut found = keys
-        .iter()
-        .filter_map(|key| record::<NameRecord>(&names, key, "a context's name"));
-    let Some(id): Option<ContextId> = found.next().map(|name| name.value.context) else {
+    let cached_grants = cached.iter().map(|(id, _)| layout.context_grants(id));
+    let query = Query::keys(keys.iter().cloned().chain(cached_grants));
+    let mut found = service.read(query).await?;
+    let is_live = found.records.contains_key(&live);
+    let named = (keys.iter()).find_map(|key| record::<NameRecord>(&found, key, "a context's name"));
+    let Some(id) = named.map(|name| name.value.context) else {
         return Ok(None);
     };
-    let cache = &service.context_owners;
-    if let Some(owner) = lock(&cache.0).get(&id).cloned() {
-        return Ok(Some((id, owner)));
-    }
-    let keys = [layout.context(&id), layout.ended(&id)];
-    let records = service.read(Query::keys(keys.clone())).await?;
-    let mut found = keys
-        .iter()
-        .filter_map(|key| record::<ContextRecord>(&records, key, "a context"));
-    let owner = found
-        .next()
-        .filter(|context| !context.value.is_spare())
-        .map(|context| cache.insert(&id, &context.value.user));
-    Ok(owner.map(|owner| (id, owner)))
+    let grants = layout.context_grants(&id);
+    let creator = if let Some((_, creator)) = cached.filter(|(cached, _)| *cached == id) {
+        creator
+    } else {
+        let keys = [layout.context(&id), layout.ended(&id)];
+        let query = Query::keys(keys.iter().cloned().chain([grants.clone()]));
+        found = service.read(query).await?;
+        let context =
+            (keys.iter()).find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        match context.filter(|context| !context.value.is_spare()) {
+            Some(context) => cache.insert(name, &id, &context.value.user),
+            None => return Ok(None),
+        }
+    };
+    let shared = record::<ContextGrants>(&found, &grants, "a context's grants");
+    Ok(Some(Access {
+        id,
+        creator,
+        grants: shared.map(|shared| shared.value.grants).unwrap_or_default(),
+        is_live,
+    }))
 }

@@ -3,11 +3,12 @@
 use super::configured;
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
+use crate::service::grants::SharedContexts;
 use crate::service::{Error, Service};
 use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::grants::Right;
+use doyen_core::records::grants::Grantee;
 use doyen_core::records::history::Stop;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
@@ -46,9 +47,20 @@ pub(crate) async fn begin(service: &Arc<Service>, caller: &Caller) -> Result<(),
 
 async fn of_caller(service: &Service, caller: &Caller) -> Result<Vec<ContextRecord>, Error> {
     caller.require(Permission::ContextsReset)?;
-    let live = service.patiently(service.settings.gateway_hold, || super::all_live(service));
-    let mut live = live.await?;
-    live.retain(|context| caller.right_to(&context.user) == Some(Right::Own));
+    let read = || async {
+        tokio::try_join!(
+            super::all_live(service),
+            SharedContexts::of(service, caller)
+        )
+    };
+    let (mut live, shared) = service
+        .patiently(service.settings.gateway_hold, read)
+        .await?;
+    // One member's reset leaves the contexts of a role alone.
+    live.retain(|context| {
+        caller.has(Permission::AllUsers)
+            || matches!(shared.owners.of(context), Grantee::User(user) if caller.is(&user))
+    });
     Ok(live)
 }
 

@@ -1,5 +1,6 @@
 //! Creates and deletes the records of data files.
 
+use crate::auth::caller::Caller;
 use crate::service::catalog::{FailedChange, change, charged_change};
 use crate::service::{Error, Service};
 use crate::support::time::instant;
@@ -38,20 +39,29 @@ pub(super) async fn add(
 }
 
 /// Deletes these files: first their records, then their objects.
-pub(super) async fn remove(service: &Service, files: &[(Key, DataRecord)]) -> Result<(), Error> {
+pub(super) async fn remove(
+    service: &Service,
+    caller: &Caller,
+    files: &[(Key, DataRecord)],
+) -> Result<(), Error> {
     for files in files.chunks(Edit::DATA_FILES_MAX) {
         let files = files
             .iter()
             .map(|(key, file)| (key.clone(), file.object.clone()));
-        let edit = Edit::delete_data_files(files.collect());
+        let edit = Edit::delete_data_files(files.collect()).of_own_files(Box::new(caller.clone()));
         release(service, apply(service, edit, None).await?).await;
     }
     Ok(())
 }
 
 /// The same for one file, which is not found if another request has deleted it meanwhile.
-pub(super) async fn remove_one(service: &Service, key: Key, file: DataRecord) -> Result<(), Error> {
-    let edit = Edit::delete_data_file(key, file.object);
+pub(super) async fn remove_one(
+    service: &Service,
+    caller: &Caller,
+    key: Key,
+    file: DataRecord,
+) -> Result<(), Error> {
+    let edit = Edit::delete_data_file(key, file.object).of_own_files(Box::new(caller.clone()));
     let changed = change(service, edit, service.settings.gateway_hold).await?;
     let changed = changed.map_err(|failed| match failed.error {
         ChangeError::NotFound => Error::NotFound(format!("No such data file {}", file.name)),
@@ -79,6 +89,9 @@ async fn apply(service: &Service, edit: Edit, account: Option<Account>) -> Resul
 fn failure(failed: FailedChange) -> Error {
     match &failed.error {
         ChangeError::Full => full(),
+        ChangeError::NotOwner => {
+            Error::NotAllowed("a data file was handed over to another owner just now".to_owned())
+        }
         ChangeError::Damaged(why) => Error::Internal(why.clone()),
         _ if failed.is_in_doubt => {
             let reason = failed.reason();

@@ -10,7 +10,7 @@ use crate::auth::caller::Caller;
 use crate::storage::records::record;
 use bytes::Bytes;
 use doyen_core::records::data::{DATA_OBJECT, DataRecord};
-use doyen_core::records::grants::Right;
+use doyen_core::records::grants::{Grantee, Right};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_runtime::store::{BinaryError, Content};
@@ -127,7 +127,7 @@ pub(crate) async fn delete(service: &Service, caller: &Caller, name: &str) -> Re
     caller.require(Permission::DataDelete)?;
     service.check_ready()?;
     let (key, file) = find(service, caller, name, Right::Own).await?;
-    changes::remove_one(service, key, file).await
+    changes::remove_one(service, caller, key, file).await
 }
 
 /// Finds all files of the caller. The future that it returns deletes them.
@@ -140,8 +140,13 @@ pub(crate) async fn reset(
     let files = service.patiently(service.settings.gateway_hold, || {
         all(service, caller, Right::Own)
     });
-    let (files, service) = (files.await?, Arc::clone(service));
-    Ok(async move { changes::remove(&service, &files).await })
+    let mut files = files.await?;
+    // One member's reset leaves the files of a role alone.
+    let is_of_user = |file: &DataRecord| matches!(file.current_owner(), Grantee::User(_));
+    files.retain(|(_, file)| is_of_user(file) || caller.has(Permission::AllUsers));
+    let service = Arc::clone(service);
+    let caller = caller.clone();
+    Ok(async move { changes::remove(&service, &caller, &files).await })
 }
 
 pub(super) async fn find(
@@ -163,8 +168,9 @@ pub(super) async fn find(
 }
 
 pub(crate) fn right_to(caller: &Caller, file: &DataRecord) -> Option<Right> {
-    let granted = || file.grants().right_of(&file.user, caller);
-    caller.right_to(&file.user).or_else(granted)
+    let grants = file.grants();
+    let granted = || grants.right_of(&file.user, caller);
+    caller.right_to(&grants.owner(&file.user)).or_else(granted)
 }
 
 /// A caller without any right gets the error for a missing file.
@@ -176,7 +182,7 @@ pub(super) fn check_right(
 ) -> Result<(), Error> {
     match right_to(caller, file) {
         Some(right) if right >= needed => Ok(()),
-        Some(_) => Err(Kind::DataFile.refusal(&file.name, &file.user, needed)),
+        Some(_) => Err(Kind::DataFile.refusal(&file.name, &file.current_owner(), needed)),
         None => Err(missing().of_other_user()),
     }
 }

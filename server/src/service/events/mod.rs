@@ -123,12 +123,7 @@ impl Subscription {
             Event::Context(context) => {
                 self.kind != Some(Kind::Job)
                     && self.job.is_none()
-                    && selection.admits(
-                        context.state.name(),
-                        &context.id,
-                        &context.name,
-                        &context.user,
-                    )
+                    && selection.admits_context(context)
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::service::jobs::application::SparkApplication;
 use crate::service::logs::Owner;
 use crate::service::{Error, Service};
 use crate::support::text::cut;
-use doyen_core::identity::JobId;
+use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin, State};
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::Payload;
@@ -326,6 +326,17 @@ pub(super) async fn act(
 ) -> Result<Report, Error> {
     let session = super::find(service, client, Kind::Session, id).await?;
     super::act(service, client, session, action).await
+}
+
+/// Whether this context is a session's own.
+pub(in crate::service) async fn has_own_context(
+    service: &Service,
+    context: &ContextId,
+) -> Result<bool, Error> {
+    let folder = service.layout()?.livy_objects(Kind::Session);
+    let owns = |record: ObjectRecord| record.owns_context && record.context == *context;
+    let found = service.read_pages(vec![folder], "a session", owns).await?;
+    Ok(found.contains(&true))
 }
 
 /// As [`act`], and also for the owner of the context that the session is attached to.

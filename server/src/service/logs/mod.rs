@@ -18,7 +18,6 @@ use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use crate::storage::logs::log::note;
 use bytes::Bytes;
-use doyen_core::identity::ContextId;
 use doyen_core::records::grants::Right;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
@@ -61,10 +60,8 @@ pub(crate) async fn of_job(
         .patiently(service.settings.short_timeout, find)
         .await?;
     let log = open(service, caller, Owner::Job(job.id), range).await?;
-    Ok(match caller.may_access(&job.user) {
-        true => log,
-        false => log.while_granted(service, caller, job.context),
-    })
+    let watch = || GrantWatch::new(caller, job.context, Right::See);
+    Ok(log.while_granted(service, (!caller.may_access(&job.user)).then(watch)))
 }
 
 pub(crate) async fn of_context(
@@ -79,18 +76,16 @@ pub(crate) async fn of_context(
         .patiently(service.settings.short_timeout, find)
         .await?;
     let log = open(service, caller, Owner::Context(context.id.clone()), range).await?;
-    Ok(match caller.may_access(&context.user) {
-        true => log,
-        false => log.while_granted(service, caller, context.id),
-    })
+    Ok(log.while_granted(
+        service,
+        GrantWatch::of_context(caller, &context, Right::See),
+    ))
 }
 
 impl Log {
-    fn while_granted(self, service: &Arc<Service>, caller: &Caller, context: ContextId) -> Self {
-        let watch = GrantWatch {
-            caller: caller.clone(),
-            context,
-            needed: Right::See,
+    fn while_granted(self, service: &Arc<Service>, watch: Option<GrantWatch>) -> Self {
+        let Some(watch) = watch else {
+            return self;
         };
         let content = watch.guard(Arc::clone(service), self.content);
         Self { content, ..self }

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a commit changes only what its user owns at that moment, unless an administrator asked | uploads are protected |
 //! | a new binary, data file or list of uploads belongs to its user | nothing |
-//! | an object keeps its owner, and all grants but the one that the request names | nothing |
+//! | an object keeps its owner and its grants, except for what the request names | nothing |
 //!
 //! It reads the records as JSON, so that it shares no check with core. Rule O2.
 
@@ -41,11 +41,12 @@ impl Access {
     /// `None` for a record that is nobody's object.
     fn of(record: &Value) -> Option<Self> {
         let ownerless = record.get("versions").map(|_| "");
-        let owner = record["owner"]
-            .as_str()
-            .or(record["user"].as_str())
-            .or(ownerless)?
-            .to_owned();
+        let creator = record["owner"].as_str().or(record["user"].as_str());
+        let new_owner = &record["grants"]["owner"];
+        let owner = match (new_owner["role"].as_str(), new_owner["user"].as_str()) {
+            (Some(role), _) => format!("@{role}"),
+            (None, user) => user.or(creator).or(ownerless)?.to_owned(),
+        };
         let mut grants = BTreeMap::new();
         for (table, prefix) in [("users", ""), ("roles", "@")] {
             for (name, right) in record["grants"][table].as_object().into_iter().flatten() {
@@ -63,7 +64,8 @@ impl Access {
     }
 
     fn is_owned_by(&self, user: &str) -> bool {
-        user == ADMINISTRATOR || user == self.owner
+        let is_member = self.owner.starts_with('@') && user.ends_with(&self.owner);
+        user == ADMINISTRATOR || user == self.owner || is_member
     }
 
     fn after(mut self, request: &Request) -> Self {
@@ -72,6 +74,10 @@ impl Access {
                 to, revoke: true, ..
             } => _ = self.grants.remove(to),
             Request::Grant { to, .. } => _ = self.grants.insert(to.clone(), "use".into()),
+            Request::HandOver { to, .. } => {
+                self.grants.remove(to);
+                self.owner.clone_from(to);
+            }
             _ => {}
         }
         self

@@ -1,4 +1,4 @@
-//! Users of two teams race for one name, share their objects, and fill one context's queue.
+//! Users of two teams race for one name, share and hand over their objects, and fill one context's queue.
 
 use super::features::{ask, lose_responses};
 use super::stream::Stream;
@@ -71,7 +71,7 @@ fn edit(stream: &mut Stream) -> Request {
         .copied()
         .unwrap_or_default()
         .to_owned();
-    match stream.between(0, 17) {
+    match stream.between(0, 20) {
         0..=4 => Request::UploadBinary {
             binary: name,
             content,
@@ -80,6 +80,7 @@ fn edit(stream: &mut Stream) -> Request {
         9 => Request::UploadData { file: name },
         10 => Request::DeleteDataFile { file: name },
         11 => Request::UploadApplicationFile { content },
+        12..=14 => Request::HandOver { object, name, to },
         _ => Request::Grant {
             object,
             name,

@@ -255,6 +255,7 @@ assert binary.sha256 == client.versions("team")[0].sha256
 client.share("binary", "team", "see", user="bob")
 assert client.grants("binary", "team") == [Grant("see", user="bob"), Grant("use", role="analysts")]
 client.unshare("binary", "team", user="bob")
+client.hand_over("binary", "team", user="alice")
 try:
     client.unshare("binary", "team", user="bob")
 except NotFoundError:
@@ -312,5 +313,9 @@ async fn the_clients_share_and_list_versions() {
     assert_eq!(python.stdout, b"alice alice\n", "{python:?}");
     run("unshare binary team --with-role analysts");
     expect(&bob, "GET /binaries/team", 404).await;
+    let handed = run("hand-over binary team --to-role analysts");
+    assert_eq!(handed, "Handed team over to role analysts");
+    expect(&site.alice, "GET /binaries/team", 404).await;
+    expect(&bob, "GET /binaries/team", 200).await;
     site.alice.delete_context("team").await.unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod doors;
 mod grants;
+mod hand_over;
 mod leftovers;
 mod site_contexts;
 mod uploads;

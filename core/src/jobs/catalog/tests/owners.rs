@@ -72,6 +72,17 @@ fn uploaders(store: &StoreModel) -> Vec<String> {
     names.collect()
 }
 
+fn create_context(store: &mut StoreModel, id: &ContextId) {
+    let context = json!({
+        "id": id, "name": id, "settings": "{}", "adhoc": false, "user": "alice",
+        "state": "RUNNING", "started": 1,
+    });
+    let created = transaction()
+        .create(layout().context(id), Content::from(context.to_string()))
+        .create(layout().life(id), Content::from("{}"));
+    store.commit(&created, Stamp(1));
+}
+
 fn transaction() -> Transaction {
     Transaction::new(TransactionId("other".into()))
 }
@@ -155,14 +166,7 @@ fn sharing_a_context_deletes_the_grants_of_those_that_have_ended() {
     };
     let [ended, live, last] = ["a", "b", "c"].map(ContextId::new);
     for id in [&ended, &live, &last] {
-        let context = json!({
-            "id": id, "name": id, "settings": "{}", "adhoc": false, "user": "alice",
-            "state": "RUNNING", "started": 1,
-        });
-        let created = transaction()
-            .create(layout().context(id), Content::from(context.to_string()))
-            .create(layout().life(id), Content::from("{}"));
-        store.commit(&created, Stamp(1));
+        create_context(&mut store, id);
     }
     share(&mut store, &ended, "bob".into()).unwrap();
     share(&mut store, &live, "bob".into()).unwrap();
@@ -195,4 +199,59 @@ fn the_uploads_of_a_user_fit_a_transaction_and_expire() {
     assert!(crate::store::encode(&record).len() < TRANSACTION_BYTES_MAX * 3 / 4);
     record.add("next", 1, Stamp(now.0 + 25 * 3_600_000));
     assert_eq!(record.files.len(), 1);
+}
+
+fn hand_to_team(object: Shareable, user: &'static str) -> Edit {
+    Edit::hand_over(object, Box::new(User(user)), Grantee::Role("team".into()))
+}
+
+#[test]
+fn a_hand_over_in_doubt_succeeds_although_it_took_the_right_away() {
+    let mut store = StoreModel::new();
+    run(&mut store, upload_as("alice", Private), None).unwrap();
+    let edit = || hand_to_team(Shareable::Binary("b".into()), "alice");
+    let committed: Doubt<'_> = &|store, late| drop(store.commit(late, Stamp(1)));
+    run(&mut store, edit(), Some(committed)).unwrap();
+    for edit in [edit(), upload_as("alice", Private), delete_as("alice")] {
+        assert_eq!(run(&mut store, edit, None), Err(ChangeError::NotOwner));
+    }
+    run(&mut store, upload_as("bob", Private), None).unwrap();
+    let team = Grantee::Role("team".into());
+    assert_eq!(binary(&store).current_owner(), Some(team));
+}
+
+#[test]
+fn only_an_administrator_hands_over_a_binary_without_an_owner() {
+    let mut store = StoreModel::new();
+    run(&mut store, upload("imported"), None).unwrap();
+    let edit = |user| hand_to_team(Shareable::Binary("b".into()), user);
+    assert_eq!(
+        run(&mut store, edit("bob"), None),
+        Err(ChangeError::NotOwner)
+    );
+    run(&mut store, edit("admin"), None).unwrap();
+    run(&mut store, delete_as("bob"), None).unwrap();
+}
+
+#[test]
+fn the_owner_of_an_ended_context_is_kept_as_long_as_its_history() {
+    let mut store = StoreModel::new();
+    let [old, second, third] = ["a", "b", "c"].map(ContextId::new);
+    let create_and_hand_over = |store: &mut StoreModel, id: &ContextId| {
+        create_context(store, id);
+        let edit = hand_to_team(Shareable::Context(id.clone()), "alice");
+        run(store, edit, None).unwrap();
+    };
+    create_and_hand_over(&mut store, &old);
+    let end = transaction()
+        .delete_any(layout().context(&old))
+        .delete_any(layout().life(&old))
+        .create(layout().ended(&old), Content::from("{}"));
+    store.commit(&end, Stamp(1));
+    create_and_hand_over(&mut store, &second);
+    assert!(store.get(&layout().context_grants(&old)).is_some());
+    store.commit(&transaction().delete_any(layout().ended(&old)), Stamp(1));
+    create_and_hand_over(&mut store, &third);
+    assert!(store.get(&layout().context_grants(&old)).is_none());
+    assert!(store.get(&layout().context_grants(&second)).is_some());
 }

@@ -35,9 +35,15 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::ListBinaryVersions | Operation::ListBinaryGrants => Permission::BinariesRead,
         Operation::ListContextGrants => Permission::ContextsRead,
         Operation::ListDataGrants => Permission::DataRead,
-        Operation::ShareBinary | Operation::UnshareBinary => Permission::BinariesUpload,
-        Operation::ShareContext | Operation::UnshareContext => Permission::ContextsStart,
-        Operation::ShareData | Operation::UnshareData => Permission::DataUpload,
+        Operation::ShareBinary | Operation::UnshareBinary | Operation::HandOverBinary => {
+            Permission::BinariesUpload
+        }
+        Operation::ShareContext | Operation::UnshareContext | Operation::HandOverContext => {
+            Permission::ContextsStart
+        }
+        Operation::ShareData | Operation::UnshareData | Operation::HandOverData => {
+            Permission::DataUpload
+        }
         Operation::ListQuotas => Permission::JobsRead,
         Operation::Events => Permission::EventsRead,
         Operation::Metrics | Operation::Metricz => Permission::MetricsRead,

@@ -10,6 +10,7 @@ use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
 use crate::service::contexts::settings::{Layer, fit};
 use crate::service::contexts::{self, Listed, Stopped, history, reset};
+use crate::service::owners::owner_name;
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue, LOCATION};
@@ -31,8 +32,12 @@ pub(super) struct ContextReport<'a> {
     /// Unique, unlike the name, which can be used again.
     id: &'a str,
     name: &'a str,
-    /// Its owner.
-    user: &'a str,
+    /// Its owner: a user, or `role:` and a role.
+    user: String,
+    /// Who created it, if that is not its owner. It runs as this user, and counts for their quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    creator: Option<&'a str>,
     #[schema(format = DateTime)]
     start_time: String,
     /// A time, or `Empty` until it has ended.
@@ -120,8 +125,8 @@ impl From<State> for ContextState {
 pub(super) struct ListedContext<'a> {
     id: &'a str,
     name: &'a str,
-    /// Its owner.
-    user: &'a str,
+    /// Its owner: a user, or `role:` and a role.
+    user: String,
     state: ContextState,
     #[schema(format = DateTime)]
     start_time: String,
@@ -155,13 +160,19 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let has_details = super::wants_details(request)?;
     let all = contexts::list(&app.service, &request.caller).await?;
     if has_details {
-        let listed = all.iter().map(|Listed { name, record }| ListedContext {
-            id: record.id.as_str(),
-            name,
-            user: &record.user,
-            state: record.state.into(),
-            start_time: instant(record.started),
-        });
+        let listed = all.iter().map(
+            |Listed {
+                 name,
+                 record,
+                 owner,
+             }| ListedContext {
+                id: record.id.as_str(),
+                name,
+                user: owner_name(owner),
+                state: record.state.into(),
+                start_time: instant(record.started),
+            },
+        );
         return Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()));
     }
     let started = all
@@ -175,10 +186,12 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let context = contexts::get(&app.service, &request.caller, request.segment(1)).await?;
     let record = &context.record;
     let end_cause = EndCause::of(record).and_then(cause_name);
+    let owner = owner_name(&context.owner);
     let report = ContextReport {
         id: record.id.as_str(),
         name: &record.name,
-        user: &record.user,
+        creator: Some(record.user.as_str()).filter(|creator| *creator != owner),
+        user: owner,
         start_time: instant(record.started),
         end_time: record.ended.map_or_else(|| "Empty".to_owned(), instant),
         state: record.state.into(),

@@ -1,0 +1,99 @@
+//! Finds the grants of contexts that nothing depends on. They go when another context is first shared.
+
+use crate::identity::ContextId;
+use crate::records::grants::ContextGrants;
+use crate::records::layout::Layout;
+use crate::store::key::Key;
+use crate::store::transaction::{Query, Snapshot};
+
+/// So many of the oldest shared contexts are checked for their end.
+const SHARED_READ_MAX: usize = 500;
+/// So many records are deleted, below the limit of a transaction's operations (W6).
+const DELETED_MAX: usize = 64;
+/// So many contexts are looked for in the history, whose records may be large.
+const HISTORY_READ_MAX: usize = 8;
+
+/// The search, by what it reads next.
+#[derive(Debug, Default)]
+pub(super) enum ObsoleteGrants {
+    #[default]
+    Idle,
+    Folder,
+    /// A context's `life` is small, and exists as long as the context is live.
+    Lives(Candidates),
+    History(Candidates),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Candidates {
+    /// Their grants end with them.
+    shared: Vec<ContextId>,
+    /// Their grants say who may read them in the history.
+    handed_over: Vec<ContextId>,
+}
+
+impl ObsoleteGrants {
+    pub(super) fn query(&self, layout: &Layout, own_keys: [Key; 2]) -> Query {
+        let own_keys = own_keys.into_iter();
+        match self {
+            Self::Idle => Query::keys(own_keys),
+            Self::Folder => {
+                Query::keys(own_keys).with_page(layout.shared_contexts(), SHARED_READ_MAX)
+            }
+            Self::Lives(all) => {
+                let ids = all.shared.iter().chain(&all.handed_over);
+                Query::keys(own_keys.chain(ids.map(|id| layout.life(id))))
+            }
+            Self::History(all) => {
+                Query::keys(own_keys.chain(all.handed_over.iter().map(|id| layout.ended(id))))
+            }
+        }
+    }
+
+    /// Takes the result of [`Self::query`]. Returns the records to delete, or `None` to read more.
+    pub(super) fn see(&mut self, layout: &Layout, found: &Snapshot) -> Option<Vec<Key>> {
+        let is_absent = |key: Key| !found.records.contains_key(&key);
+        let obsolete = match std::mem::take(self) {
+            Self::Idle => {
+                *self = Self::Folder;
+                return None;
+            }
+            Self::Folder => {
+                *self = Self::Lives(Candidates::listed(layout, found));
+                return None;
+            }
+            Self::Lives(mut all) => {
+                all.shared.retain(|id| is_absent(layout.life(id)));
+                all.handed_over.retain(|id| is_absent(layout.life(id)));
+                all.handed_over.truncate(HISTORY_READ_MAX);
+                if !all.handed_over.is_empty() {
+                    *self = Self::History(all);
+                    return None;
+                }
+                all
+            }
+            Self::History(mut all) => {
+                all.handed_over.retain(|id| is_absent(layout.ended(id)));
+                all
+            }
+        };
+        let ids = obsolete.handed_over.iter().chain(&obsolete.shared);
+        let keys = ids.map(|id| layout.context_grants(id));
+        Some(keys.take(DELETED_MAX).collect())
+    }
+}
+
+impl Candidates {
+    fn listed(layout: &Layout, found: &Snapshot) -> Self {
+        let mut all = Self::default();
+        for (key, stored) in found.in_folder(&layout.shared_contexts()) {
+            let record = stored.value.read::<ContextGrants>();
+            let list = match record.is_ok_and(|record| record.grants.new_owner().is_some()) {
+                true => &mut all.handed_over,
+                false => &mut all.shared,
+            };
+            list.push(ContextId::new(key.name()));
+        }
+        all
+    }
+}

@@ -1,0 +1,118 @@
+//! Objects that outlast their creators.
+
+use super::{PERMISSIONS, PRIVATE, Site, expect, send};
+use doyen_tests::api::encode;
+use doyen_tests::fixtures::SOON;
+use doyen_tests::wait;
+use serde_json::json;
+
+fn objects(site: &Site) -> [String; 3] {
+    let file = format!("data/{}", encode(&site.file));
+    ["contexts/team".to_owned(), "binaries/team".to_owned(), file]
+}
+
+#[tokio::test]
+async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
+    let site = Site::start(PRIVATE).await;
+    let alice = &site.alice;
+    let bob = site.user("bob", &["etl"]);
+    let carol = site.user("carol", &[]);
+    site.share_all("user=carol&right=see").await;
+    for object in objects(&site) {
+        let to = |owner| format!("PUT /{object}/owner?{owner}");
+        expect(&bob, &to("user=bob"), 404).await;
+        expect(&carol, &to("user=carol"), 403).await;
+        expect(alice, &to("role=elt"), 400).await;
+        expect(alice, &to("role=etl"), 200).await;
+        expect(alice, &to("user=alice"), 404).await;
+        let grants = expect(&bob, &format!("GET /{object}/grants"), 200).await;
+        let expected = json!({
+            "owner": "role:etl", "ownerRole": "etl", "grants": [{"user": "carol", "right": "see"}],
+        });
+        assert_eq!(grants.json(), expected);
+    }
+    for list in ["GET /contexts", "GET /data"] {
+        assert_eq!(expect(alice, list, 200).await.json(), json!([]));
+    }
+    assert_eq!(expect(alice, "GET /binaries", 200).await.json(), json!({}));
+    let submit = "POST /jobs?cp=team&mainClass=1&context=team";
+    assert_eq!(send(alice, submit, "").await.status, 404);
+    expect(alice, "DELETE /contexts/team", 404).await;
+    expect(alice, "GET /contexts/team/log", 404).await;
+
+    // Neither the creator's reset nor a member's ends what belongs to the role.
+    for api in [alice, &bob] {
+        expect(api, "PUT /contexts?reset=reboot", 200).await;
+        expect(api, "PUT /data?reset=reboot", 200).await;
+    }
+    let context = expect(&bob, "GET /contexts/team", 200).await.json();
+    let fields = ["state", "user", "creator"].map(|name| context[name].clone());
+    assert_eq!(fields, ["RUNNING", "role:etl", "alice"]);
+    let listed = expect(&carol, "GET /contexts?details=true", 200).await;
+    assert_eq!(listed.json()[0]["user"], "role:etl");
+
+    expect(&bob, &format!("DELETE /jobs/{}", site.job), 200).await;
+    alice.wait_job(&site.job, "KILLED", SOON).await.unwrap();
+    for object in objects(&site) {
+        expect(&bob, &format!("DELETE /{object}"), 200).await;
+    }
+
+    // The history stays the role's, also when the grants of ended contexts are cleaned up.
+    alice.create_process_context("next").await.unwrap();
+    expect(alice, "POST /contexts/next/grants?user=bob&right=see", 200).await;
+    expect(&bob, "GET /contexts/team/log", 200).await;
+    for api in [alice, &carol] {
+        expect(api, "GET /contexts/team", 404).await;
+    }
+    alice.delete_context("next").await.unwrap();
+}
+
+#[tokio::test]
+async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
+    let site = Site::start(PRIVATE).await;
+    let bob = site.user("bob", &[]);
+    let admin = site.server.bearer(&site.tokens.add("root", &["*"]));
+    let request = reqwest::Client::new().get(bob.client().url("/contexts/team/log?follow=true"));
+    let request = request.bearer_auth(site.tokens.add("alice", PERMISSIONS));
+    let log = request.timeout(SOON).send().await.unwrap();
+    assert_eq!(log.status(), 200);
+    for object in objects(&site) {
+        expect(&admin, &format!("PUT /{object}/owner?user=bob"), 200).await;
+    }
+    let error = log
+        .text()
+        .await
+        .expect_err("the log must not look complete");
+    assert!(!error.is_timeout());
+    let listed = expect(&admin, "GET /contexts?details=true", 200).await;
+    assert_eq!(listed.json()[0]["user"], "bob");
+    expect(&bob, "PUT /contexts?reset=reboot", 200).await;
+    let context = expect(&bob, "GET /contexts/team", 200).await.json();
+    assert_eq!(context["stoppedBy"], "bob");
+}
+
+#[tokio::test]
+async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
+    let site = Site::start("spark.contexts.common.doyen.engine = process\n").await;
+    let admin = site.server.bearer(&site.tokens.add("root", &["*"]));
+    let running = async || {
+        let reply = send(&admin, "GET /contexts/common", "").await;
+        (reply.status == 200).then_some(()).ok_or(reply.brief())
+    };
+    wait::until("the site's context exists", SOON, running)
+        .await
+        .unwrap();
+    expect(&site.alice, "PUT /contexts/common/owner?user=alice", 403).await;
+    let submit = "POST /jobs?cp=team&mainClass=3";
+    let job = send(&site.alice, submit, "seconds = 3600").await.json();
+    for (name, why) in [
+        ("common", "it belongs to the site"),
+        (job["context"].as_str().unwrap(), "it ends with its job"),
+    ] {
+        let request = format!("PUT /contexts/{}/owner?user=alice", encode(name));
+        let refusal = expect(&admin, &request, 400).await.text();
+        assert!(refusal.contains(why), "{refusal}");
+        admin.delete_context(name).await.unwrap();
+    }
+    site.alice.delete_context("team").await.unwrap();
+}
