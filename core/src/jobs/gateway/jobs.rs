@@ -16,7 +16,6 @@ use crate::records::context::{ContextRecord, ContextState, LifeRecord, NameRecor
 use crate::records::job::{JobContextRecord, JobRecord, JobRefusal, JobState};
 use crate::records::layout::Layout;
 use crate::store::Versioned;
-use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Operation, Query, Snapshot, Transaction};
 use crate::time::Time;
 use std::time::Duration;
@@ -115,17 +114,6 @@ impl JobRequest {
 
     pub(super) const fn is_acknowledged(&self) -> bool {
         self.is_acknowledged
-    }
-
-    /// Where a synchronous job that is being written will be: while it is live, and after its end.
-    pub(super) fn awaited_records(&self, layout: &Layout) -> Option<[Key; 2]> {
-        let (Stage::Writing(context), true) = (&self.stage, self.job.sync) else {
-            return None;
-        };
-        Some([
-            layout.job(context, &self.watched),
-            layout.done(&self.watched),
-        ])
     }
 
     /// Until when its client waits.
@@ -398,10 +386,7 @@ impl JobRequest {
                 }
                 self.stage = Stage::Waiting(context.clone());
                 hint(node, drivers, &context, &self.watched);
-                match self.job.sync {
-                    true => Next::AwaitDriver,
-                    false => Next::Watch(self.records(&layout)),
-                }
+                Next::Watch(self.records(&layout))
             }
             CommitOutcome::Refused { operation } => {
                 let failed = transaction.and_then(|one| one.operations.get(*operation));

@@ -51,9 +51,6 @@ use std::time::Duration;
 
 /// A lost event costs at most this long: every request looks again by itself.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// How long the read after a job's own write waits for another event. Events may be merged, so that
-/// read is never dropped (B1).
-const ECHO_DELAY: Duration = Duration::from_millis(500);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -69,8 +66,6 @@ enum Request {
 enum Next {
     /// Look at these records when they change, and now if asked to.
     Watch(Query),
-    /// Look at the watched records when somebody else changes them, or after `ECHO_DELAY`.
-    AwaitDriver,
     /// Look at these records at once.
     Look(Query),
     /// Commit this.
@@ -95,8 +90,6 @@ struct HeldRequest {
     unacknowledged_since: Option<Time>,
     /// What it looks at when something changes.
     watches: Query,
-    /// The record whose next event is expected from this request's own write.
-    echo: Option<Key>,
     busy: bool,
     /// Something of it was sent to the store.
     wrote: bool,
@@ -105,29 +98,6 @@ struct HeldRequest {
     dirty: bool,
     look_at: Time,
     pause: Duration,
-}
-
-impl HeldRequest {
-    /// Whether this event calls for a read.
-    fn take_event(&mut self, change: &Change) -> bool {
-        match change {
-            Change::Everything => true,
-            Change::Record(key) => {
-                self.echo.take_if(|echo| echo == key).is_none() && self.watches.keys.contains(key)
-            }
-        }
-    }
-
-    /// Watches a synchronous job from before its write, so that no read needs to follow the write.
-    fn watch_write(&mut self, node: &NodeHandle<'_>) {
-        if let (Request::Job(job), Some(layout)) = (&self.asked, node.layout())
-            && let Some([live, done]) = job.awaited_records(&layout)
-        {
-            self.echo = Some(live.clone());
-            self.watches = watch([live, done]);
-            self.dirty = false;
-        }
-    }
 }
 
 /// The requests that this server holds.
@@ -194,7 +164,6 @@ impl Gateway {
             settings_bytes,
             deadline: node.now().after(wait),
             watches: Query::default(),
-            echo: None,
             busy: false,
             wrote: false,
             abandoned: false,
@@ -257,8 +226,14 @@ impl Gateway {
 
     pub(crate) fn changed(&mut self, node: &mut NodeHandle<'_>, change: &Change) {
         self.contexts.changed(change);
-        let touched: Vec<_> = (self.held.iter_mut())
-            .filter_map(|(request, held)| held.take_event(change).then_some(*request))
+        let touched: Vec<_> = self
+            .held
+            .iter()
+            .filter(|(_, held)| match change {
+                Change::Everything => true,
+                Change::Record(key) => held.watches.keys.contains(key),
+            })
+            .map(|(request, _)| *request)
             .collect();
         for request in touched {
             self.look(node, request);
@@ -404,9 +379,6 @@ impl Gateway {
             held.deadline = deadline;
         }
         self.note_pickup(node, &mut held, &next);
-        if matches!(next, Next::Write(_)) {
-            held.watch_write(node);
-        }
         let mut reads = false;
         match next {
             Next::Answer(_) | Next::Write(_) if held.abandoned => return,
@@ -418,10 +390,6 @@ impl Gateway {
                 reads = held.dirty || held.watches != query;
                 held.dirty = false;
                 held.watches = query;
-            }
-            Next::AwaitDriver => {
-                reads = held.dirty;
-                held.look_at = node.now().after(ECHO_DELAY);
             }
             Next::Look(query) => {
                 reads = true;
