@@ -4,6 +4,8 @@ use serde_json::{Map, Value};
 
 /// The setting that lists those whose value is only Doyen's built-in default.
 pub(crate) const DEFAULTED: &str = "doyen.defaulted";
+/// The list of a context's settings whose values a rule of `doyen.locks` has supplied.
+pub(crate) const SUPPLIED: &str = "doyen.supplied";
 /// The setting that lists what the server did not use of a request.
 pub(crate) const WARNINGS: &str = "doyen.warnings";
 /// What is shown in place of a secret. It is Spark's own text.

@@ -3,7 +3,7 @@
 use super::support::TokenFile;
 use doyen_tests::api::{Api, path};
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{executable, stop_clean};
+use doyen_tests::fixtures::{SOON, executable, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::program::find_doyen;
 use serde_json::json;
@@ -53,6 +53,12 @@ const SPELLINGS: &[(&str, &str, &str)] = &[
     ),
     ("spark.yarn.executor.memoryOverhead", "1025", OVERHEAD),
     ("spark.executor.memoryOverheadFactor", "9", OVERHEAD),
+    ("spark.kubernetes.memoryOverheadFactor", "9", OVERHEAD),
+    (
+        "spark.driver.extraJavaOptions",
+        "-Dspark.executor.memoryOverheadFactor=9",
+        OVERHEAD,
+    ),
     ("spark.dynamicAllocation.maxExecutors", "6", EXECUTORS),
     ("spark.yarn.queue=a", "b", "cannot be checked"),
     (".passthrough.spark.yarn.queue", "b", "cannot be checked"),
@@ -172,10 +178,14 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
         .unwrap()
         .json();
 
+    let plain = cluster.api(0).call(Call::post(JOB, "")).await.unwrap();
+    let plain = plain.expect(&[200]).unwrap().json();
+
     let file = cluster.path().join("server-0.conf");
     let lowered = fs::read_to_string(&file)
         .unwrap()
-        .replace("cores = 16", "cores = 8");
+        .replace("cores = 16", "cores = 8")
+        .replace("= teams", "= others");
     fs::write(&file, lowered).unwrap();
     cluster.kill(0).await.unwrap();
     cluster.start_server(0).unwrap();
@@ -185,6 +195,43 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
         "",
     );
     assert_refused(&ann(&cluster), rerun, "roles.big.max.num-cpu-cores = 8").await;
+
+    // What the old rules supplied is not the user's choice, and follows the new ones.
+    let api = cluster.api(0);
+    let rerun = format!("/jobs/{}/rerun", plain["jobId"].as_str().unwrap());
+    let again = api.call(Call::post(rerun, "")).await.unwrap();
+    let again = again.expect(&[202]).unwrap().json();
+    let id = again["jobId"].as_str().unwrap();
+    api.wait_job(id, "FINISHED", SOON).await.unwrap();
+    let config = format!("/contexts/{}/config", again["context"].as_str().unwrap());
+    let config = api.get(&config).await.unwrap().json().to_string();
+    assert!(config.contains(r#"queue":"others""#), "{config}");
+    stop_clean(cluster, &[]).await;
+}
+
+#[tokio::test]
+async fn no_request_leaves_a_fixed_master_or_deploy_mode() {
+    let mut options = Options::new(find_doyen(), 1);
+    options.extra = r#"
+        doyen.locks.default.fixed { "spark.master" = yarn, "spark.submit.deployMode" = cluster }
+        locks { max = 5 }
+        doyen.job-config-roots = [locks]
+    "#
+    .to_owned();
+    let cluster = Cluster::start(options).await.unwrap();
+    for (name, value, rule) in [
+        ("spark.master", "local", "spark.master = yarn"),
+        ("spark.master-provider", "a.B", "spark.master = yarn"),
+        (
+            "launcher.spark.submit.deployMode",
+            "client",
+            "deployMode = cluster",
+        ),
+        ("doyen.engine", "process", "deployMode = cluster"),
+    ] {
+        let call = Call::post(path("/contexts/c", &[(name, value)]), "");
+        assert_refused(&cluster.api(0), call, rule).await;
+    }
     stop_clean(cluster, &[]).await;
 }
 

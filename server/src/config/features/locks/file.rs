@@ -138,7 +138,15 @@ impl Reader<'_> {
             _ => false,
         };
         let parts = ["default", "roles", "fixed", "max"];
-        if is_meant && parts.iter().any(|part| fields.contains_key(*part)) {
+        // The site's own blocks may have any name.
+        let is_of_doyen = path
+            .iter()
+            .any(|key| *key == "doyen" || key.starts_with(BLOCK));
+        let looks_like_rules = match is_of_doyen {
+            true => parts.iter().any(|part| fields.contains_key(*part)),
+            false => has_rules(value),
+        };
+        if is_meant && looks_like_rules {
             return self.refuse(&path.join("."), value, &Mistake::Misplaced);
         }
         for (key, inner) in fields {
@@ -155,6 +163,21 @@ impl Reader<'_> {
             message: mistake.to_string(),
         });
     }
+}
+
+/// Whether a block has the shape of `doyen.locks`.
+fn has_rules(block: &Located) -> bool {
+    let roles = match block.get(&["roles"]).map(|roles| &roles.tree) {
+        Some(Tree::Map(roles)) => roles.values().collect(),
+        _ => Vec::new(),
+    };
+    let is_object = |kind: &Located| matches!(kind.tree, Tree::Map(_));
+    let mut scopes = block.get(&["default"]).into_iter().chain(roles);
+    scopes.any(|scope| {
+        ["fixed", "max"]
+            .iter()
+            .any(|kind| scope.get(&[kind]).is_some_and(is_object))
+    })
 }
 
 fn key_and_text<'a>(setting: &str, value: &'a Located) -> Result<(String, &'a str), Mistake> {

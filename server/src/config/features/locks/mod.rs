@@ -109,6 +109,10 @@ impl Rule {
         &self.value
     }
 
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.limit == Limit::Fixed
+    }
+
     pub(crate) fn allows(&self, text: &str) -> bool {
         let amount = |text| self.quantity?.parse(text);
         match self.limit {

@@ -3,6 +3,7 @@
 use crate::config::spark_settings::spark_key;
 
 pub(crate) const MASTER: &str = "spark.master";
+pub(crate) const DEPLOY_MODE: &str = "spark.submit.deployMode";
 pub(crate) const CORES: &str = "spark.cores.max";
 pub(super) const EXECUTORS: &str = "spark.executor.instances";
 const MAX_EXECUTORS: &str = "spark.dynamicAllocation.maxExecutors";
@@ -44,7 +45,7 @@ const DEPRECATED: [(&str, &str); 8] = [
 /// Settings that are often fixed. A name close to one of them is taken for a misspelling.
 const OFTEN_FIXED: [&str; 7] = [
     MASTER,
-    "spark.submit.deployMode",
+    DEPLOY_MODE,
     "spark.yarn.queue",
     "spark.dynamicAllocation.enabled",
     "spark.kubernetes.namespace",
@@ -153,20 +154,19 @@ pub(crate) fn canonical(path: &str) -> Option<String> {
     Some(renamed.map_or(key, |(_, new)| (*new).to_owned()))
 }
 
-/// The setting whose effect this one can replace.
-pub(crate) fn overridden_by(key: &str) -> Option<&'static str> {
-    Some(match key {
-        "spark.master-provider" | "spark.remote" => MASTER,
-        "spark.kubernetes.driver.request.cores" => "spark.driver.cores",
-        "spark.kubernetes.executor.request.cores" => "spark.executor.cores",
-        "spark.driver.memoryOverheadFactor" | "spark.driver.minMemoryOverhead" => {
-            "spark.driver.memoryOverhead"
-        }
-        "spark.executor.memoryOverheadFactor"
-        | "spark.executor.minMemoryOverhead"
-        | "spark.kubernetes.memoryOverheadFactor" => "spark.executor.memoryOverhead",
-        _ => return None,
-    })
+/// The settings whose effect this one can replace.
+pub(crate) fn overridden_by(key: &str) -> &'static [&'static str] {
+    const DRIVER: &str = "spark.driver.memoryOverhead";
+    const EXECUTOR: &str = "spark.executor.memoryOverhead";
+    match key {
+        "spark.master-provider" | "spark.remote" => &[MASTER],
+        "spark.kubernetes.driver.request.cores" => &["spark.driver.cores"],
+        "spark.kubernetes.executor.request.cores" => &["spark.executor.cores"],
+        "spark.driver.memoryOverheadFactor" | "spark.driver.minMemoryOverhead" => &[DRIVER],
+        "spark.executor.memoryOverheadFactor" | "spark.executor.minMemoryOverhead" => &[EXECUTOR],
+        "spark.kubernetes.memoryOverheadFactor" => &[DRIVER, EXECUTOR],
+        _ => &[],
+    }
 }
 
 /// The `N` of `local[N]` or `local[N, failures]`; any other local master whole, which is no number.

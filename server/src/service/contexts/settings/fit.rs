@@ -6,7 +6,7 @@
 use super::{Layer, PROXY_USER, bounded, class_path};
 use crate::config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
 use crate::config::features::spares::PoolSettings;
-use crate::config::spark_settings::{DEFAULTED, spark_key};
+use crate::config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
 use crate::service::Service;
 use crate::service::class_path::texts;
 use crate::support::hex::hex;
@@ -73,7 +73,8 @@ impl Fixed {
         let mut found = Vec::new();
         for (path, (_, value)) in &settings.values {
             let text = match value {
-                _ if path == DEFAULTED || is_applied_at_hand_out(path) => continue,
+                _ if [DEFAULTED, SUPPLIED].contains(&path.as_str()) => continue,
+                _ if is_applied_at_hand_out(path) => continue,
                 Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
                 Value::Null | Value::Object(_) => continue,
                 // A file has a list where a query has commas.

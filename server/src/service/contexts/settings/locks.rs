@@ -3,10 +3,10 @@
 use super::{Layer, NAME_CHARS_MAX, PROXY_USER};
 use crate::auth::caller::Caller;
 use crate::config::features::locks::spark::{
-    CORES, MASTER, canonical, local_threads, overridden_by,
+    CORES, DEPLOY_MODE, MASTER, canonical, local_threads, overridden_by,
 };
 use crate::config::features::locks::{Locks, Rule};
-use crate::config::spark_settings::{DEFAULTED, spark_key};
+use crate::config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
 use crate::service::Error;
 use crate::service::class_path::texts;
 use crate::support::text::cut;
@@ -27,6 +27,7 @@ impl<'a> Policy<'a> {
 
     /// `settings` is `asked` over the server's defaults. What the operator's own contexts and pools set stays.
     pub(super) fn enforce(&self, asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
+        settings.values.remove(SUPPLIED);
         if self.0.is_empty() {
             return Ok(());
         }
@@ -35,10 +36,16 @@ impl<'a> Policy<'a> {
                 self.check(path, &text)?;
             }
         }
+        let mut supplied = Vec::new();
         for (key, rules) in &self.0 {
-            if !(asked.is_configured && values(asked).any(|(path, _)| is_spelling(path, key))) {
+            let is_asked = values(asked).any(|(path, _)| is_spelling(path, key));
+            if !(asked.is_configured && is_asked) {
                 complete(key, rules, settings);
             }
+            supplied.extend((!is_asked && settings.get(key).is_some()).then_some(*key));
+        }
+        if !supplied.is_empty() {
+            settings.set(SUPPLIED, supplied.into());
         }
         Ok(())
     }
@@ -46,6 +53,11 @@ impl<'a> Policy<'a> {
     /// Checks one setting of a request.
     pub(in crate::service) fn check(&self, path: &str, text: &str) -> Result<(), Error> {
         let key = canonical(path.trim_start_matches('.'));
+        // Without Spark, a context runs on a server's host, as in client mode.
+        let (key, text) = match (path.trim_start_matches('.'), text.trim()) {
+            ("doyen.engine", "process") => (Some(DEPLOY_MODE.to_owned()), "client"),
+            _ => (key, text),
+        };
         let Some(key) = key.filter(|_| !self.0.is_empty()) else {
             return Ok(());
         };
@@ -78,16 +90,20 @@ impl<'a> Policy<'a> {
         {
             require(CORES, Some(threads))?;
         }
-        if !self.0.contains_key(key.as_str())
-            && let Some(other) = overridden_by(&key)
-        {
-            require(other, None)?;
+        let keeps_others = |key: &str| {
+            overridden_by(key)
+                .iter()
+                .try_for_each(|other| require(other, None))
+        };
+        if !self.0.contains_key(key.as_str()) {
+            keeps_others(&key)?;
         }
         if key.ends_with("JavaOptions") {
             // Spark reads its settings from system properties too.
             for property in text.replace(['"', '\'', '\\'], "").split("-D").skip(1) {
                 if let Some(key) = property.split(['=', ' ']).next().and_then(canonical) {
                     require(&key, None)?;
+                    keeps_others(&key)?;
                 }
             }
         }
@@ -109,6 +125,8 @@ fn complete(key: &str, rules: &[&Rule], settings: &mut Layer) {
     });
     let value = match (ranked.max(), first.when_unset()) {
         (Some((.., text)), _) if !allows(rules, &text) => first.value().to_owned(),
+        // Doyen's own readers of a setting take neither a list nor every spelling.
+        (Some((.., text)), _) if rules.iter().any(|rule| rule.is_fixed()) => text,
         (Some((true, true, ..)), _) | (_, None) => return,
         // Spark's own files would override a built-in default or a deprecated name.
         (Some((.., text)), Some(_)) => text,

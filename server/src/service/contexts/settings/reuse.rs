@@ -5,6 +5,7 @@ use super::locks::Policy;
 use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user};
 use crate::auth::caller::Caller;
 use crate::config::context_settings::spare::OWN_PREFIX;
+use crate::config::spark_settings::SUPPLIED;
 use crate::service::class_path::texts;
 use crate::service::{Error, Service};
 use doyen_core::records::job::{BinaryType, ClassPathEntry};
@@ -47,6 +48,9 @@ pub(in crate::service) fn check(
     defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
     let mut asked = stored.clone();
     (asked.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
+    // What the rules of that time supplied follows today's.
+    let supplied = texts(stored.get(SUPPLIED));
+    (asked.values).retain(|path, _| path != SUPPLIED && !supplied.contains(path));
     let mut locked = stored.clone();
     Policy::of(&service.extras.locks.get(), caller).enforce(&asked, &mut locked)?;
     let text = if locked.values == stored.values {
