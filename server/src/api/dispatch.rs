@@ -198,8 +198,7 @@ async fn route(
         }
         Ok(()) => perform(app, operation, request, body, connection).await,
     };
-    let response = outcome.unwrap_or_else(Failure::into_response);
-    let mut response = Box::pin(rest::suggestions::add(app, request, response)).await;
+    let mut response = outcome.unwrap_or_else(Failure::into_response);
     if operation.is_of_livy() {
         response = livy::with_livy_error(response).await;
     }
@@ -248,7 +247,10 @@ async fn perform(
         connection.peer,
     ));
     let outcome = deadline::after_wait(arrival.elapsed(), handler).await;
-    admission.finish(app, request, outcome.unwrap_or_else(Failure::into_response))
+    let response = outcome.unwrap_or_else(Failure::into_response);
+    // A suggestion reads the store too, so it needs the seat.
+    let response = Box::pin(rest::suggestions::add(app, request, response)).await;
+    admission.finish(app, request, response)
 }
 
 /// Ends a wait when the client hangs up. What need not wait is carried out even then.
