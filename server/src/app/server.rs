@@ -11,6 +11,7 @@ use crate::engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use crate::engine::container::lock_as_main_process;
 use crate::engine::launcher::{ServerLauncher, Surroundings};
 use crate::engine::shutdown::stop_drivers;
+use crate::engine::spark::warehouse::Warehouses;
 use crate::net::tls::cluster::ClusterTlsSettings;
 use crate::net::tls::https::Https;
 use crate::storage::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
@@ -109,6 +110,7 @@ impl Site<'_> {
             livy: Some(features.livy.clone()),
             locks: Reloadable::new(features.locks.clone()),
             quotas: service::quotas::Quotas::new(features.quotas.clone()),
+            warehouses: Some(Warehouses::of(&settings.data_dir)),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };

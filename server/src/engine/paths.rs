@@ -7,6 +7,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The folder of Hive's warehouses in the data directory.
+pub(crate) const WAREHOUSES: &str = "warehouse";
+
 /// The folder of one context's driver: `data-dir/drivers/<context>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DriverFolder(PathBuf);
@@ -90,7 +93,7 @@ impl DriverFolder {
 
     /// The folder of all contexts' Hive warehouses.
     pub(crate) fn warehouses(&self) -> PathBuf {
-        self.data_dir().join("warehouse")
+        self.data_dir().join(WAREHOUSES)
     }
 
     fn data_dir(&self) -> &Path {

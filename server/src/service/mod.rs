@@ -51,6 +51,7 @@ use crate::config::features::callbacks::AllowedHosts;
 use crate::config::features::livy::LivySettings;
 use crate::config::features::locks::Locks;
 use crate::config::features::memory::RequestMemory;
+use crate::engine::spark::warehouse::Warehouses;
 use crate::storage::metadata::folders::FolderList;
 use crate::support::lock::lock;
 use crate::support::reloadable::Reloadable;
@@ -91,6 +92,7 @@ pub(crate) struct Extras {
     pub(crate) livy: Option<LivySettings>,
     pub(crate) quotas: quotas::Quotas,
     pub(crate) locks: Reloadable<Locks>,
+    pub(crate) warehouses: Option<Warehouses>,
     pub(crate) tasks: Supervisor,
     /// Without it, a list reads every hour of the retention, and the jobs of every context.
     pub(crate) folders: Option<Arc<dyn FolderList>>,
@@ -150,6 +152,7 @@ impl Service {
             started: Instant::now(),
             has_joined: AtomicBool::new(false),
         });
+        contexts::warehouses::start(&service);
         contexts::configured::start(&service);
         contexts::spares::start(&service);
         quota_reload::start(&service);

@@ -25,7 +25,7 @@ pub(crate) mod site_files;
 pub(crate) mod statement;
 mod submit;
 mod succession;
-mod warehouse;
+pub(crate) mod warehouse;
 mod warm_up;
 
 pub(super) use application::Submitter;

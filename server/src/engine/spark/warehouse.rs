@@ -3,7 +3,7 @@
 //! A warehouse is never moved, because its metastore holds absolute paths.
 
 use crate::auth::ANONYMOUS;
-use crate::engine::paths::make_private;
+use crate::engine::paths::{WAREHOUSES, make_private};
 use crate::support::hex::hex;
 use doyen_core::store::key::escape;
 use sha2::{Digest, Sha256};
@@ -14,32 +14,69 @@ use tempfile::NamedTempFile;
 
 const NAME_BYTES_MAX: usize = 200;
 
-/// `owner` is the context's creator, also after a hand-over.
-pub(super) fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
-    let name = match escape(name) {
+/// The warehouses of one host, as its server sees them.
+#[derive(Clone, Debug)]
+pub(crate) struct Warehouses(PathBuf);
+
+impl Warehouses {
+    pub(crate) fn of(data_dir: &Path) -> Self {
+        Self(data_dir.join(WAREHOUSES))
+    }
+
+    /// The names whose folder says nothing about its owner, and has no claim.
+    pub(crate) fn unclaimed(&self) -> io::Result<Vec<String>> {
+        let entries = match fs::read_dir(&self.0) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut names = Vec::new();
+        for entry in entries {
+            let folder = entry?.file_name().to_string_lossy().into_owned();
+            if !folder.contains('.') && read_claim(&claims(&self.0).join(&folder))?.is_none() {
+                names.push(folder);
+            }
+        }
+        Ok(names)
+    }
+
+    /// Keeps the folder of this name for an owner, unless it has a claim.
+    pub(crate) fn claim(&self, name: &str, owner: &str) -> io::Result<()> {
+        claim(&claims(&self.0), &folder_name(name), owner).map(drop)
+    }
+}
+
+/// It is also the context's name, unless that is long or has special characters.
+pub(crate) fn folder_name(name: &str) -> String {
+    match escape(name) {
         name if name.len() <= NAME_BYTES_MAX && !name.contains('%') => name,
         _ => hex(&Sha256::digest(name)),
-    };
+    }
+}
+
+/// Outside the warehouses, which the engines' account may write.
+fn claims(warehouses: &Path) -> PathBuf {
+    warehouses.with_file_name("warehouse-owners")
+}
+
+/// `owner` is the context's creator, also after a hand-over.
+pub(super) fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
+    let name = folder_name(name);
     // No escaped name has a dot.
     let own = warehouses.join(format!("{name}.{}", hex(&Sha256::digest(owner)[..16])));
     let plain = warehouses.join(&name);
-    // Outside the warehouses, which the engines' account may write.
-    let claims = warehouses.with_file_name("warehouse-owners");
+    let claims = claims(warehouses);
     let has_plain = match read_claim(&claims.join(&name))? {
         Some(claimant) => claimant == owner,
         None if owner == ANONYMOUS => true,
         None if own.try_exists()? || !plain.try_exists()? => false,
-        None => {
-            make_private(&claims)?;
-            claim(&claims, &name, owner)? == owner
-        }
+        None => claim(&claims, &name, owner)? == owner,
     };
     Ok(if has_plain { plain } else { own })
 }
 
 fn read_claim(file: &Path) -> io::Result<Option<String>> {
     match fs::read_to_string(file) {
-        Ok(owner) => Ok(Some(owner.trim_end_matches('\n').to_owned())),
+        Ok(owner) => Ok(Some(owner.trim_start_matches('\u{feff}').trim().to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -51,6 +88,7 @@ fn claim(folder: &Path, name: &str, owner: &str) -> io::Result<String> {
     if let Some(claimant) = read_claim(&path)? {
         return Ok(claimant);
     }
+    make_private(folder)?;
     let mut file = NamedTempFile::new_in(folder)?;
     writeln!(file, "{owner}")?;
     file.as_file().sync_all()?;

@@ -43,11 +43,16 @@ pub(super) fn check_unreserved(
     )))
 }
 
+/// Returns when this server is a member of a cluster.
+pub(super) async fn joined(service: &Service) {
+    while !service.gateway.view().takes_calls {
+        tokio::time::sleep(JOIN_POLL_INTERVAL).await;
+    }
+}
+
 async fn ensure(service: Arc<Service>, name: String, settings: Value) {
     loop {
-        while !service.gateway.view().takes_calls {
-            tokio::time::sleep(JOIN_POLL_INTERVAL).await;
-        }
+        joined(&service).await;
         let answer = async {
             let settings = settings::resolve(&service, Layer::of_configured(&settings)).await?;
             // All users share the objects of this owner.

@@ -9,11 +9,13 @@ pub(crate) mod objects;
 pub(crate) mod reset;
 pub(crate) mod settings;
 pub(crate) mod spares;
+pub(super) mod warehouses;
 
 pub(super) use names::OwnerCache;
 pub(crate) use names::explain_missing;
 
 use super::grants::SharedContexts;
+use super::limits::deadline;
 use super::owners::Owners;
 use super::{Error, NAME_BYTES_MAX, Service, idempotency, quotas};
 use crate::auth::Permission;
@@ -30,6 +32,7 @@ use doyen_core::records::grants::Grantee;
 use doyen_core::store::transaction::Query;
 use names::Usage;
 use settings::Layer;
+use std::time::Duration;
 
 /// A context that the caller may see, under the name that the caller uses.
 pub(crate) struct Listed {
@@ -264,7 +267,7 @@ fn creation(
             settings,
             adhoc: false,
         },
-        wait: service.settings.context_creation_timeout,
+        wait: within_request(service, service.settings.context_creation_timeout),
     }
 }
 
@@ -290,8 +293,18 @@ pub(crate) async fn stop(
 
 fn deletion(service: &Service, user: &str, name: &str, how: DeletionMode) -> NewCall {
     let id = CallId::new(uuid::Uuid::now_v7().to_string());
-    let wait = service.settings.context_deletion_timeout;
+    let wait = within_request(service, service.settings.context_deletion_timeout);
     NewCall::delete_context(id, user, name, how, wait)
+}
+
+/// Shortens a wait by the time that its request has waited for a seat, so that the error can still
+/// name the context. Core would take zero for its default.
+fn within_request(service: &Service, wait: Duration) -> Duration {
+    let timeout = service.settings.request_timeout * 39 / 40;
+    match deadline::left_of(timeout) {
+        left if left < timeout => wait.min(left).max(Duration::from_millis(1)),
+        _ => wait,
+    }
 }
 
 /// The error for an answer that any context operation may get.

@@ -1,10 +1,12 @@
 //! What a name or a revoked grant leaves behind.
 
-use super::{PRIVATE, Site, expect, send};
+use super::{PRIVATE, Site, TokenFile, expect, send};
 use doyen_tests::api::Api;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{SOON, stop_clean};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
+use doyen_tests::program::find_doyen;
 use doyen_tests::services::spark;
 use doyen_tests::wait;
 use serde_json::json;
@@ -96,4 +98,37 @@ async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
     for context in ["etl", "team"] {
         alice.delete_context(context).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_starting_server_finds_the_owners_of_warehouses_that_are_kept_by_name() {
+    let tokens = TokenFile::new();
+    let mut options = Options::new(find_doyen(), 1);
+    options.authorization = Some(format!("Bearer {}", tokens.add("ann", &["*"])));
+    options.extra = tokens.settings() + "spark.contexts.common.doyen.engine = process\n";
+    let mut cluster = Cluster::start(options).await.unwrap();
+    for name in ["ended", "live"] {
+        cluster.api(0).create_process_context(name).await.unwrap();
+    }
+    cluster.api(0).delete_context("ended").await.unwrap();
+    cluster.kill(0).await.unwrap();
+    let data = cluster.data_dir();
+    for name in ["ended", "live"] {
+        std::fs::create_dir_all(data.join("warehouse").join(name)).unwrap();
+    }
+    cluster.start_server(0).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    for (name, owner) in [
+        ("ended", "ann\n"),
+        ("live", "ann\n"),
+        ("common", "anonymous\n"),
+    ] {
+        let claim = data.join("warehouse-owners").join(name);
+        let read = async || std::fs::read_to_string(&claim).map_err(|error| error.to_string());
+        assert_eq!(
+            wait::until("it has a claim", SOON, read).await.unwrap(),
+            owner
+        );
+    }
+    stop_clean(cluster, &["live", "common"]).await;
 }
