@@ -140,6 +140,15 @@ pub enum Command {
         /// All pools of its configuration.
         pools: Vec<Pool>,
     },
+    /// [`Self::KillJob`] by a user, whom the job records unless it was killed before.
+    KillJobAs {
+        /// Where the answer goes.
+        request: RequestId,
+        /// The id of the job to kill.
+        job: JobId,
+        /// Who asks.
+        user: String,
+    },
 }
 
 impl Command {
@@ -183,6 +192,7 @@ impl Command {
             Self::Call { request, .. }
             | Self::Submit { request, .. }
             | Self::KillJob { request, .. }
+            | Self::KillJobAs { request, .. }
             | Self::Forget { request } => Some(*request),
             Self::Pinned { command, .. } | Self::Charged { command, .. } => command.request(),
             Self::Leave | Self::KeepPools { .. } => None,

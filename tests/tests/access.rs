@@ -6,6 +6,7 @@ mod configuration;
 mod console;
 mod engine_user;
 mod keycloak;
+mod killed_by;
 mod ldap;
 mod locks;
 mod oidc;

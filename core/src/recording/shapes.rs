@@ -45,6 +45,7 @@ const CALL: Shape = Object(
         ("user", Digest),
         ("operation", OPERATION),
         ("progress", PROGRESS),
+        ("stopped_by", Note(&Text)),
     ],
 );
 const IDEMPOTENCY_KEY: Shape = Object(
@@ -119,6 +120,7 @@ pub(super) const JOB: Shape = Object(
         ("state", Object(&["state"], &[("refusal", REFUSAL)])),
         ("error", ERROR),
         ("result", PAYLOAD),
+        ("killed_by", Note(&Text)),
     ],
 );
 const QUOTA_RECORD: Shape = Object(
@@ -205,6 +207,7 @@ pub(super) const COMMAND: Shape = Object(
             Object(&["context"], &[("command", PINNED_COMMAND)]),
         ),
         ("KillJob", Object(&["request", "job"], &[])),
+        ("KillJobAs", Object(&["request", "job"], &[("user", Text)])),
         ("Forget", Object(&["request"], &[])),
         ("KeepPools", Object(&[], &[("pools", POOL)])),
     ],

@@ -19,7 +19,13 @@ pub(super) fn data_file<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D:
 
 pub(super) fn call<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
     let rest = Rest::deserialize(fields)?;
+    history::STOPPED_BY.check::<D::Error>(&rest)?;
     call::PIN.check(&rest).map(|()| rest)
+}
+
+pub(super) fn livy_object<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
+    let rest = Rest::deserialize(fields)?;
+    history::STOPPED_BY.check(&rest).map(|()| rest)
 }
 
 pub(super) fn context<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error> {
@@ -44,6 +50,7 @@ pub(super) fn job<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error
     restart::ATTEMPT.check::<D::Error>(&rest)?;
     callback::REPORT.check::<D::Error>(&rest)?;
     history::STARTS.check::<D::Error>(&rest)?;
+    history::KILLED_BY.check::<D::Error>(&rest)?;
     expired::FIELD.check::<D::Error>(&rest)?;
     imported::FIELD.check(&rest).map(|()| rest)
 }
@@ -117,6 +124,7 @@ mod tests {
         let report = json!({ "url": "http://h", "status": "DELIVERED", "attempts": 1 });
         for (field, valid, damaged) in [
             ("attempt", json!(2), json!("2")),
+            ("killed_by", json!("ann"), json!(1)),
             ("callback", report, json!({ "url": "http://h" })),
             ("imported", json!("whole"), json!(true)),
         ] {

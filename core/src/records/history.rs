@@ -1,12 +1,13 @@
 //! What records keep only for people to read: why a context was stopped, how its earlier attempts
-//! ended, which context had its name before, and when a job got its slot.
+//! ended, which context had its name before, when a job got its slot, and who killed it.
 //!
 //! No decision depends on any of it. Releases up to 0.3 keep these fields and write none of them.
 
 use super::call::CallRecord;
 use super::context::ContextRecord;
 use super::extension::Extension;
-use super::job::JobRecord;
+use super::job::{JobRecord, JobState};
+use super::livy::ObjectRecord;
 use crate::identity::ContextId;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,9 @@ pub(super) const STOP: Extension<Stop> = Extension::new("stop");
 pub(super) const PAST_ATTEMPTS: Extension<Vec<PastAttempt>> = Extension::new("past_attempts");
 pub(super) const PREVIOUS: Extension<ContextId> = Extension::new("previous");
 pub(super) const STARTS: Extension<Vec<(u32, Stamp)>> = Extension::new("starts");
+pub(super) const KILLED_BY: Extension<String> = Extension::new("killed_by");
+/// Of a batch or session, and of the operation that stops its context.
+pub(super) const STOPPED_BY: Extension<String> = Extension::new("stopped_by");
 
 /// How many attempts of a context or a job are kept.
 const ATTEMPTS_MAX: usize = 10;
@@ -66,7 +70,10 @@ impl Stop {
             Self::LIVY_ROUTE => StopCause::Livy,
             _ => StopCause::Deleted,
         };
-        let user = (cause != StopCause::Livy).then(|| call.user.clone());
+        let user = match cause {
+            StopCause::Livy => STOPPED_BY.get(&call.rest),
+            _ => Some(call.user.clone()),
+        };
         Self { cause, user }
     }
 }
@@ -127,7 +134,49 @@ impl ContextRecord {
     }
 }
 
+impl ObjectRecord {
+    /// The user who stopped or deleted it.
+    pub(crate) fn stopped_by(&self) -> Option<&str> {
+        STOPPED_BY.text(&self.rest)
+    }
+
+    pub(crate) fn set_stopped_by(&mut self, user: &str) {
+        STOPPED_BY.set(&mut self.rest, &user.to_owned());
+    }
+}
+
+impl CallRecord {
+    pub(crate) fn set_stopped_by(&mut self, user: &str) {
+        STOPPED_BY.set(&mut self.rest, &user.to_owned());
+    }
+}
+
 impl JobRecord {
+    /// The first user who asked for its kill, or else the one who stopped its context before it ended.
+    /// `None` if it has finished all the same.
+    #[must_use]
+    pub fn killed_by(&self) -> Option<&str> {
+        (KILLED_BY.text(&self.rest)).filter(|_| self.state != JobState::Finished)
+    }
+
+    /// Asks the driver to kill it. It must not have been asked before.
+    pub(crate) fn request_kill(&mut self, user: Option<&str>) {
+        self.kill = true;
+        if let Some(user) = user {
+            KILLED_BY.set(&mut self.rest, &user.to_owned());
+        }
+    }
+
+    /// Notes the user who has stopped the context in which this job has just failed, if any.
+    pub(crate) fn note_stop(&mut self, context: &ContextRecord) {
+        if self.state == JobState::Error
+            && !self.kill
+            && let Some(user) = context.stop().and_then(|stop| stop.user)
+        {
+            KILLED_BY.set(&mut self.rest, &user);
+        }
+    }
+
     /// The number of each of its last attempts and the time at which it got a slot, oldest first.
     #[must_use]
     pub fn starts(&self) -> Vec<(u32, Stamp)> {

@@ -225,7 +225,7 @@ pub struct ObjectRecord {
     /// It is removed as soon as it is released.
     pub deleted: bool,
     /// What a newer release added.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "super::decoders::livy_object")]
     pub rest: Rest,
 }
 

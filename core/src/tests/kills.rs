@@ -3,8 +3,9 @@
 use super::fixtures::{job_id, job_key};
 use super::jobs::kill;
 use super::world::{World, layout, secs};
+use crate::input::{Command, Input, RequestId};
 use crate::output::Answer;
-use crate::records::job::{JobRefusal, JobState};
+use crate::records::job::{JobRecord, JobRefusal, JobState};
 
 fn with_job(state: JobState) -> World {
     let mut world = World::with_context();
@@ -51,4 +52,18 @@ fn b2_a_job_that_is_missed_twice_and_seen_between_is_not_gone() {
     world.torn = Some(layout().done(&job_id(1)));
     world.job_is_done(1, JobState::Killed);
     assert!(matches!(world.answer_to(5), Some(Answer::JobDone(_))));
+}
+
+#[test]
+fn a_job_records_only_its_first_killer() {
+    let mut world = with_job(JobState::Running);
+    for (request, user) in [(5, "ann"), (6, "bob")] {
+        world.tell(Input::Command(Command::KillJobAs {
+            request: RequestId(request),
+            job: job_id(1),
+            user: user.to_owned(),
+        }));
+    }
+    let job: JobRecord = world.store.get(&job_key(1)).unwrap().value.read().unwrap();
+    assert_eq!((job.kill, job.killed_by()), (true, Some("ann")));
 }

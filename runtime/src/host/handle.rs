@@ -118,6 +118,12 @@ impl HostHandle {
         self.ask(|request| Command::KillJob { request, job }).await
     }
 
+    /// Kills a job for a user; see [`Command::KillJobAs`].
+    pub async fn kill_as(&self, job: JobId, user: String) -> Answer {
+        self.ask(|request| Command::KillJobAs { request, job, user })
+            .await
+    }
+
     /// Gives the process its pools of warm spares. A new incarnation needs them again.
     #[doc(hidden)]
     pub async fn keep_pools(&self, pools: Vec<Pool>) {

@@ -546,6 +546,10 @@ impl Gateway for HostGateway {
         self.0.kill(job).await
     }
 
+    async fn kill_as(&self, job: JobId, user: String) -> Answer {
+        self.0.kill_as(job, user).await
+    }
+
     fn view(&self) -> Arc<ClusterView> {
         self.0.view()
     }

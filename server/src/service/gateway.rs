@@ -45,6 +45,11 @@ pub trait Gateway: Send + Sync + 'static {
     /// The end of a job.
     async fn kill(&self, job: JobId) -> Answer;
 
+    /// The same by a user, whom the job records. By default the user is ignored.
+    async fn kill_as(&self, job: JobId, _user: String) -> Answer {
+        self.kill(job).await
+    }
+
     /// What the process knows of the cluster; cheap.
     fn view(&self) -> Arc<ClusterView>;
 

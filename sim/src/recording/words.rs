@@ -61,7 +61,9 @@ pub(crate) fn request(command: &Command) -> Option<String> {
             CallOperation::DeleteContext { name } => format!("to delete context {name}"),
         },
         Command::Submit { job, .. } => format!("to run job {} in {}", job.id, job.context_name),
-        Command::KillJob { job, .. } => format!("to kill job {job}"),
+        Command::KillJob { job, .. } | Command::KillJobAs { job, .. } => {
+            format!("to kill job {job}")
+        }
         Command::Pinned { command, .. } | Command::Charged { command, .. } => {
             return request(command);
         }

@@ -4,10 +4,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
+use doyen_tests::program::{find_doyen, root};
 use doyen_tests::wait;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
@@ -56,6 +57,22 @@ impl Server {
             "Basic {}",
             BASE64_STANDARD.encode(format!("{user}:{password}"))
         ))
+    }
+
+    /// The output of the command line or of the Python client, which must succeed at this server.
+    pub(super) fn client_output(
+        &self,
+        token: &str,
+        program: impl AsRef<OsStr>,
+        arguments: &[&str],
+    ) -> String {
+        let url = format!("http://{}", self.cluster.server(0).http_address());
+        let mut command = Command::new(program);
+        command.args(arguments).env("DOYEN_URL", url);
+        command.env("PYTHONPATH", root().join("server/clients/python"));
+        let ended = command.env("DOYEN_TOKEN", token).output().unwrap();
+        assert!(ended.status.success(), "{ended:?}");
+        String::from_utf8(ended.stdout).unwrap()
     }
 
     /// Every line of the audit log. A line is there before its response is sent.

@@ -160,7 +160,7 @@ fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
             unfit(id, env)
         }
     };
-    let mut record = ended(job, outcome);
+    let mut record = ended(job, outcome, env);
     let transaction = moved(&record, job, fence, env);
     if over_bounds(&transaction).is_none() {
         return transaction;
@@ -169,7 +169,7 @@ fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
         "what is to be stored of job {id} is over the bound of a transaction: its result or error \
          is replaced by a note"
     ));
-    record = ended(job, unfit(id, env));
+    record = ended(job, unfit(id, env), env);
     let transaction = moved(&record, job, fence, env);
     if over_bounds(&transaction).is_none() {
         return transaction;
@@ -186,10 +186,10 @@ fn unfit(id: &JobId, env: &Env) -> Outcome {
     Outcome::failed(JobError::new("doyen.RecordTooLarge", text), env.stamp())
 }
 
-fn ended(job: &Job, outcome: Outcome) -> JobRecord {
+fn ended(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
     let ran = job.ran;
     planted!(RanByRecord => let ran = job.record.state == JobState::Running);
-    JobRecord {
+    let mut record = JobRecord {
         // A result proves that the job ran, whatever the engine reported.
         never_ran: !ran && outcome.state != JobState::Finished,
         state: outcome.state,
@@ -197,7 +197,11 @@ fn ended(job: &Job, outcome: Outcome) -> JobRecord {
         error: outcome.error,
         result: outcome.result,
         ..with_start(job)
+    };
+    if let Some(context) = env.context() {
+        record.note_stop(context);
     }
+    record
 }
 
 fn moved(record: &JobRecord, job: &Job, fence: Version, env: &mut Env) -> Transaction {

@@ -16,6 +16,7 @@ use crate::store::transaction::{CommitOutcome, Snapshot};
 #[derive(Clone, Debug)]
 pub(super) struct KillRequest {
     job: JobId,
+    user: Option<String>,
     context: Option<ContextId>,
     asked: bool,
     /// The job was in neither of its places when we looked last.
@@ -23,9 +24,10 @@ pub(super) struct KillRequest {
 }
 
 impl KillRequest {
-    pub(super) const fn new(job: JobId) -> Self {
+    pub(super) const fn new(job: JobId, user: Option<String>) -> Self {
         Self {
             job,
+            user,
             context: None,
             asked: false,
             missed: false,
@@ -81,7 +83,7 @@ impl KillRequest {
             return Next::Watch(watch(self.records(&layout)));
         }
         let mut record = live.value;
-        record.kill = true;
+        record.request_kill(self.user.as_deref());
         Next::Write(node.transaction().put(key, encode(&record), live.version))
     }
 

@@ -54,6 +54,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// How long the read after a job's own write waits for another event. Events may be merged, so that
 /// read is never dropped (B1).
 const ECHO_DELAY: Duration = Duration::from_millis(500);
+const KILL_HOLD: Duration = Duration::from_secs(3);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -152,17 +153,12 @@ impl Gateway {
         let (request, asked, wait) = match command {
             Command::Call { request, call } => {
                 let hold = node.times().gateway_hold;
-                let wait = if call.wait.is_zero() {
-                    hold
-                } else {
-                    hold.min(call.wait)
+                let wait = match call.wait {
+                    Duration::ZERO => hold,
+                    wait => hold.min(wait),
                 };
-                let deadline = node.now().after(wait);
-                (
-                    request,
-                    Request::Call(Box::new(CallRequest::new(*call, deadline, pin))),
-                    wait,
-                )
+                let call = CallRequest::new(*call, node.now().after(wait), pin);
+                (request, Request::Call(Box::new(call)), wait)
             }
             Command::Submit { request, job } => {
                 let job = JobRequest::new(*job, pin, node);
@@ -171,9 +167,13 @@ impl Gateway {
             }
             Command::KillJob { request, job } => (
                 request,
-                Request::Kill(KillRequest::new(job)),
-                Duration::from_secs(3),
+                Request::Kill(KillRequest::new(job, None)),
+                KILL_HOLD,
             ),
+            Command::KillJobAs { request, job, user } => {
+                let kill = KillRequest::new(job, Some(user));
+                (request, Request::Kill(kill), KILL_HOLD)
+            }
             Command::Forget { request } => {
                 self.abandon(request);
                 return;
@@ -510,6 +510,7 @@ fn settings_bytes(command: &Command) -> usize {
             settings_bytes(command)
         }
         Command::KillJob { .. }
+        | Command::KillJobAs { .. }
         | Command::Forget { .. }
         | Command::Leave
         | Command::KeepPools { .. } => 0,

@@ -133,7 +133,15 @@ impl Acting {
             } else {
                 "it was stopped"
             };
-            record.end = lifecycle::end(scene).or(Some(End::new(Outcome::Stopped, cause)));
+            let end = lifecycle::end(scene);
+            if let Some(user) = writer
+                .user
+                .as_ref()
+                .filter(|_| record.end.is_none() && end.is_none())
+            {
+                record.set_stopped_by(user);
+            }
+            record.end = end.or(Some(End::new(Outcome::Stopped, cause)));
             record.deleted |= deletes;
             return Ok(Decision::Commit(writer.replace(scene, &record), None));
         }
@@ -168,7 +176,8 @@ fn cancel(scene: &Scene, writer: &mut Writer, mut report: Box<Report>, number: u
     let is_last = number.checked_add(1) == Some(statements.submitted);
     match &scene.job {
         JobStatus::Live(job) if is_last && !job.value.kill => {
-            Decision::Commit(writer.kill(job), Some(report))
+            let user = writer.user.clone();
+            Decision::Commit(writer.kill(job, user.as_deref()), Some(report))
         }
         _ => get(scene, writer, report),
     }

@@ -283,7 +283,7 @@ fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<
         (ContextStatus::Live(..), JobStatus::Live(job)) => {
             return Ok(match job.value.kill {
                 true => Next::Wait,
-                false => Next::Commit(writer.kill(job)),
+                false => Next::Commit(writer.kill(job, record.stopped_by())),
             });
         }
         (ContextStatus::Ended(context), _) => {

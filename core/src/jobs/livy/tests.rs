@@ -288,6 +288,24 @@ fn a_ttl_ends_a_session_and_kills_its_statement() {
 }
 
 #[test]
+fn a_statement_records_who_cancelled_it_or_stopped_its_session() {
+    for action in [Action::Cancel(0), Action::Stop, Action::Delete] {
+        let mut site = Site::new();
+        let id = site.session(Timeouts::default());
+        site.post(id).unwrap();
+        let object = site.object(id).unwrap();
+        for user in ["ann", "bob"] {
+            let writer = site.writer().for_user(user);
+            let mut operation = Operation::on(writer, id, None, action.clone(), TIMEOUT);
+            site.run(&mut operation, |_, _| None);
+        }
+        let key = site.layout.job(&object.context, &object.job.unwrap());
+        let job: JobRecord = site.get(&key).unwrap();
+        assert_eq!(job.killed_by(), Some("ann"), "{action:?}");
+    }
+}
+
+#[test]
 fn a_creation_that_expired_is_repeated_and_one_that_was_refused_ends_the_batch() {
     let mut site = Site::new();
     let batch = site.batch(Some("nightly"));

@@ -20,6 +20,8 @@ use std::ops::Range;
 pub struct Writer {
     pub(super) layout: Layout,
     pub(super) policy: Policy,
+    /// The user whose request it carries out.
+    pub(super) user: Option<String>,
     id: TransactionId,
     count: u64,
 }
@@ -32,9 +34,17 @@ impl Writer {
         Self {
             layout,
             policy,
+            user: None,
             id,
             count: 0,
         }
+    }
+
+    /// The same for a user's request. The jobs that it kills record the user.
+    #[must_use]
+    pub fn for_user(mut self, user: &str) -> Self {
+        self.user = Some(user.to_owned());
+        self
     }
 
     pub(super) fn transaction(&mut self) -> Transaction {
@@ -113,6 +123,9 @@ impl Writer {
         let operation = CallOperation::DeleteContext { name };
         let mut call = self.call(id, record, Stop::LIVY_ROUTE, operation);
         call.set_pin(&record.context);
+        if let Some(user) = record.stopped_by() {
+            call.set_stopped_by(user);
+        }
         self.open(transaction, &call)
     }
 
@@ -147,9 +160,9 @@ impl Writer {
     }
 
     /// A transaction that has the driver kill a job.
-    pub(super) fn kill(&mut self, job: &Versioned<JobRecord>) -> Transaction {
+    pub(super) fn kill(&mut self, job: &Versioned<JobRecord>, user: Option<&str>) -> Transaction {
         let mut record = job.value.clone();
-        record.kill = true;
+        record.request_kill(user);
         let key = self.layout.job(&record.context, &record.id);
         self.transaction().put(key, encode(&record), job.version)
     }

@@ -373,6 +373,7 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
         stack: cause.map(|cause| cause.stack.clone()).unwrap_or_default(),
         ..record.refused(&why)
     });
+    record.note_stop(context);
     record
 }
 

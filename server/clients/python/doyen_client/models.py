@@ -127,6 +127,12 @@ class Job:
         code: int | None = self.raw.get("application", {}).get("exitCode")
         return code
 
+    @property
+    def killed_by(self) -> str | None:
+        """The user who killed it, or deleted its context."""
+        user: str | None = self.raw.get("killedBy")
+        return user
+
     @classmethod
     def from_json(cls, data: dict[str, Any]) -> Job:
         seconds, _, unit = data["duration"].partition(" ")

@@ -224,6 +224,7 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         ("application", cell(&fields["application"]["applicationId"])),
         ("Spark UI", cell(&fields["application"]["url"])),
         ("user", cell(&fields["user"])),
+        ("killed by", cell(&fields["killedBy"])),
         ("started", time(&fields["startTime"])),
         ("duration", duration(&fields)),
         ("callback", callback(&fields["callback"])),

@@ -244,7 +244,8 @@ pub(crate) async fn kill(service: &Service, caller: &Caller, id: &str) -> Result
     if job.state.is_final() {
         return Ok(Killed::TooLate(Box::new(job)));
     }
-    let kill = || service.unless_full(service.gateway.kill(job.id.clone()));
+    let user = caller.owner();
+    let kill = || service.unless_full(service.gateway.kill_as(job.id.clone(), user.to_owned()));
     let mut answer = kill().await;
     for _ in 1..KILL_WAITS {
         if matches!(answer, Answer::JobWaiting { .. }) {

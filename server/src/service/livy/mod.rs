@@ -317,7 +317,8 @@ pub(crate) async fn operate(
         _ => (None, None),
     };
     let known = shared.known(id).filter(|_| !is_listed).or(Some(object));
-    let operation = Operation::on(writer(service)?, id, known, action, client.time_left());
+    let writer = writer(service)?.for_user(client.caller.owner());
+    let operation = Operation::on(writer, id, known, action, client.time_left());
     let (report, _) = quotas::run(service, operation, account).await?;
     match &report {
         Ok(report) if !is_listed => shared.remember(&report.object),

@@ -182,6 +182,7 @@ impl Decider for Port {
             Command::Call { request, .. }
             | Command::Submit { request, .. }
             | Command::KillJob { request, .. }
+            | Command::KillJobAs { request, .. }
             | Command::Forget { request },
         ) = command
         {

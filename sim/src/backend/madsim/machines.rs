@@ -249,6 +249,7 @@ impl Machines {
             }
             Command::Call { request, .. }
             | Command::Submit { request, .. }
+            | Command::KillJobAs { request, .. }
             | Command::KillJob { request, .. } => *request,
         };
         let (port, handle) = (port.clone(), handle.clone());
@@ -263,6 +264,7 @@ impl Machines {
                 }
                 (Command::Submit { job, .. }, None) => handle.submit_pinned(*job, pin).await,
                 (Command::KillJob { job, .. }, _) => handle.kill(job).await,
+                (Command::KillJobAs { job, user, .. }, _) => handle.kill_as(job, user).await,
                 _ => unreachable!("the others have no answer"),
             };
             // A handle says `NotReady` for a process that is gone; a real client sees a reset.

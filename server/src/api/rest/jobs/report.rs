@@ -32,6 +32,10 @@ pub(crate) struct JobReport<'a> {
     name: Cow<'a, str>,
     /// Who submitted it.
     user: &'a str,
+    /// Who killed it, or deleted its context before it had ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    killed_by: Option<&'a str>,
     /// The uploads in its class path. Absent if there is none, and in events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -106,6 +110,7 @@ impl<'a> JobReport<'a> {
         Self {
             name: title(job),
             user: &job.user,
+            killed_by: job.killed_by(),
             binaries: None,
             job_id: job.id.as_str(),
             start_time: instant(job.started),
@@ -149,6 +154,7 @@ impl<'a> JobReport<'a> {
         Self {
             duration: duration(job.started, None),
             status: JobStatus::Started,
+            killed_by: None,
             result: None,
             ..Self::of(job)
         }

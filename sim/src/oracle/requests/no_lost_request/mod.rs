@@ -216,7 +216,7 @@ impl NoLostRequest {
                 let name = job.context_name.clone();
                 (request, wait, RequestKind::Submit(name, job.id.clone()))
             }
-            Command::KillJob { request, job } => {
+            Command::KillJob { request, job } | Command::KillJobAs { request, job, .. } => {
                 (request, KILL_HOLD, RequestKind::Kill(job.clone()))
             }
             Command::Forget { request } => {
