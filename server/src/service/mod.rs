@@ -4,6 +4,7 @@
 //! owner itself, so a door cannot forget either. Writes of contexts and jobs go through the
 //! [`Gateway`], where core decides. Reads go to the store, which answers with a barrier (rule B2).
 
+pub(crate) mod application_files;
 pub(crate) mod binaries;
 mod catalog;
 pub(crate) mod class_path;

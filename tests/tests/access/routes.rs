@@ -53,6 +53,9 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /jobs", "jobs:read", Filtered, 200),
     ("POST /jobs?cp=long&mainClass=long&context=private", "jobs:start", Missing(404), 202),
     ("POST /applications/files/{name}", "binaries:upload", NoOwner, 201),
+    // Each user has their own files; `quotas` tests that.
+    ("GET /applications/files", "binaries:read", NoOwner, 200),
+    ("DELETE /applications/files?sha256=e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "binaries:delete", NoOwner, 200),
     // The driver of her context refuses it, since it has no Spark.
     ("POST /applications", "jobs:start", Missing(404), 400),
     ("GET /jobs/{id}", "jobs:read", Missing(404), 200),

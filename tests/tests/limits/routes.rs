@@ -71,6 +71,8 @@ const ROUTES: &[(&str, Body, &[u16])] = &[
     ("GET /version", None, &[200]),
     ("POST /binaries/{name}", FILE, &[201]),
     ("POST /applications/files/{name}", FILE, &[201]),
+    ("GET /applications/files", None, &[200]),
+    ("DELETE /applications/files?sha256=0", None, &[404]),
     ("GET /binaries", None, &[200]),
     ("GET /binaries/{name}", None, &[200]),
     ("GET /binaries/{name}/versions", None, &[200]),

@@ -13,7 +13,7 @@ from .errors import (
     UnavailableError,
     WaitTimeoutError,
 )
-from .models import Binary, Context, ErrorInfo, Job
+from .models import ApplicationFile, Binary, Context, ErrorInfo, Job
 from .quotas import Quota
 from .rows import Rows
 from .sharing import BinaryVersion, Grant
@@ -21,6 +21,7 @@ from .sharing import BinaryVersion, Grant
 __all__ = [
     "AccessDeniedError",
     "AmbiguousIdError",
+    "ApplicationFile",
     "Binary",
     "BinaryVersion",
     "Client",

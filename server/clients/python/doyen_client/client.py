@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from . import applications, connection, data, following, logs, lookup
 from .data import DataFile
 from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
-from .models import Binary, Context, Job
+from .models import ApplicationFile, Binary, Context, Job
 from .quotas import Quota
 from .rows import Rows, parameter
 from .sharing import Sharing
@@ -242,6 +242,14 @@ class Client(Sharing):
             body[name] = [applications.name_at_server(self._transport, item) for item in items]
         request = Request("POST", ["applications"], {}, _body(body), idempotency_key=key)
         return str(self._transport.call(request).json()["jobId"])
+
+    def application_files(self) -> list[ApplicationFile]:
+        """The files that the caller has uploaded for applications in the last day, newest first."""
+        return [ApplicationFile.from_json(file) for file in self._get("applications", "files")]
+
+    def delete_application_file(self, sha256: str) -> None:
+        """Deletes one of them, which frees its room in a quota. Applications that use it go on."""
+        self._delete(Request("DELETE", ["applications", "files"], {"sha256": sha256}))
 
     def wait(
         self,

@@ -98,6 +98,20 @@ class Context:
 
 
 @dataclass(frozen=True)
+class ApplicationFile:
+    """A file that was uploaded for an application."""
+
+    sha256: str
+    size: int
+    """In bytes."""
+    upload_time: datetime
+
+    @classmethod
+    def from_json(cls, data: dict[str, Any]) -> ApplicationFile:
+        return cls(data["sha256"], data["bytes"], _time(data["uploadTime"]))
+
+
+@dataclass(frozen=True)
 class Job:
     """A job at one moment."""
 

@@ -50,8 +50,9 @@ impl Demand {
             | UnshareData => Self::Stop,
             ListBinaries | ListContexts | ListSpares | ListJobs | ListData | ListQuotas
             | ListBatches | ListSessions | ListStatements | GetBatchLog | GetSessionLog
-            | GetContextConfig => Self::List,
-            GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
+            | GetContextConfig | ListApplicationFiles => Self::List,
+            DeleteApplicationFile
+            | GetBinary | UploadBinary | DeleteBinary | ListBinaryVersions | GetContext
             | CreateContext | ListNamedObjects | DropNamedObject | SubmitJob | GetJob | RerunJob
             | GetJobConfig | SubmitApplication | UploadApplicationFile | SubmitQuery | GetJobRows
             | ResetData | UploadData | DeleteData | ListBinaryGrants | ShareBinary

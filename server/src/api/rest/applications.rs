@@ -3,21 +3,24 @@
 use super::jobs::report::JobReport;
 use crate::api::App;
 use crate::api::description::common::name;
-use crate::api::description::{Description, JSON, binary, schema};
+use crate::api::description::{Description, JSON, array, binary, schema};
 use crate::api::http::access::Submitted;
 use crate::api::http::body::{self, Bounded, Limit};
 use crate::api::http::reply::{self, Outcome};
 use crate::api::http::request::ApiRequest;
-use crate::service::Error;
 use crate::service::contexts::explain_missing;
 use crate::service::jobs::application::{self, Application, Source};
 use crate::service::jobs::submit::Taken;
 use crate::service::suggestions::Names;
+use crate::service::{Error, application_files};
 use crate::support::allowance;
+use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::StatusCode;
 use doyen_core::input::RequestKey;
+use doyen_core::records::orphans::UNNAMED_AFTER;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
@@ -72,6 +75,20 @@ pub(super) struct Posted {
 pub(super) struct Upload {
     /// What names it in an application, for a day.
     file: String,
+}
+
+/// A file that the caller has uploaded in the last day.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ApplicationFile {
+    sha256: String,
+    bytes: u64,
+    /// Of its last upload.
+    #[schema(format = DateTime)]
+    upload_time: String,
+    /// Until when it counts for quotas.
+    #[schema(format = DateTime)]
+    expiry_time: String,
 }
 
 impl From<Posted> for Application {
@@ -149,6 +166,24 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
     Ok(reply::json(StatusCode::CREATED, &Upload { file }))
 }
 
+pub(super) async fn list_files(app: &App, request: &ApiRequest) -> Outcome {
+    let files = application_files::list(&app.service, &request.caller).await?;
+    let files = files.into_iter().map(|file| ApplicationFile {
+        sha256: file.hash,
+        bytes: file.bytes,
+        upload_time: instant(file.uploaded),
+        expiry_time: instant(file.uploaded.after(UNNAMED_AFTER)),
+    });
+    Ok(reply::json(StatusCode::OK, &Vec::from_iter(files)))
+}
+
+pub(super) async fn delete_file(app: &App, request: &ApiRequest) -> Outcome {
+    let missing = || Error::Invalid("name the file with the parameter sha256".to_owned());
+    let sha256 = request.query.get("sha256").ok_or_else(missing)?;
+    application_files::delete(&app.service, &request.caller, sha256).await?;
+    Ok(reply::success(StatusCode::OK, Some("File deleted")))
+}
+
 pub(super) fn describe_submit() -> Description {
     let others = ["getJob", "getJobLog", "killJob"];
     Description::new(TAG, "Run a Spark application")
@@ -189,4 +224,22 @@ pub(super) fn describe_upload() -> Description {
         .json(201, &schema("Upload"), "It is stored.")
         .error(400, "The name is too long, or has a slash, a comma or `#`.")
         .error(500, "The binary store has failed.")
+}
+
+pub(super) fn describe_list_files() -> Description {
+    Description::new(TAG, "List your files for applications")
+        .details("Those of the last day. Uploads without a login are not recorded.")
+        .json(200, &array(&schema("ApplicationFile")), "Newest first.")
+}
+
+pub(super) fn describe_delete_file() -> Description {
+    Description::new(TAG, "Delete one of your files for applications")
+        .details("It no longer counts as stored for quotas. Jobs that use it are not affected.")
+        .parameter(json!({
+            "name": "sha256", "in": "query", "required": true,
+            "schema": {"type": "string", "pattern": "^[0-9a-f]{64}$"},
+            "description": "The checksum of its content.",
+        }))
+        .success(200, "It is deleted.")
+        .error(404, "You have no such file.")
 }

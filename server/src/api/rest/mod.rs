@@ -66,6 +66,8 @@ pub(super) async fn perform(
         Operation::GetJobConfig => read!(jobs::config),
         Operation::GetJobLog => logs::of_job(app, request).await,
         Operation::SubmitApplication => applications::submit(app, request, body).await,
+        Operation::ListApplicationFiles => applications::list_files(app, request).await,
+        Operation::DeleteApplicationFile => applications::delete_file(app, request).await,
         Operation::UploadApplicationFile => applications::upload(app, request, body).await,
         Operation::SubmitQuery => jobs::query::submit(app, request, body).await,
         Operation::GetJobRows => jobs::rows::get(app, request).await,

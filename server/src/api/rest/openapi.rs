@@ -28,6 +28,7 @@ server is configured for one.";
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
 #[openapi(components(schemas(
+    applications::ApplicationFile,
     applications::Posted,
     applications::Upload,
     binaries::Binary,
@@ -116,6 +117,8 @@ fn describe(operation: Operation) -> Description {
         Operation::GetJobConfig => jobs::openapi::config(),
         Operation::GetJobLog => jobs::openapi::log(),
         Operation::SubmitApplication => applications::describe_submit(),
+        Operation::ListApplicationFiles => applications::describe_list_files(),
+        Operation::DeleteApplicationFile => applications::describe_delete_file(),
         Operation::UploadApplicationFile => applications::describe_upload(),
         Operation::SubmitQuery => jobs::openapi::query(),
         Operation::GetJobRows => jobs::openapi::rows(),

@@ -142,6 +142,9 @@ pub(crate) enum ClientVerb {
     /// Run a Spark application, as spark-submit does
     #[command(after_help = RUN_EXAMPLES, args_override_self = true)]
     Run(Box<RunArgs>),
+    /// List or delete the files that you uploaded for applications
+    #[command(after_help = super::application_files::EXAMPLES)]
+    ApplicationFiles(Remote<super::application_files::ApplicationFilesArgs>),
     /// Run a job
     #[command(after_help = SUBMIT_EXAMPLES)]
     Submit(Remote<SubmitArgs>),

@@ -1,5 +1,6 @@
 //! The commands that call running servers.
 
+mod application_files;
 mod args;
 mod binaries;
 mod contexts;
@@ -51,6 +52,7 @@ pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode
             });
             done.map_or_else(|error| exit_code(Err(error)), |()| code.into())
         }
+        ClientVerb::ApplicationFiles(remote) => command(remote, application_files::run),
         ClientVerb::Submit(remote) => command(remote, submit::submit),
         ClientVerb::Rerun(remote) => command(remote, submit::rerun),
         ClientVerb::Sql(remote) => command(remote, sql::run),

@@ -27,6 +27,8 @@ pub(crate) const fn permission(operation: Operation) -> Option<Permission> {
         Operation::GetJobRows => Permission::JobsRead,
         Operation::GetJobLog => Permission::JobsLog,
         Operation::SubmitApplication => Permission::JobsStart,
+        Operation::ListApplicationFiles => Permission::BinariesRead,
+        Operation::DeleteApplicationFile => Permission::BinariesDelete,
         Operation::UploadApplicationFile => Permission::BinariesUpload,
         Operation::ListData | Operation::GetData => Permission::DataRead,
         Operation::ResetData => Permission::DataReset,
