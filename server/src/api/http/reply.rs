@@ -85,11 +85,13 @@ fn without_code(failure: Error) -> Response {
         Error::InUse(_) | Error::NotAllowed(_) => error(StatusCode::FORBIDDEN, &text),
         Error::Full(_) => error(StatusCode::INSUFFICIENT_STORAGE, &text),
         // Clients take 403 for a refused login, and repeat a request after 429 or 5xx.
-        Error::QuotaExceeded(message) => labelled(
-            StatusCode::CONFLICT,
-            "QUOTA EXCEEDED",
-            ErrorReason::Message(message),
-        ),
+        Error::QuotaExceeded(message) => {
+            let reason = ErrorReason::Message(message);
+            Refusal::mark(
+                labelled(StatusCode::CONFLICT, "QUOTA EXCEEDED", reason),
+                text,
+            )
+        }
         Error::CallbackScheme => thrown("ERROR", "java.lang.IllegalArgumentException"),
         Error::ContextStopping => error(StatusCode::CONFLICT, &text),
         Error::NoSlots(_) => unavailable("NO SLOTS AVAILABLE", &text, 1),
@@ -120,7 +122,7 @@ fn without_code(failure: Error) -> Response {
 #[derive(Clone, Debug)]
 pub(crate) struct Remembered(pub(crate) Bytes);
 
-/// Marks a response as a refusal for the audit log, with a reason that the caller is not told.
+/// Marks a response as a refusal for the audit log, with a reason that the caller may not be told.
 #[derive(Clone)]
 pub(crate) struct Refusal(pub(crate) Cow<'static, str>);
 
