@@ -28,6 +28,7 @@ pub mod ownership;
 mod placement;
 #[doc(hidden)]
 pub mod quota;
+pub(crate) mod recent_uploads;
 #[doc(hidden)]
 pub mod reports;
 pub mod restart;

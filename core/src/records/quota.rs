@@ -5,8 +5,10 @@
 use crate::records::Rest;
 use crate::records::cluster::Generation;
 use crate::records::layout::Layout;
+use crate::records::recent_uploads::RecentUploads;
 use crate::store::key::Key;
 use crate::store::transaction::Version;
+use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,6 +164,19 @@ pub struct Exceeded {
     pub used: u64,
     /// How much more the request needs.
     pub requested: u64,
+    /// How room returns without any request.
+    pub relief: Option<Relief>,
+}
+
+/// How a quota gets room again by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Relief {
+    /// Enough contexts are stopping, or about to (Q9).
+    ContextsEnd,
+    /// What is stored leaves room, but the uploads of the last day do not, and `used` is their size. The
+    /// request fits from this time on (Q10).
+    UploadsAge(Stamp),
 }
 
 /// The guard of one subject's use of one resource. Every admission writes it under its version, and it
@@ -178,6 +193,8 @@ pub(crate) struct QuotaRecord {
     pub(crate) users: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) index: Option<QuotaIndex>,
+    #[serde(default, skip_serializing_if = "RecentUploads::is_empty")]
+    pub(crate) recent: RecentUploads,
     #[serde(flatten)]
     pub(crate) rest: Rest,
 }

@@ -229,6 +229,7 @@ pub(crate) async fn upload<E: From<Error>>(
     let expected = upload::Expected {
         user: caller.name(),
         account: account.as_ref(),
+        binary: Some(name),
         length,
         is_archive: format.is_archive,
     };

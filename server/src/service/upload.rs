@@ -28,6 +28,8 @@ const FIRST_CHECK_BYTES: u64 = 1 << 20;
 pub(super) struct Expected<'a> {
     pub(super) user: Option<&'a str>,
     pub(super) account: Option<&'a Account>,
+    /// The binary that it is a version of.
+    pub(super) binary: Option<&'a str>,
     pub(super) length: Option<u64>,
     pub(super) is_archive: bool,
 }
@@ -37,6 +39,7 @@ pub(super) struct Spooled {
     file: File,
     _disk: Share,
     user: Option<String>,
+    binary: Option<String>,
     pub(super) hash: String,
     pub(super) bytes: u64,
     /// Its first [`HEAD_BYTES`].
@@ -52,7 +55,7 @@ pub(super) async fn spool<E: From<Error>>(
 ) -> Result<Spooled, E> {
     let (account, is_archive) = (expected.account, expected.is_archive);
     if let Some(length) = expected.length {
-        quotas::check_room(service, account, None, length).await?;
+        quotas::check_room(service, account, expected.binary, None, length).await?;
     }
     let mut next_check = expected.length.map_or(FIRST_CHECK_BYTES, |_| u64::MAX);
     let mut body = std::pin::pin!(body);
@@ -68,7 +71,7 @@ pub(super) async fn spool<E: From<Error>>(
         }
         bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
         if bytes >= next_check {
-            quotas::check_room(service, account, None, bytes).await?;
+            quotas::check_room(service, account, expected.binary, None, bytes).await?;
             next_check = bytes.saturating_mul(2);
         }
         hasher.update(&piece);
@@ -80,6 +83,7 @@ pub(super) async fn spool<E: From<Error>>(
         file,
         _disk: disk,
         user: expected.user.map(str::to_owned),
+        binary: expected.binary.map(str::to_owned),
         hash,
         bytes,
         head,
@@ -95,7 +99,8 @@ pub(super) async fn store(
     account: Option<&Account>,
     until: Instant,
 ) -> Result<(), Error> {
-    quotas::check_room(service, account, Some(name), spooled.bytes).await?;
+    let binary = spooled.binary.as_deref();
+    quotas::check_room(service, account, binary, Some(name), spooled.bytes).await?;
     let limits = &service.limits;
     let user = Some(spooled.user.as_deref().unwrap_or(ANONYMOUS));
     let _memory = match usize::try_from(spooled.bytes).unwrap_or(usize::MAX) {

@@ -1,7 +1,7 @@
 //! Quotas on every route, at two servers, and the order of a queue.
 
-use super::support::{TokenFile, doyen};
-use doyen_tests::api::{Api, path};
+use super::support::{Server, TokenFile, doyen};
+use doyen_tests::api::{Api, encode, path};
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, executable, stop_clean};
 use doyen_tests::http::{Call, Reply};
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 
 const SHARED: &str = "doyen.engine = process, spark.contexts.shared {}\n\
@@ -101,7 +102,8 @@ fn job(binary: &str, context: Option<&str>) -> Call {
 
 fn script(name: &str, bytes: usize) -> Call {
     let head = format!("#!/bin/sh\n# {name}");
-    let content = format!("{head:#<bytes$}");
+    let padding = "#".repeat(bytes.saturating_sub(head.len()));
+    let content = head + &padding;
     Call::post(format!("/binaries/{name}"), content)
         .header("content-type", "application/x-executable")
 }
@@ -245,6 +247,130 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
     }
     id_of(send(api, job("long", None)).await);
     site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_waits_for_a_context_that_is_about_to_stop() {
+    let site = Site::start("doyen.engine = process, doyen.quotas.default.contexts = 1").await;
+    let ann = site.user("ann");
+    let run = async |server: usize| {
+        let call = Call::post("/jobs?cp=quick&mainClass=quick&sync=true", "");
+        send(&ann.at[server], call).await.expect(&[200]).unwrap();
+    };
+    for number in 0..10 {
+        run(number % 2).await;
+    }
+    let session = Call::post("/sessions", r#"{"conf": {"spark.home": "/nonexistent"}}"#);
+    send(&ann.at[0], session).await.expect(&[201]).unwrap();
+    delete(&ann.at[0], "/sessions/0".to_owned()).await;
+    run(0).await;
+    id_of(send(&ann.at[1], job("long", None)).await);
+    let second = send(&ann.at[0], job("long", None)).await;
+    assert_refused(&second, "user ann uses 1 of a quota of 1 contexts");
+    site.stop().await;
+}
+
+/// One server with this quota for everybody, and a user with all permissions.
+async fn with_bytes(tokens: &TokenFile, bytes: &str) -> (Server, Api) {
+    let token = tokens.add("ann", &["*"]);
+    let settings = format!("{}doyen.quotas.default.bytes = {bytes}", tokens.settings());
+    let server = Server::start(&settings).await;
+    let ann = server.bearer(&token);
+    (server, ann)
+}
+
+#[tokio::test]
+async fn what_a_user_deletes_cannot_fill_the_store() {
+    let tokens = TokenFile::new();
+    let (server, ann) = with_bytes(&tokens, "500 kB").await;
+    for number in 0..10 {
+        let name = format!("b{number}");
+        let reply = send(&ann, script(&name, 400_000)).await;
+        if number < 2 {
+            reply.expect(&[201]).unwrap();
+            delete(&ann, format!("/binaries/{name}")).await;
+        } else {
+            assert_refused(&reply, "user ann has uploaded 781.25 KiB in the last day");
+            assert_refused(&reply, "there is room for this one from 20");
+            let line = server.last_audited();
+            assert_eq!(line["outcome"], "refused");
+            assert_eq!(line["reason"], reply.json()["result"]);
+        }
+        let stored = send(&ann, Call::post("/data/f", vec![number; 400_000])).await;
+        let stored = stored.expect(&[200]).unwrap().json();
+        let name = encode(stored["result"]["filename"].as_str().unwrap());
+        delete(&ann, format!("/data/{name}")).await;
+    }
+    assert_eq!(files_of_size(&server.cluster.data_dir(), 400_000), 2);
+}
+
+fn files_of_size(folder: &Path, bytes: u64) -> usize {
+    let entries = fs::read_dir(folder).unwrap().flatten();
+    let count = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => files_of_size(&entry.path(), bytes),
+        found => usize::from(found.is_ok_and(|found| found.len() == bytes)),
+    };
+    entries.map(count).sum()
+}
+
+#[tokio::test]
+async fn a_version_that_replaces_the_oldest_needs_only_the_difference() {
+    let tokens = TokenFile::new();
+    let (_server, ann) = with_bytes(&tokens, "5000 B").await;
+    let upload = async |name: &str, number: usize, bytes: usize| {
+        let mut call = script(name, 0);
+        call.body = script(&number.to_string(), bytes).body;
+        send(&ann, call).await
+    };
+    // The first two versions have the same content.
+    for number in [0].into_iter().chain(0..49) {
+        upload("b", number, 100).await.expect(&[201]).unwrap();
+    }
+    upload("other", 100, 100).await.expect(&[201]).unwrap();
+    let full = "user ann uses 4.88 KiB of a quota of 4.88 KiB";
+    assert_refused(&upload("b", 101, 100).await, full);
+    upload("b", 48, 100).await.expect(&[201]).unwrap();
+    assert_refused(&upload("b", 101, 101).await, full);
+    assert_refused(&upload("other", 101, 100).await, full);
+    upload("b", 101, 99).await.expect(&[201]).unwrap();
+    upload("b", 102, 101).await.expect(&[201]).unwrap();
+    assert_eq!(get(&ann, "/quotas").await[0]["bytes"]["used"], 5_000);
+}
+
+const PYTHON_FILES: &str = "\
+import doyen_client
+client = doyen_client.Client()
+[file] = client.application_files()
+client.delete_application_file(file.sha256)
+print(file.size, client.application_files())";
+
+#[tokio::test]
+async fn a_user_lists_and_deletes_the_files_of_applications() {
+    let tokens = TokenFile::new();
+    let (server, ann) = with_bytes(&tokens, "1 kB").await;
+    let bob = server.bearer(&tokens.add("bob", &["*"]));
+    let file = |byte: u8| Call::post("/applications/files/f", vec![byte; 600]);
+    let stored = send(&ann, file(1)).await.expect(&[201]).unwrap().json();
+    assert_refused(&send(&ann, file(2)).await, "user ann uses 600 B");
+    let listed = get(&ann, "/applications/files").await;
+    let sha256 = listed[0]["sha256"].as_str().unwrap();
+    assert_eq!(stored["file"], format!("upload:{sha256}/f"));
+    assert_eq!(get(&bob, "/applications/files").await, json!([]));
+    let deletion = || Call::delete(format!("/applications/files?sha256={sha256}"));
+    assert_eq!(send(&bob, deletion()).await.status, 404);
+
+    let token = tokens.add("ann", &["*"]);
+    let shown = server.client_output(&token, find_doyen(), &["application-files"]);
+    assert!(shown.contains(sha256) && shown.contains("600 B"), "{shown}");
+    server.client_output(
+        &token,
+        find_doyen(),
+        &["application-files", "delete", sha256],
+    );
+    assert_eq!(send(&ann, deletion()).await.status, 404);
+    send(&ann, file(2)).await.expect(&[201]).unwrap();
+    let shown = server.client_output(&token, "python3", &["-Bc", PYTHON_FILES]);
+    assert_eq!(shown, "600 []\n");
 }
 
 fn assert_refused_before_its_body(site: &Site, user: &User) {

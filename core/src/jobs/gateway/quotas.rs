@@ -8,8 +8,9 @@ use crate::input::RequestId;
 use crate::jobs::purpose::{GatewayOp, NodeHandle, Purpose};
 use crate::jobs::quota::{Admission, Verdict};
 use crate::output::Answer;
-use crate::records::quota::Account;
+use crate::records::quota::{Account, Relief};
 use crate::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId};
+use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The requests that have an account.
@@ -23,6 +24,8 @@ pub(super) struct Charge {
     has_turn: bool,
     /// An admitted transaction had an unknown outcome, and may still arrive (W4).
     is_in_doubt: bool,
+    /// Until when it waits for contexts that are ending (Q9).
+    waits_until: Option<Time>,
 }
 
 impl Charge {
@@ -32,7 +35,14 @@ impl Charge {
             admission: None,
             has_turn: false,
             is_in_doubt: false,
+            waits_until: None,
         }
+    }
+
+    /// It waits for a third of the time that it had left. The rest is for the start of its context.
+    fn may_wait(&mut self, now: Time, deadline: Time) -> bool {
+        let wait = deadline.since(now).checked_div(3).unwrap_or_default();
+        now < *self.waits_until.get_or_insert(now.after(wait))
     }
 }
 
@@ -114,6 +124,11 @@ impl Gateway {
                 self.not_admitted(node, request, &CommitOutcome::Refused { operation });
             }
             Some(Verdict::Exceeded(exceeded)) => {
+                if exceeded.relief == Some(Relief::ContextsEnd)
+                    && charge.may_wait(node.now(), held.deadline)
+                {
+                    return self.not_admitted(node, request, &not_sent("a context is ending"));
+                }
                 let answer = match charge.is_in_doubt {
                     true => Answer::Unknown,
                     false => Answer::QuotaExceeded(exceeded),

@@ -1,4 +1,4 @@
-//! Decides whether one transaction fits its user's quotas (Q1, Q2, Q5, Q7).
+//! Decides whether one transaction fits its user's quotas (Q1, Q2, Q5, Q7, Q9, Q10).
 //!
 //! | it reads | then |
 //! |---|---|
@@ -6,16 +6,19 @@
 //! | the real records (`census`) | admitted, if every count has room |
 //! | the quotas' records again, and those of the transaction | refused, unless any has changed |
 
-use super::census::Census;
+use super::census::{Census, Departure};
 use super::demand::{Demand, paths_of};
+use crate::identity::ContextId;
 use crate::planted::planted;
 use crate::records::cluster::Generation;
+use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
-use crate::records::quota::{Account, Exceeded, Quota, QuotaIndex, QuotaRecord, Resource};
+use crate::records::quota::{Account, Exceeded, Quota, QuotaIndex, QuotaRecord, Relief, Resource};
 use crate::store::encode;
 use crate::store::key::Key;
 use crate::store::model::over_bounds;
 use crate::store::transaction::{Operation, Query, Snapshot, Transaction, TransactionId, Version};
+use crate::time::Stamp;
 use std::collections::BTreeSet;
 
 /// Above so many, a role's record forgets the users who hold nothing. Their next request adds them.
@@ -24,6 +27,8 @@ const USERS_KEPT: usize = 256;
 const INDEX_PATHS_MAX: usize = 256;
 /// After so many admissions a count takes what has ended out of the index.
 const INDEX_ADMISSIONS_MAX: usize = 32;
+/// So many jobs of an ad-hoc context are read to tell whether it is about to stop.
+const ADHOC_JOBS_MAX: usize = 2;
 
 /// The admission of one transaction.
 #[derive(Clone, Debug)]
@@ -34,6 +39,8 @@ pub(crate) struct Admission {
     operations: Vec<Operation>,
     guards: Vec<Guard>,
     stage: Stage,
+    /// The store's time when the quotas' records were read.
+    now: Stamp,
 }
 
 /// One limit, and its record as it was read.
@@ -51,7 +58,8 @@ struct Guard {
 enum Stage {
     Bounds,
     Counting(Census),
-    Confirming(Exceeded),
+    /// With the contexts that may make room.
+    Confirming(Exceeded, Vec<(Departure, ContextId)>),
 }
 
 /// How an admission ends. The next read begins it again.
@@ -86,6 +94,23 @@ impl Guard {
         self.covers(user, generation)
             && (record.index.as_ref()).is_none_or(|index| index.admitted < INDEX_ADMISSIONS_MAX)
             && record.bound.saturating_add(self.demand.amount) <= self.limit
+            // Only a count tells whether content in a sum is uploaded again.
+            && !(self.is_new_today() && (record.recent.has_sums() || self.full_until().is_some()))
+    }
+
+    /// Whether the demand adds to the uploads of the last day, unless its user holds it.
+    fn is_new_today(&self) -> bool {
+        (self.demand.swept_object()).is_some_and(|object| !self.record.recent.names(object))
+    }
+
+    fn full_until(&self) -> Option<Stamp> {
+        (self.record.recent).full_until(self.demand.amount, self.limit)
+    }
+
+    fn note_upload(&mut self, now: Stamp) {
+        if let Some(object) = self.demand.swept_object() {
+            self.record.recent.add(object, self.demand.amount, now);
+        }
     }
 
     fn counted_users(&self, user: &str) -> BTreeSet<String> {
@@ -94,7 +119,7 @@ impl Guard {
     }
 
     /// Replaces the bound by the count, with the demand.
-    fn recount(&mut self, user: &str, census: &Census) -> Result<(), Exceeded> {
+    fn recount(&mut self, user: &str, census: &Census, now: Stamp) -> Result<(), Exceeded> {
         let resource = self.demand.resource;
         let users = self.counted_users(user);
         let used = users.iter().map(|user| census.used(user, resource));
@@ -102,15 +127,26 @@ impl Guard {
         planted!(QuotaLeaks => let used = used.max(self.record.bound));
         let is_held = census.holds(user, &self.demand);
         let requested = if is_held { 0 } else { self.demand.amount };
-        let bound = used.saturating_add(requested);
+        let freed = (users.iter()).map(|other| census.freed(other, user, &self.demand));
+        let bound = used.saturating_sub(freed.sum()).saturating_add(requested);
+        let exceeded = |used, relief| Exceeded {
+            subject: self.quota.subject.clone(),
+            resource,
+            limit: self.limit,
+            used,
+            requested,
+            relief,
+        };
         if bound > self.limit && !is_held {
-            return Err(Exceeded {
-                subject: self.quota.subject.clone(),
-                resource,
-                limit: self.limit,
-                used,
-                requested,
-            });
+            return Err(exceeded(used, None));
+        }
+        let is_new_today = self.is_new_today();
+        if let Some(until) = self.full_until().filter(|_| is_new_today && !is_held) {
+            let relief = Some(Relief::UploadsAge(until));
+            return Err(exceeded(self.record.recent.bytes(), relief));
+        }
+        if !(is_held && is_new_today) {
+            self.note_upload(now);
         }
         let record = &mut self.record;
         if record.users.len() > USERS_KEPT {
@@ -168,7 +204,15 @@ impl Admission {
             operations: Vec::new(),
             guards,
             stage: Stage::Bounds,
+            now: Stamp(0),
         })
+    }
+
+    /// Makes the upload a version of this binary.
+    pub(super) fn set_binary(&mut self, binary: &Key) {
+        for guard in &mut self.guards {
+            guard.demand.binary = Some(binary.clone());
+        }
     }
 
     /// The records that it is going to write. Admissions that share one conflict.
@@ -188,9 +232,12 @@ impl Admission {
         match &self.stage {
             Stage::Bounds => Query::keys(guards),
             Stage::Counting(census) => census.query().unwrap_or_default(),
-            Stage::Confirming(_) => {
+            Stage::Confirming(_, departures) => {
                 let own = self.operations.iter().map(|one| one.key().clone());
-                Query::keys(guards.chain(own))
+                let adhoc = (departures.iter()).filter(|(how, _)| *how == Departure::AfterItsJob);
+                adhoc.fold(Query::keys(guards.chain(own)), |query, (_, context)| {
+                    query.with_page(self.layout.jobs(context), ADHOC_JOBS_MAX)
+                })
             }
         }
     }
@@ -207,8 +254,23 @@ impl Admission {
                 }
                 self.see_count(&census)
             }
-            Stage::Confirming(exceeded) => Some(self.confirm(found, exceeded)),
+            Stage::Confirming(mut exceeded, departures) => {
+                let ending = departures.iter().filter(|(how, context)| {
+                    *how == Departure::Stopping || !self.has_live_job(context, found)
+                });
+                let ending = u64::try_from(ending.count()).unwrap_or_default();
+                if ending > 0 && exceeded.used.saturating_sub(ending) < exceeded.limit {
+                    exceeded.relief = Some(Relief::ContextsEnd);
+                }
+                Some(self.confirm(found, exceeded))
+            }
         }
+    }
+
+    fn has_live_job(&self, context: &ContextId, found: &Snapshot) -> bool {
+        let folder = self.layout.jobs(context);
+        let mut jobs = found.in_folder(&folder);
+        jobs.any(|(_, job)| (job.value.read::<JobRecord>()).is_ok_and(|job| !job.state.is_final()))
     }
 
     /// The admitted transaction, with the writes of its quotas.
@@ -236,6 +298,9 @@ impl Admission {
                 index.version = guard.version.map_or(Version(0), Version::next);
             }
             record.index.take_if(|index| index.paths.len() > paths_max);
+            if paths_max == 0 {
+                record.recent.keep_names(0);
+            }
             let (key, record) = (guard.key.clone(), encode(&record));
             transaction = match guard.version {
                 Some(version) => transaction.put(key, record, version),
@@ -247,12 +312,14 @@ impl Admission {
     }
 
     fn see_bounds(&mut self, found: &Snapshot) -> Option<Verdict> {
+        self.now = found.stamp;
         for guard in &mut self.guards {
             let stored = found.records.get(&guard.key);
             guard.version = stored.map(|stored| stored.version);
             // A damaged record covers nobody, so the count repairs it.
             let record = stored.and_then(|stored| stored.value.read().ok());
             guard.record = record.unwrap_or_default();
+            guard.record.recent.expire(found.stamp);
             (guard.record.index).take_if(|index| Some(index.version) != guard.version);
         }
         let (user, generation) = (&self.user, self.generation);
@@ -267,6 +334,7 @@ impl Admission {
             .collect();
         let users = full.flat_map(|guard| guard.counted_users(user)).collect();
         let mut census = Census::new(&self.layout, resources, Some(users));
+        census.binary = (self.guards.iter()).find_map(|guard| guard.demand.binary.clone());
         if let Some(indexes) = indexes {
             census.start_from(indexes.into_iter().flat_map(|index| &index.paths));
         }
@@ -280,8 +348,13 @@ impl Admission {
         for guard in self.guards.iter_mut().filter(|one| one.applies_to(user)) {
             if guard.has_room(user, generation) {
                 guard.record.bound += guard.demand.amount;
-            } else if let Err(exceeded) = guard.recount(user, census) {
-                self.stage = Stage::Confirming(exceeded);
+                guard.note_upload(self.now);
+            } else if let Err(exceeded) = guard.recount(user, census, self.now) {
+                let departures = match exceeded.resource {
+                    Resource::Contexts => census.departures(&guard.counted_users(user)),
+                    Resource::Jobs | Resource::Bytes => Vec::new(),
+                };
+                self.stage = Stage::Confirming(exceeded, departures);
                 return None;
             } else {
                 guard.record.generation = generation;

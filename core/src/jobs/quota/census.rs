@@ -10,9 +10,9 @@ use super::demand::{Demand, kind, path};
 use crate::identity::{CallId, ContextId, JobId};
 use crate::planted::planted;
 use crate::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
-use crate::records::context::ContextRecord;
+use crate::records::context::{ContextRecord, ContextState};
 use crate::records::data::DataRecord;
-use crate::records::job::{BinaryRecord, JobRecord};
+use crate::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion, JobRecord};
 use crate::records::layout::Layout;
 use crate::records::livy::{Kind, ObjectId, Statements};
 use crate::records::quota::Resource;
@@ -43,6 +43,31 @@ pub(super) struct Census {
     paths: BTreeMap<(String, Resource), BTreeSet<String>>,
     /// The records that are left to read by key; `None` if the folders are listed.
     leads: Option<BTreeSet<(Source, Key)>>,
+    /// The binary that gets a new version.
+    pub(super) binary: Option<Key>,
+    /// The version which that one replaces, and its uploader. It is not among the holdings.
+    replaced: Option<(String, BinaryVersion)>,
+    /// The contexts that may end without a further request, each with its user.
+    departures: BTreeMap<ContextId, (String, Departure)>,
+}
+
+/// When a context ends by itself (Q9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Departure {
+    Stopping,
+    /// It is ad hoc.
+    AfterItsJob,
+}
+
+impl Departure {
+    fn of(context: &ContextRecord) -> Option<Self> {
+        match context.state {
+            _ if context.ending.is_some() => Some(Self::Stopping),
+            ContextState::Stopping => Some(Self::Stopping),
+            ContextState::Running if context.adhoc => Some(Self::AfterItsJob),
+            _ => None,
+        }
+    }
 }
 
 /// The records that a read asks for, in the order in which things move.
@@ -117,6 +142,9 @@ impl Census {
             holdings: BTreeMap::new(),
             paths: BTreeMap::new(),
             leads: None,
+            binary: None,
+            replaced: None,
+            departures: BTreeMap::new(),
         }
     }
 
@@ -217,15 +245,47 @@ impl Census {
     pub(super) fn used(&self, user: &str, resource: Resource) -> u64 {
         let things = self.holdings.get(&(user.to_owned(), resource));
         let amounts = things.into_iter().flat_map(BTreeMap::values).copied();
-        amounts.fold(0, u64::saturating_add)
+        let replaced = self.replaced(user).filter(|_| resource == Resource::Bytes);
+        amounts.fold(
+            replaced.map_or(0, |version| version.bytes),
+            u64::saturating_add,
+        )
+    }
+
+    /// The version that is replaced, if it is this user's last copy of its content.
+    fn replaced(&self, user: &str) -> Option<&BinaryVersion> {
+        let (uploader, version) = self.replaced.as_ref()?;
+        let things = self.holdings.get(&(user.to_owned(), Resource::Bytes));
+        let has_copy = things.is_some_and(|things| things.contains_key(&version.hash));
+        (uploader == user && !has_copy).then_some(version)
+    }
+
+    /// What one user holds no longer once the demand of `requester` is admitted.
+    pub(super) fn freed(&self, user: &str, requester: &str, demand: &Demand) -> u64 {
+        let returns = |hash: &String| user == requester && demand.id.as_ref() == Some(hash);
+        let replaced = self
+            .replaced(user)
+            .filter(|version| !returns(&version.hash));
+        replaced.map_or(0, |version| version.bytes)
+    }
+
+    /// The contexts of these users that may end by themselves, as many as one read can check.
+    pub(super) fn departures(&self, users: &BTreeSet<String>) -> Vec<(Departure, ContextId)> {
+        let own = (self.departures.iter()).filter(|(_, (user, _))| users.contains(user));
+        let mut own: Vec<_> = own.map(|(id, (_, how))| (*how, id.clone())).collect();
+        own.sort();
+        own.truncate(PARTS_PER_READ);
+        own
     }
 
     /// Whether this user holds the thing already. Content that has not arrived may be any of its size.
     pub(super) fn holds(&self, user: &str, demand: &Demand) -> bool {
         let things = self.holdings.get(&(user.to_owned(), demand.resource));
-        things.is_some_and(|things| match &demand.id {
-            Some(id) => things.contains_key(id),
-            None => things.values().any(|amount| *amount == demand.amount),
+        let things = things.into_iter().flatten();
+        let replaced = (self.replaced(user)).map(|version| (&version.hash, &version.bytes));
+        (things.chain(replaced)).any(|(id, amount)| match &demand.id {
+            Some(wanted) => id == wanted,
+            None => *amount == demand.amount,
         })
     }
 
@@ -247,6 +307,9 @@ impl Census {
                 if !context.is_spare() {
                     self.add(&context.user, Resource::Contexts, &context.name, 1);
                     self.note_path(&context.user, Resource::Contexts, key);
+                    if let Some(departure) = Departure::of(&context) {
+                        (self.departures).insert(context.id, (context.user, departure));
+                    }
                 }
             }
             Source::Jobs => {
@@ -258,9 +321,16 @@ impl Census {
             }
             Source::Binaries => {
                 let binary = value.read::<BinaryRecord>().ok()?;
-                for (version, uploader) in binary.uploads() {
-                    if let Some(user) = uploader {
-                        self.add(&user, Resource::Bytes, &version.hash, version.bytes);
+                let gets_version = self.binary.as_ref() == Some(key);
+                for (number, (version, uploader)) in (1..).zip(binary.uploads()) {
+                    match uploader {
+                        Some(user) if gets_version && number == BINARY_VERSIONS_MAX => {
+                            self.replaced = Some((user, version.clone()));
+                        }
+                        Some(user) => {
+                            self.add(&user, Resource::Bytes, &version.hash, version.bytes);
+                        }
+                        None => {}
                     }
                 }
             }

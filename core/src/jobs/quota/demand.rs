@@ -18,6 +18,10 @@ pub(super) struct Demand {
     /// As the census names it; `None` for an upload whose content has not arrived.
     pub(super) id: Option<String>,
     pub(super) amount: u64,
+    /// Its object outlasts its deletion, as that of a binary or an application's file does (Q10).
+    pub(super) awaits_sweep: bool,
+    /// The binary that it is a version of.
+    pub(super) binary: Option<Key>,
 }
 
 impl Demand {
@@ -27,7 +31,14 @@ impl Demand {
             resource,
             id,
             amount,
+            awaits_sweep: false,
+            binary: None,
         }
+    }
+
+    /// Its object, if that stays until the sweep.
+    pub(super) fn swept_object(&self) -> Option<&str> {
+        self.id.as_deref().filter(|_| self.awaits_sweep)
     }
 
     /// At most one of each resource.
@@ -63,7 +74,8 @@ impl Demand {
     }
 
     fn of_upload(layout: &Layout, key: &Key, value: &Content) -> Option<Self> {
-        let (object, bytes) = match kind(layout, key)? {
+        let kind = kind(layout, key)?;
+        let (object, bytes) = match kind {
             "binary" => {
                 let binary = value.read::<BinaryRecord>().ok()?;
                 let newest = binary.versions.into_iter().next()?;
@@ -80,7 +92,11 @@ impl Demand {
             }
             _ => return None,
         };
-        Some(Self::new(Resource::Bytes, &object, bytes))
+        Some(Self {
+            awaits_sweep: kind != "data",
+            binary: (kind == "binary").then(|| key.clone()),
+            ..Self::new(Resource::Bytes, &object, bytes)
+        })
     }
 }
 

@@ -5,8 +5,10 @@ use super::census::Census;
 use super::demand::Demand;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::records::cluster::Generation;
+use crate::records::data::DATA_OBJECT;
 use crate::records::layout::Layout;
 use crate::records::quota::{Account, Exceeded, Quota, QuotaRecord, Resource};
+use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Query, Snapshot, TransactionId};
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,10 +129,19 @@ impl RoomCheck {
     ) -> Self {
         let demand = Demand {
             resource: Resource::Bytes,
+            awaits_sweep: (object.as_ref()).is_some_and(|name| !name.contains(DATA_OBJECT)),
             id: object,
             amount: bytes,
+            binary: None,
         };
         Self(Admission::new(layout, account, generation, &[demand]))
+    }
+
+    /// Makes the upload a version of the binary with this key, so that it may replace the oldest one.
+    pub fn set_binary(&mut self, binary: &Key) {
+        if let Some(admission) = &mut self.0 {
+            admission.set_binary(binary);
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::jobs::catalog::{Change, Edit};
 use crate::jobs::task::{Reply, Step, Task};
 use crate::records::cluster::Generation;
 use crate::records::data::DataRecord;
-use crate::records::job::JobRecord;
+use crate::records::job::{BinaryType, BinaryVersion, JobRecord};
 use crate::records::layout::Layout;
 use crate::records::quota::{Account, Quota, Resource};
 use crate::store::encode;
@@ -116,6 +116,40 @@ fn q3_an_applications_file_counts_once_and_for_a_day() {
     assert_eq!(site.apply("ann", own(10), file("b")), Err(6));
     site.now = site.now.after(Duration::from_secs(24 * 3_600));
     assert_eq!(site.apply("ann", own(10), file("b")), Ok(()));
+}
+
+#[test]
+fn q10_deleting_frees_room_for_one_more_quota_a_day() {
+    let mut site = Site::default();
+    let mut cycle = |hash: &str, hour: u64| {
+        site.now = Stamp(hour * 3_600_000);
+        let version = BinaryVersion {
+            hash: hash.into(),
+            binary_type: BinaryType::Jar,
+            uploaded: Stamp(0),
+            bytes: 4,
+        };
+        site.apply("ann", own(5), Edit::upload_binary("b".into(), version))?;
+        site.apply("ann", None, Edit::delete_binary("b".into()))
+    };
+    assert_eq!([cycle("a", 0), cycle("b", 1)], [Ok(()); 2]);
+    assert_eq!(cycle("c", 2), Err(8));
+    assert_eq!(cycle("b", 2), Ok(()), "the store has this content");
+    assert_eq!(cycle("c", 23), Err(8));
+    assert_eq!([cycle("c", 24), cycle("d", 25)], [Ok(()), Err(8)]);
+}
+
+#[test]
+fn q10_content_that_is_uploaded_again_and_again_counts_once() {
+    let mut site = Site::default();
+    let file = |hash: u64, bytes| Edit::add_application_file("ann".into(), hash.to_string(), bytes);
+    for number in 0..1_000 {
+        assert_eq!(site.apply("ann", own(200), file(number % 100, 1)), Ok(()));
+    }
+    assert_eq!(site.apply("ann", own(200), file(100, 100)), Ok(()));
+    let deletion = Edit::delete_application_file("ann".into(), "100".into());
+    assert_eq!(site.apply("ann", None, deletion), Ok(()));
+    assert_eq!(site.apply("ann", own(200), file(101, 100)), Ok(()));
 }
 
 #[test]

@@ -65,6 +65,7 @@ pub(crate) async fn upload<E: From<Error>>(
     let expected = upload::Expected {
         user: caller.name(),
         account: account.as_ref(),
+        binary: None,
         length,
         is_archive: false,
     };

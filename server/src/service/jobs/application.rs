@@ -230,6 +230,7 @@ pub(crate) async fn upload<E: From<Error>>(
     let expected = Expected {
         user: caller.name(),
         account: account.as_ref(),
+        binary: None,
         length,
         is_archive: false,
     };

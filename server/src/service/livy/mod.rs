@@ -218,15 +218,26 @@ pub(crate) async fn create(
     }
     let account = client.patiently(|| quotas::account(service, client.caller));
     let account = account.await?;
-    let _turn = service.livy.turns.take(Contended::Counter(kind)).await;
-    if client.time_left().is_zero() {
-        // Its client is about to be told that the request has timed out.
-        return Err(Error::unavailable(
-            "the request took too long; nothing was started",
-        ));
-    }
-    let operation = Operation::create(writer(service)?, object, client.time_left());
-    let (report, _) = quotas::run(service, operation, account).await?;
+    let mut retry = (RetryPolicy::every(RETRY_PAUSE).within(client.time_left() / 3)).start();
+    let report = loop {
+        let turn = service.livy.turns.take(Contended::Counter(kind)).await;
+        if client.time_left().is_zero() {
+            // Its client is about to be told that the request has timed out.
+            return Err(Error::unavailable(
+                "the request took too long; nothing was started",
+            ));
+        }
+        let operation = Operation::create(writer(service)?, object.clone(), client.time_left());
+        let refusal = match quotas::try_run(service, operation, account.clone()).await? {
+            Ok((report, _)) => break report,
+            Err(refusal) => refusal,
+        };
+        // Other users do not wait with it.
+        drop(turn);
+        if !(quotas::is_brief(&refusal) && retry.wait().await) {
+            return Err(quotas::error_of(service, &refusal));
+        }
+    };
     let report = report.map_err(|error| match error {
         OperationError::NameTaken => Error::Invalid(format!(
             "Duplicate session name: {name}. A name is free ten minutes after the end of its {}, \

@@ -10,9 +10,10 @@ use crate::auth::caller::Caller;
 use crate::config::features::quotas::QuotaSettings;
 use crate::support::reloadable::Reloadable;
 use crate::support::task_runner::run_task;
-use doyen_core::jobs::quota::{Charged, RoomCheck};
+use crate::support::time::instant;
+use doyen_core::jobs::quota::{Charged, Refusal, RoomCheck};
 use doyen_core::jobs::task::Task;
-use doyen_core::records::quota::{Account, Exceeded, Quota, Resource};
+use doyen_core::records::quota::{Account, Exceeded, Quota, Relief, Resource};
 use indicatif::HumanBytes;
 use std::convert::Infallible;
 use std::future::ready;
@@ -92,6 +93,16 @@ pub(super) async fn run<T: Task<Request = Infallible, Response = Infallible>>(
     task: T,
     account: Option<Account>,
 ) -> Result<(T::Outcome, Charged<T>), Error> {
+    let outcome = try_run(service, task, account).await?;
+    outcome.map_err(|refusal| error_of(service, &refusal))
+}
+
+/// The same for a caller that may try again after a refusal.
+pub(super) async fn try_run<T: Task<Request = Infallible, Response = Infallible>>(
+    service: &Service,
+    task: T,
+    account: Option<Account>,
+) -> Result<Result<(T::Outcome, Charged<T>), Refusal>, Error> {
     let turns = &service.extras.quotas.turns;
     let _turn = match account.as_ref().map(|account| account.user.clone()) {
         Some(user) => timeout(TURN_WAIT_MAX, turns.take(user)).await.ok(),
@@ -99,21 +110,31 @@ pub(super) async fn run<T: Task<Request = Infallible, Response = Infallible>>(
     };
     let generation = service.gateway.view().generation;
     let mut task = Charged::new(task, service.layout()?, account, generation);
-    match run_task(&mut task, service, ready).await {
-        Ok(outcome) => Ok((outcome, task)),
-        Err(refusal) if refusal.is_in_doubt => Err(Error::in_progress(format!(
+    let outcome = run_task(&mut task, service, ready).await;
+    Ok(outcome.map(|outcome| (outcome, task)))
+}
+
+/// Whether the request may be repeated, and will fit once some contexts have stopped (Q9).
+pub(super) fn is_brief(refusal: &Refusal) -> bool {
+    !refusal.is_in_doubt && refusal.exceeded.relief == Some(Relief::ContextsEnd)
+}
+
+pub(super) fn error_of(service: &Service, refusal: &Refusal) -> Error {
+    match refusal.is_in_doubt {
+        true => Error::in_progress(format!(
             "unknown: the store failed after the write, which may have been carried out; {}",
             describe(&refusal.exceeded)
-        ))),
-        Err(refusal) => Err(refuse(service, &refusal.exceeded)),
+        )),
+        false => refuse(service, &refusal.exceeded),
     }
 }
 
 /// Refuses an upload that cannot fit, before it is stored. `object` is its name in the binary store, once
-/// its content has arrived.
+/// its content has arrived. `binary` is the name of the binary that it is a version of.
 pub(super) async fn check_room(
     service: &Service,
     account: Option<&Account>,
+    binary: Option<&str>,
     object: Option<&str>,
     bytes: u64,
 ) -> Result<(), Error> {
@@ -123,6 +144,9 @@ pub(super) async fn check_room(
     let (layout, generation) = (service.layout()?, service.gateway.view().generation);
     let object = object.map(str::to_owned);
     let mut check = RoomCheck::new(&layout, account, generation, object, bytes);
+    if let Some(name) = binary {
+        check.set_binary(&layout.binary(name));
+    }
     let exceeded = run_task(&mut check, service, ready).await;
     exceeded.map_or(Ok(()), |exceeded| Err(refuse(service, &exceeded)))
 }
@@ -141,6 +165,17 @@ pub(crate) fn refusals(service: &Service, resource: Resource) -> u64 {
 
 fn describe(exceeded: &Exceeded) -> String {
     let (subject, limit, used) = (&exceeded.subject, exceeded.limit, exceeded.used);
+    if let Some(Relief::UploadsAge(until)) = exceeded.relief {
+        return format!(
+            "{subject} has uploaded {} in the last day, and {} more would exceed twice its quota of \
+             {}: deleted binaries and files of applications stay in the store for a day; there is \
+             room for this one from {}",
+            HumanBytes(used),
+            HumanBytes(exceeded.requested),
+            HumanBytes(limit),
+            instant(until)
+        );
+    }
     let (state, remedy) = match exceeded.resource {
         Resource::Contexts => (
             format!("{used} of a quota of {limit} contexts"),
@@ -158,7 +193,7 @@ fn describe(exceeded: &Exceeded) -> String {
                 HumanBytes(limit),
                 HumanBytes(exceeded.requested)
             ),
-            "delete binaries or data files; the files of applications count for a day",
+            "delete binaries or data files, or files of applications, which count for a day",
         ),
     };
     let remedy = match exceeded.requested > limit {
