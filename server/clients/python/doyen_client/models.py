@@ -98,6 +98,20 @@ class Context:
 
 
 @dataclass(frozen=True)
+class ApplicationFile:
+    """A file that was uploaded for an application."""
+
+    sha256: str
+    size: int
+    """In bytes."""
+    upload_time: datetime
+
+    @classmethod
+    def from_json(cls, data: dict[str, Any]) -> ApplicationFile:
+        return cls(data["sha256"], data["bytes"], _time(data["uploadTime"]))
+
+
+@dataclass(frozen=True)
 class Job:
     """A job at one moment."""
 
@@ -126,6 +140,12 @@ class Job:
         """That of an application that has ended by itself. Lists of jobs leave it out."""
         code: int | None = self.raw.get("application", {}).get("exitCode")
         return code
+
+    @property
+    def killed_by(self) -> str | None:
+        """The user who killed it, or deleted its context."""
+        user: str | None = self.raw.get("killedBy")
+        return user
 
     @classmethod
     def from_json(cls, data: dict[str, Any]) -> Job:
