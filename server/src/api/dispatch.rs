@@ -130,6 +130,7 @@ async fn handle(app: &Arc<App>, request: Request<Body>) -> Response {
     let response = outcome.unwrap_or_else(Failure::into_response);
     if let Some(cause) = response.extensions().get() {
         app.extras.meters.count_overload(*cause);
+        app.service.note_refusal(*cause);
     }
     let access = &app.extras.access;
     let mut response = access.audit(&request, &connection, response).await;

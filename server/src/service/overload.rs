@@ -1,6 +1,14 @@
 //! Why a server refuses a request that it could serve at another time.
 
-use super::Error;
+use super::{Error, Service};
+use crate::support::lock::lock;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// For so long after a refusal, operators get a warning.
+const WARNED_FOR: Duration = Duration::from_secs(10);
+
+pub(super) type LastRefusal = Mutex<Option<(Overload, Instant)>>;
 
 /// What has run out. Its text is the message for the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -26,6 +34,8 @@ pub(crate) enum Overload {
     Store,
     #[error("too many requests")]
     Held,
+    #[error("you read too many long lists of jobs at once; try again, or lower `limit`")]
+    Lists,
 }
 
 impl Overload {
@@ -36,6 +46,7 @@ impl Overload {
         Self::Memory,
         Self::Store,
         Self::Held,
+        Self::Lists,
     ];
 
     /// The label `cause` in metrics.
@@ -47,6 +58,7 @@ impl Overload {
             Self::Memory => "memory",
             Self::Store => "store",
             Self::Held => "held",
+            Self::Lists => "lists",
         }
     }
 
@@ -57,5 +69,22 @@ impl Overload {
             message: self.to_string(),
             retry_after: seconds,
         }
+    }
+}
+
+impl Service {
+    pub(crate) fn note_refusal(&self, cause: Overload) {
+        *lock(&self.last_refusal) = Some((cause, Instant::now()));
+    }
+
+    /// For operators, while requests are refused.
+    pub(crate) fn overload_warning(&self) -> Option<String> {
+        self.store_overload_warning().or_else(|| {
+            let (cause, at) = (*lock(&self.last_refusal))?;
+            let cause = cause.name();
+            (at.elapsed() < WARNED_FOR).then(|| {
+                format!("overloaded: this server has refused a request for the cause {cause}")
+            })
+        })
     }
 }

@@ -159,7 +159,7 @@ impl Service {
     }
 
     /// For operators, while requests are refused because of the store's capacity.
-    pub(crate) fn overload_warning(&self) -> Option<String> {
+    pub(super) fn store_overload_warning(&self) -> Option<String> {
         let status = self.admission_status();
         status.is_overloaded.then(|| {
             format!(

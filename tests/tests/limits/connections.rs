@@ -73,5 +73,7 @@ async fn one_user_cannot_take_all_open_requests_or_followers() {
         expect(&site.bob, Call::get(path), 200).await;
     }
     expect(&site.alice, Call::delete("/jobs/unknown"), 404).await;
-    expect(&site.alice, Call::get("/readyz"), 200).await;
+    assert_overloaded(&site.alice.get("/jobs").await.unwrap());
+    let ready = expect(&site.alice, Call::get("/readyz"), 200).await.text();
+    assert!(ready.contains("for the cause requests"), "{ready}");
 }

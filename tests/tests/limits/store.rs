@@ -8,6 +8,7 @@ use doyen_tests::http::{Call, Client};
 use doyen_tests::load::flood::{Answer, count_answers, offer};
 use doyen_tests::program::find_doyen;
 use doyen_tests::services::throttle::Protocol;
+use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 
 /// Deletions of a missing context for six seconds. Returns the distinct answers.
@@ -29,9 +30,8 @@ async fn answers_to(client: &Client, per_second: f64) -> Vec<String> {
     count_answers(&exchanges).into_keys().collect()
 }
 
-#[tokio::test]
-async fn a_flood_is_served_in_part_and_its_neighbour_in_full() {
-    let tokens = TokenFile::new();
+/// Two servers on a small store, and alice and bob as clients of the second.
+async fn start(tokens: &TokenFile) -> (ThrottledCluster, [Client; 2]) {
     let logins = ["alice", "bob"].map(|user| format!("Bearer {}", tokens.add(user, &["*"])));
     let mut options = Options::new(find_doyen(), 2);
     options.extra = tokens.settings();
@@ -39,7 +39,35 @@ async fn a_flood_is_served_in_part_and_its_neighbour_in_full() {
     let site = ThrottledCluster::start(options, Protocol::Embedded, 100);
     let site = site.await.unwrap();
     let address = site.cluster.server(1).http_address();
-    let [alice, bob] = logins.map(|login| Client::new(address).authorized(&login));
+    (
+        site,
+        logins.map(|login| Client::new(address).authorized(&login)),
+    )
+}
+
+#[tokio::test]
+async fn a_users_long_lists_take_turns_and_leave_the_store_to_others() {
+    let tokens = TokenFile::new();
+    let (_site, [alice, bob]) = start(&tokens).await;
+    let list = async |client: &Client| {
+        let reply = client.call_within(Call::get("/jobs?limit=10000"), SOON);
+        reply.await.unwrap()
+    };
+    let flood = join_all((0..300).map(|_| list(&alice)));
+    let (flood, modest) = tokio::join!(flood, list(&bob));
+    assert_eq!(modest.status, 200, "{}", modest.brief());
+    let (served, refused): (Vec<_>, Vec<_>) = flood.iter().partition(|reply| reply.status == 200);
+    assert!(!served.is_empty() && !refused.is_empty());
+    for reply in refused {
+        super::assert_overloaded(reply);
+        assert!(reply.text().contains("long lists"), "{}", reply.brief());
+    }
+}
+
+#[tokio::test]
+async fn a_flood_is_served_in_part_and_its_neighbour_in_full() {
+    let tokens = TokenFile::new();
+    let (site, [alice, bob]) = start(&tokens).await;
     let since = now_ms();
 
     let (flood, modest) = tokio::join!(answers_to(&alice, 150.0), answers_to(&bob, 2.0));

@@ -128,6 +128,7 @@ async fn render(app: &App, page: Page, request: &ApiRequest) -> Outcome {
     let demand = match page {
         // Rows reserve their own memory, and an operator needs the cluster's page most under load.
         Page::Query | Page::Cluster => Demand::Plain,
+        Page::Jobs => Demand::of_job_list(request),
         _ => Demand::List,
     };
     let admission = match Admission::begin(app, request, demand, Some(Class::Read)).await {

@@ -13,12 +13,15 @@ use axum::http::Method;
 use axum::response::Response;
 use doyen_core::load::Class;
 use hyper::body::Body as _;
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout_at};
 
 /// The records that a list reads at once. A list that keeps more adds that itself.
 const LIST_BYTES: usize = 2 << 20;
 /// A segment of a log, or a chunk of the binary store.
 const STREAM_BYTES: usize = 512 << 10;
+
+const SHORT_LIST_MAX: i32 = 200;
 
 /// What an operation needs before its handler runs. Bodies and rows reserve their own memory.
 #[derive(Clone, Copy)]
@@ -31,6 +34,8 @@ pub(crate) enum Demand {
     Stop,
     Plain,
     List,
+    /// A list that keeps the store busy for longer than a seat counts.
+    LongList,
     Download,
 }
 
@@ -40,6 +45,7 @@ impl Demand {
         use Operation::*;
         let follows = || matches!(request.query.boolean("follow"), Ok(Some(true)));
         match operation {
+            ListJobs => Self::of_job_list(request),
             Health | Live | Ready | Metrics | Metricz | OpenApi | LivyVersion | GetCluster
             | Leave => Self::Probe,
             Events => Self::Follower,
@@ -48,7 +54,7 @@ impl Demand {
             KillJob | DeleteContext | ResetContexts | DeleteBatch | DeleteSession | StopSession
             | InterruptSession | CancelStatement | UnshareBinary | UnshareContext
             | UnshareData => Self::Stop,
-            ListBinaries | ListContexts | ListSpares | ListJobs | ListData | ListQuotas
+            ListBinaries | ListContexts | ListSpares | ListData | ListQuotas
             | ListBatches | ListSessions | ListStatements | GetBatchLog | GetSessionLog
             | GetContextConfig | ListApplicationFiles => Self::List,
             DeleteApplicationFile
@@ -60,6 +66,13 @@ impl Demand {
             | GetBatch | GetBatchState | CreateSession | GetSession | GetSessionState
             | PostStatement | GetStatement | CompleteCode | HandOverBinary | HandOverContext
             | HandOverData => Self::Plain,
+        }
+    }
+
+    pub(crate) fn of_job_list(request: &ApiRequest) -> Self {
+        match request.query.integer("limit") {
+            Ok(Some(limit)) if limit > SHORT_LIST_MAX => Self::LongList,
+            _ => Self::List,
         }
     }
 
@@ -81,6 +94,7 @@ pub(super) struct HoldsPlace;
 
 pub(crate) struct Admission {
     place: Option<Share>,
+    _turn: Option<OwnedMutexGuard<()>>,
     _seat: Option<Seat>,
     memory: Option<Share>,
 }
@@ -97,7 +111,13 @@ impl Admission {
         let place = match demand {
             Demand::Probe | Demand::Follower => None,
             Demand::Stop => Some(limits.admit_stop(caller)?),
-            Demand::Plain | Demand::List | Demand::Download => Some(limits.admit(caller)?),
+            Demand::Plain | Demand::List | Demand::LongList | Demand::Download => {
+                Some(limits.admit(caller)?)
+            }
+        };
+        let turn = match demand {
+            Demand::LongList => Some(limits.take_list_turn(caller).await?),
+            _ => None,
         };
         let seat = match class {
             Some(class) => Some(take_seat(app, request, class).await?),
@@ -108,7 +128,9 @@ impl Admission {
             Demand::List if matches!(class, Some(Class::PatientRead)) => {
                 Some(limits.reserve(caller.name(), LIST_BYTES).await?)
             }
-            Demand::List => Some(limits.reserve_briefly(caller.name(), LIST_BYTES).await?),
+            Demand::List | Demand::LongList => {
+                Some(limits.reserve_briefly(caller.name(), LIST_BYTES).await?)
+            }
             Demand::Download => Some(
                 limits
                     .reserve_briefly(Some(caller.owner()), STREAM_BYTES)
@@ -118,6 +140,7 @@ impl Admission {
         };
         Ok(Self {
             place,
+            _turn: turn,
             _seat: seat,
             memory,
         })

@@ -10,11 +10,13 @@ pub(crate) use parsing::Parsed;
 pub(crate) use pool::{Pool, Share};
 pub(super) use spool::SpoolFile;
 
+use super::turns::Turns;
 use super::{Error, Overload, Settings};
 use crate::auth::caller::Caller;
 use crate::config::features::memory::{REQUEST_MEMORY, RequestMemory};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
 use worker::Worker;
 
 /// A body or a response up to this size needs no share of the memory, so it never waits for one.
@@ -34,6 +36,8 @@ pub(crate) struct Limits {
     disk: Pool,
     spool_dir: PathBuf,
     worker: Worker,
+    /// By user.
+    long_lists: Turns<String>,
     /// How long a request waits for memory or disk.
     pub(super) timeout: Duration,
 }
@@ -47,6 +51,7 @@ impl Limits {
             disk: Pool::new(settings.payload_bytes_max.max(SPOOL_BYTES_MIN)),
             spool_dir: settings.spool_dir.clone(),
             worker: Worker::start(),
+            long_lists: Turns::default(),
             timeout: settings.request_timeout / 2,
         }
     }
@@ -59,6 +64,16 @@ impl Limits {
     /// The same for a request that stops or deletes something, which may be what ends the others.
     pub(crate) fn admit_stop(&self, caller: &Caller) -> Result<Share, Error> {
         (self.admit(caller)).or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
+    }
+
+    /// A user's long lists take turns. Together their reads would time out, as in an outage of the store.
+    pub(crate) async fn take_list_turn(
+        &self,
+        caller: &Caller,
+    ) -> Result<OwnedMutexGuard<()>, Error> {
+        let turn = self.long_lists.take(caller.owner().to_owned());
+        let turn = tokio::time::timeout(self.timeout.min(READ_TIMEOUT), turn).await;
+        turn.map_err(|_| Overload::Lists.retry_after(2))
     }
 
     /// Waits for memory. Transfers name [`Caller::owner`] and lists [`Caller::name`], so that without

@@ -5,6 +5,7 @@ mod grants;
 mod hand_over;
 mod leftovers;
 mod site_contexts;
+mod stores;
 mod uploads;
 
 use super::support::{Server, TokenFile};
