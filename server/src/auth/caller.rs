@@ -136,13 +136,20 @@ impl Caller {
     }
 
     /// The name under which this caller sees a context, if at all.
-    pub(crate) fn visible_name<'a>(&self, stored: &'a str, owner: &Grantee) -> Option<&'a str> {
+    pub(crate) fn visible_name<'a>(
+        &self,
+        stored: &'a str,
+        creator: &str,
+        owner: &Grantee,
+    ) -> Option<&'a str> {
         self.right_to(owner)?;
         if !self.is_proxied {
             return Some(stored);
         }
         let own = self.own_name(stored);
-        own.or(self.has(Permission::AllUsers).then_some(stored))
+        // The new owner's context stays in its creator's namespace.
+        let is_handed_over = !matches!(owner, Grantee::User(user) if user == creator);
+        own.or((is_handed_over || self.has(Permission::AllUsers)).then_some(stored))
     }
 
     /// The key under which a response to this caller may be cached.

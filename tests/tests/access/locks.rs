@@ -185,7 +185,8 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
     let lowered = fs::read_to_string(&file)
         .unwrap()
         .replace("cores = 16", "cores = 8")
-        .replace("= teams", "= others");
+        .replace("= teams", "= others")
+        .replace(r#"instances" = 5"#, r#"instances" = 7"#);
     fs::write(&file, lowered).unwrap();
     cluster.kill(0).await.unwrap();
     cluster.start_server(0).unwrap();
@@ -205,7 +206,9 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
     api.wait_job(id, "FINISHED", SOON).await.unwrap();
     let config = format!("/contexts/{}/config", again["context"].as_str().unwrap());
     let config = api.get(&config).await.unwrap().json().to_string();
-    assert!(config.contains(r#"queue":"others""#), "{config}");
+    for set in [r#"queue":"others""#, r#"maxExecutors":"7""#] {
+        assert!(config.contains(set), "{set}: {config}");
+    }
     stop_clean(cluster, &[]).await;
 }
 

@@ -14,6 +14,8 @@ const DOYEN_VERBS: &[&str] = &[
     "versions",
     "share",
     "unshare",
+    "hand-over",
+    "application-files",
     "grants",
     "submit",
     "run",

@@ -93,7 +93,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
         .await?;
     let record = &found.record;
     let name = caller
-        .visible_name(&record.name, &found.owner)
+        .visible_name(&record.name, &record.user, &found.owner)
         .unwrap_or(name);
     let loads = loads(&app.service, caller).await?;
     // This bounds the search of the history, with room for clocks that differ.

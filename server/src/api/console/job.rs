@@ -33,7 +33,10 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     let summary = facts(&[
         ("Context", context_link(&job.context_name, caller)),
         ("Owner", text(&job.user)),
-        ("Killed by", text(job.killed_by().unwrap_or_default())),
+        (
+            "Killed by",
+            text(crate::service::jobs::killed_by(&job).unwrap_or_default()),
+        ),
         ("Duration", text(&duration.unwrap_or_default())),
         (
             "Binary",

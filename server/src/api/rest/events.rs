@@ -6,6 +6,7 @@ use crate::api::description::{Description, string};
 use crate::api::http::reply::{self, Exception, Outcome};
 use crate::api::http::request::ApiRequest;
 use crate::service::events::{self, Event, EventQuery, Kind};
+use crate::service::owners::owner_name;
 use crate::support::time::instant;
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt, stream};
@@ -49,7 +50,7 @@ pub(super) async fn follow(app: &App, request: &ApiRequest) -> Outcome {
     let subscription = events::subscribe(&app.service, &request.caller, query).await?;
     let frames = stream::unfold(subscription, |mut subscription| async move {
         let frame = match timeout(KEEP_ALIVE_INTERVAL, subscription.next()).await {
-            Ok(event) => frame_of(&*event?),
+            Ok(event) => frame_of(&*event?, &subscription),
             Err(_) => Bytes::from_static(b": keep-alive\n\n"),
         };
         Some((frame, subscription))
@@ -59,7 +60,7 @@ pub(super) async fn follow(app: &App, request: &ApiRequest) -> Outcome {
     Ok(reply::streamed("text/event-stream", body))
 }
 
-fn frame_of(event: &Event) -> Bytes {
+fn frame_of(event: &Event, subscription: &events::Subscription) -> Bytes {
     match event {
         Event::Missed(reason) => frame("missed", &json!({ "reason": reason })),
         Event::Job(job) => frame("job", &JobReport::of_event(job)),
@@ -69,7 +70,7 @@ fn frame_of(event: &Event) -> Bytes {
                 id: context.id.as_str(),
                 name: &context.name,
                 state: context.state.name(),
-                user: &context.user,
+                user: &owner_name(&subscription.owner_of(context)),
                 start_time: instant(context.started),
                 end_time: context.state.is_final().then(|| instant(ended)),
                 error: context.error.clone().map(Exception::from),

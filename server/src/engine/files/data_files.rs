@@ -13,7 +13,7 @@ use crate::support::retry::RetryPolicy;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::data::DataRecord;
-use doyen_core::records::grants::{Grantee, Right};
+use doyen_core::records::grants::{ContextGrants, Grantee, Right};
 use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
@@ -181,25 +181,26 @@ impl DataFiles {
     ) -> Result<bool, String> {
         let grants: Vec<_> = file.grants().entries().collect();
         let owner = file.current_owner();
-        let is_user = |user: &str| {
-            let user = Grantee::User(user.to_owned());
-            user == owner || grants.contains(&(user, Right::Use))
-        };
+        let has_right = |user: Grantee| user == owner || grants.contains(&(user, Right::Use));
         // Only a server knows the roles of a login, and it has checked the files that a request names.
         let is_named = |text: &str| self.layout.data_files_in(text).contains_key(key);
         let (own, jobs) = (self.layout.context(context), self.layout.jobs(context));
-        let mut next = Some(Query::keys([own.clone()]).with_page(jobs.clone(), JOBS_PER_READ));
+        let shared = self.layout.context_grants(context);
+        let mut next =
+            Some(Query::keys([own.clone(), shared.clone()]).with_page(jobs.clone(), JOBS_PER_READ));
         while let Some(query) = next {
             let found = self.read(query.clone()).await?;
             let context = record::<ContextRecord>(&found, &own, "a context");
+            let shared = record::<ContextGrants>(&found, &shared, "a context's grants");
+            let shared = shared.map(|shared| shared.value.grants).unwrap_or_default();
             if context.is_some_and(|context| {
-                is_user(&context.value.user) || is_named(&context.value.settings)
+                has_right(shared.owner(&context.value.user)) || is_named(&context.value.settings)
             }) {
                 return Ok(true);
             }
             let jobs = records::<JobRecord>(&found, &jobs, "a job");
             for job in jobs.into_iter().filter(|job| !job.state.is_final()) {
-                if is_user(&job.user) || is_named(&self.text(job.config).await?) {
+                if has_right(Grantee::User(job.user)) || is_named(&self.text(job.config).await?) {
                     return Ok(true);
                 }
             }

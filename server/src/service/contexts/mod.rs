@@ -52,7 +52,9 @@ impl Listed {
         let owners = Owners::read(service, &ids).await?;
         let listed = |record: ContextRecord| {
             let owner = owners.of(&record);
-            let name = caller.visible_name(&record.name, &owner)?.to_owned();
+            let name = caller
+                .visible_name(&record.name, &record.user, &owner)?
+                .to_owned();
             (!record.is_spare()).then_some(Self {
                 name,
                 record,
@@ -114,7 +116,9 @@ pub(super) fn listed_name<'a>(
 ) -> Option<&'a str> {
     let granted = shared.contains(&record.id).then_some(record.name.as_str());
     let owner = shared.owners.of(record);
-    caller.visible_name(&record.name, &owner).or(granted)
+    caller
+        .visible_name(&record.name, &record.user, &owner)
+        .or(granted)
 }
 
 /// The contexts of all users that have not ended.

@@ -210,7 +210,8 @@ pub(super) async fn resolve(
             continue;
         };
         let owner = access.grants.owner(&access.creator);
-        let own = (caller.visible_name(&name, &owner)).and(caller.right_to(&owner));
+        let own =
+            (caller.visible_name(&name, &access.creator, &owner)).and(caller.right_to(&owner));
         let has_grants = access.is_live && access.grants != Grants::default();
         let granted = has_grants.then(|| access.grants.right_of(&access.creator, caller));
         let is_granted = own.is_none() || access.grants.new_owner().is_some();

@@ -4,10 +4,13 @@
 use crate::auth::ANONYMOUS;
 use crate::engine::spark::warehouse::{Warehouses, folder_name};
 use crate::service::{Error, Service};
+use doyen_core::store::key::unescape;
+use doyen_core::store::transaction::Query;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+const NAMES_PER_READ: usize = 500;
 /// How long it waits for the store.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
@@ -45,8 +48,15 @@ async fn last_owners(
 ) -> Result<BTreeMap<String, String>, Error> {
     let mut contexts = super::all_live(service).await?;
     contexts.retain(|context| folders.contains(&folder_name(&context.name)));
-    for name in folders {
-        contexts.extend(super::find(service, name).await?.map(|(last, _)| last));
+    let last_contexts = service.layout()?.last_context("any").folder();
+    let mut next = last_contexts.map(|folder| Query::default().with_page(folder, NAMES_PER_READ));
+    while let Some(query) = next {
+        let found = service.read(query.clone()).await?;
+        let names = found.records.keys().filter_map(|key| unescape(key.name()));
+        for name in names.filter(|name| folders.contains(&folder_name(name))) {
+            contexts.extend(super::find(service, &name).await?.map(|(last, _)| last));
+        }
+        next = query.next_pages(&found);
     }
     contexts.retain(|context| context.user != ANONYMOUS);
     Ok(contexts

@@ -11,6 +11,7 @@ use super::{Error, Service};
 use crate::auth::Permission;
 use crate::auth::caller::Caller;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::grants::Grantee;
 use doyen_core::records::job::JobRecord;
 use std::sync::Arc;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
@@ -61,7 +62,7 @@ pub(crate) async fn subscribe(
         kind,
         job,
     } = query;
-    let shared = || SharedContexts::of(service, caller);
+    let shared = || SharedContexts::with_owners(service, caller);
     let shared = service
         .patiently(service.settings.short_timeout, shared)
         .await?;
@@ -84,7 +85,7 @@ pub(crate) async fn subscribe(
 impl Subscription {
     /// `None` when the server stops, or the caller has lost a grant. Cancelling this loses no event.
     pub(crate) async fn next(&mut self) -> Option<Arc<Event>> {
-        let has_grants = !self.selection.caller.has(Permission::AllUsers);
+        let has_grants = self.service.extras.logins.is_some();
         loop {
             let event = tokio::select! {
                 biased;
@@ -109,6 +110,11 @@ impl Subscription {
                 Err(RecvError::Closed) => return None,
             }
         }
+    }
+
+    /// The owner of a context in an event.
+    pub(crate) fn owner_of(&self, context: &ContextRecord) -> Grantee {
+        self.selection.shared.owners.of(context)
     }
 
     fn admits(&self, event: &Event) -> bool {

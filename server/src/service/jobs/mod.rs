@@ -324,6 +324,12 @@ async fn check_right(
     }
 }
 
+/// Who killed a job, on a site with logins.
+pub(crate) fn killed_by(job: &JobRecord) -> Option<&str> {
+    job.killed_by()
+        .filter(|user| *user != crate::auth::ANONYMOUS)
+}
+
 /// What a job is called in lists: its main class, or an executable with its argument.
 pub(crate) fn title(job: &JobRecord) -> Cow<'_, str> {
     match executable(job) {

@@ -1,6 +1,6 @@
 //! Objects that outlast their creators.
 
-use super::{PERMISSIONS, PRIVATE, Site, expect, send};
+use super::{PERMISSIONS, PRIVATE, READER, Site, expect, send};
 use doyen_tests::api::encode;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::wait;
@@ -71,11 +71,15 @@ async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
 async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
     let site = Site::start(PRIVATE).await;
     let bob = site.user("bob", &[]);
-    let admin = site.server.bearer(&site.tokens.add("root", &["*"]));
-    let request = reqwest::Client::new().get(bob.client().url("/contexts/team/log?follow=true"));
-    let request = request.bearer_auth(site.tokens.add("alice", PERMISSIONS));
-    let log = request.timeout(SOON).send().await.unwrap();
-    assert_eq!(log.status(), 200);
+    let root = site.tokens.add("root", &["*"]);
+    let admin = site.server.bearer(&root);
+    let follow = async |path: &str, token: &str| {
+        let request = reqwest::Client::new().get(bob.client().url(path));
+        let response = request.bearer_auth(token).timeout(SOON).send().await;
+        response.unwrap().error_for_status().unwrap()
+    };
+    let alices = site.tokens.add("alice", PERMISSIONS);
+    let log = follow("/contexts/team/log?follow=true", &alices).await;
     for object in objects(&site) {
         expect(&admin, &format!("PUT /{object}/owner?user=bob"), 200).await;
     }
@@ -86,7 +90,12 @@ async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
     assert!(!error.is_timeout());
     let listed = expect(&admin, "GET /contexts?details=true", 200).await;
     assert_eq!(listed.json()[0]["user"], "bob");
+    let mut events = follow("/events?type=context&user=bob", &root).await;
     expect(&bob, "PUT /contexts?reset=reboot", 200).await;
+    let mut text = String::new();
+    while !text.contains(r#""user":"bob""#) {
+        text += str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap();
+    }
     let context = expect(&bob, "GET /contexts/team", 200).await.json();
     assert_eq!(context["stoppedBy"], "bob");
 }
@@ -115,4 +124,41 @@ async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
         admin.delete_context(name).await.unwrap();
     }
     site.alice.delete_context("team").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_context_reads_the_private_files_of_its_new_owner_only() {
+    let site = Site::start(PRIVATE).await;
+    let [bob, carol] = ["bob", "carol"].map(|name| site.user(name, &[]));
+    let his = send(&bob, "POST /data/his", "x").await.json();
+    let his = his["result"]["filename"].as_str().unwrap();
+    site.share_all("user=carol&right=use").await;
+    let revoke = format!("DELETE /data/{}/grants?user=carol", encode(&site.file));
+    expect(&site.alice, &revoke, 200).await;
+    expect(&site.alice, "PUT /contexts/team/owner?user=bob", 200).await;
+    // An unfinished job of the creator would give the context her right.
+    expect(&bob, &format!("DELETE /jobs/{}", site.job), 200).await;
+    bob.wait_job(&site.job, "KILLED", SOON).await.unwrap();
+    carol
+        .upload_executable("reader", READER.as_bytes())
+        .await
+        .unwrap();
+    for (file, is_served) in [(his, true), (&site.file, false)] {
+        let config = json!({});
+        let result = carol.run_job("team", "reader", file, &config).await;
+        assert_eq!(result.unwrap(), is_served, "{file}");
+    }
+    bob.delete_context("team").await.unwrap();
+}
+
+#[tokio::test]
+async fn with_proxy_users_the_new_owner_has_the_stored_name_also_after_the_end() {
+    let site = Site::start("access-control.shiro.use-as-proxy-user = on\n").await;
+    let bob = site.user("bob", &[]);
+    expect(&site.alice, "PUT /contexts/team/owner?user=bob", 200).await;
+    let listed = expect(&bob, "GET /contexts", 200).await;
+    assert_eq!(listed.json(), json!(["alice~team"]));
+    bob.delete_context("alice~team").await.unwrap();
+    expect(&bob, "GET /contexts/alice~team", 200).await;
+    expect(&site.alice, "GET /contexts/team", 404).await;
 }

@@ -10,6 +10,7 @@ use doyen_tests::program::find_doyen;
 use doyen_tests::services::spark;
 use doyen_tests::wait;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 use std::fs::File;
 
 #[tokio::test]
@@ -107,19 +108,21 @@ async fn a_starting_server_finds_the_owners_of_warehouses_that_are_kept_by_name(
     options.authorization = Some(format!("Bearer {}", tokens.add("ann", &["*"])));
     options.extra = tokens.settings() + "spark.contexts.common.doyen.engine = process\n";
     let mut cluster = Cluster::start(options).await.unwrap();
-    for name in ["ended", "live"] {
+    for name in ["ended.daily", "live"] {
         cluster.api(0).create_process_context(name).await.unwrap();
     }
-    cluster.api(0).delete_context("ended").await.unwrap();
+    cluster.api(0).delete_context("ended.daily").await.unwrap();
     cluster.kill(0).await.unwrap();
     let data = cluster.data_dir();
-    for name in ["ended", "live"] {
+    let digest = Sha256::digest("ended.daily");
+    let ended: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    for name in [&ended, "live"] {
         std::fs::create_dir_all(data.join("warehouse").join(name)).unwrap();
     }
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
     for (name, owner) in [
-        ("ended", "ann\n"),
+        (&*ended, "ann\n"),
         ("live", "ann\n"),
         ("common", "anonymous\n"),
     ] {

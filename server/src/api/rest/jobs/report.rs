@@ -110,7 +110,7 @@ impl<'a> JobReport<'a> {
         Self {
             name: title(job),
             user: &job.user,
-            killed_by: job.killed_by(),
+            killed_by: crate::service::jobs::killed_by(job),
             binaries: None,
             job_id: job.id.as_str(),
             start_time: instant(job.started),

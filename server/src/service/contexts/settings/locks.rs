@@ -140,7 +140,7 @@ fn allows(rules: &[&Rule], text: &str) -> bool {
     rules.iter().any(|rule| rule.allows(text))
 }
 
-fn is_spelling(path: &str, key: &str) -> bool {
+pub(super) fn is_spelling(path: &str, key: &str) -> bool {
     canonical(path).is_some_and(|found| found == key)
 }
 

@@ -1,7 +1,7 @@
 //! The stored settings of an ad-hoc context, for a new one. The server's rules may have changed since.
 
 use super::class_path::KEYS;
-use super::locks::Policy;
+use super::locks::{Policy, is_spelling};
 use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user};
 use crate::auth::caller::Caller;
 use crate::config::context_settings::spare::OWN_PREFIX;
@@ -50,8 +50,11 @@ pub(in crate::service) fn check(
     (asked.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
     // What the rules of that time supplied follows today's.
     let supplied = texts(stored.get(SUPPLIED));
-    (asked.values).retain(|path, _| path != SUPPLIED && !supplied.contains(path));
+    let is_supplied = |path: &str| supplied.iter().any(|key| is_spelling(path, key));
+    (asked.values).retain(|path, _| path != SUPPLIED && !is_supplied(path));
     let mut locked = stored.clone();
+    (locked.values).retain(|path, _| !is_supplied(path));
+    (locked.values).extend((defaults.values.into_iter()).filter(|(path, _)| is_supplied(path)));
     Policy::of(&service.extras.locks.get(), caller).enforce(&asked, &mut locked)?;
     let text = if locked.values == stored.values {
         text.to_owned()
