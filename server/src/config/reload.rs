@@ -1,7 +1,7 @@
 //! Reads the configuration of a running server again, and compares it with that of its start.
 
 use super::features::Features;
-use super::hocon::Input;
+use super::hocon::{Document, Input};
 use super::report::Problem;
 use super::{Configuration, Scope, document};
 use crate::support::named_file;
@@ -69,11 +69,12 @@ impl Configuration {
         if read.features.access.logins.is_on() != self.features.access.logins.is_on() {
             return Err(self.refusal("only a restart switches logins on or off"));
         }
+        let documents = [self.document()?, read.document()?];
+        refuse_lost_include(&documents)?;
         for warning in report.warnings() {
             tracing::warn!("{warning}");
         }
-        let before = self.fixed_values()?;
-        let after = read.fixed_values()?;
+        let [before, after] = documents.each_ref().map(fixed_values);
         let mut keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         keys.retain(|key| before.get(*key) != after.get(*key));
         Ok(Reload {
@@ -82,25 +83,10 @@ impl Configuration {
         })
     }
 
-    /// The values that a reload does not apply, by key.
-    fn fixed_values(&self) -> Result<BTreeMap<String, Value>, Vec<Problem>> {
+    fn document(&self) -> Result<Document, Vec<Problem>> {
         let Self { settings, features } = self;
         let document = document::of_snapshot(settings, &features.snapshot, &settings.overrides);
-        let document = document.map_err(|error| self.refusal(&error))?;
-        let mut values = BTreeMap::new();
-        let mut open = vec![(String::new(), document.root.to_json())];
-        while let Some((key, value)) = open.pop() {
-            match value {
-                _ if RELOADED.contains(&key.as_str()) => {}
-                Value::Object(fields) if key.is_empty() => open.extend(fields),
-                Value::Object(fields) => {
-                    let fields = fields.into_iter();
-                    open.extend(fields.map(|(name, value)| (format!("{key}.{name}"), value)));
-                }
-                _ => drop(values.insert(key, value)),
-            }
-        }
-        Ok(values)
+        document.map_err(|error| self.refusal(&error))
     }
 
     /// An error about the file as a whole.
@@ -112,4 +98,39 @@ impl Configuration {
             message: message.to_owned(),
         }]
     }
+}
+
+/// HOCON skips a missing file, which would lift the limits that it holds.
+fn refuse_lost_include([at_start, now]: &[Document; 2]) -> Result<(), Vec<Problem>> {
+    let was_missing = |path| at_start.missing_includes.iter().any(|(_, old)| old == path);
+    let mut missing = now.missing_includes.iter();
+    let Some((origin, path)) = missing.find(|(_, path)| !was_missing(path)) else {
+        return Ok(());
+    };
+    let path = path.display();
+    Err(vec![Problem {
+        place: Some(now.sources.place(*origin)),
+        key: None,
+        message: format!(
+            "the included file {path} does not exist: restore it, or remove this line"
+        ),
+    }])
+}
+
+/// The values that a reload does not apply, by key.
+fn fixed_values(document: &Document) -> BTreeMap<String, Value> {
+    let mut values = BTreeMap::new();
+    let mut open = vec![(String::new(), document.root.to_json())];
+    while let Some((key, value)) = open.pop() {
+        match value {
+            _ if RELOADED.contains(&key.as_str()) => {}
+            Value::Object(fields) if key.is_empty() => open.extend(fields),
+            Value::Object(fields) => {
+                let fields = fields.into_iter();
+                open.extend(fields.map(|(name, value)| (format!("{key}.{name}"), value)));
+            }
+            _ => drop(values.insert(key, value)),
+        }
+    }
+    values
 }

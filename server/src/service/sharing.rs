@@ -7,8 +7,10 @@ use super::owners::is_site;
 use super::{Error, NAME_BYTES_MAX, Service, binaries, data, livy};
 use crate::auth::caller::Caller;
 use crate::auth::{ANONYMOUS, Permission};
+use crate::engine::spark::warehouse;
 use crate::storage::records::record;
 use doyen_core::jobs::catalog::{ChangeError, Edit, GrantChange, Shareable};
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee, Grants, Right};
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
@@ -94,13 +96,13 @@ pub(crate) async fn set(
     Ok(is_idle.then(|| warning.to_owned()))
 }
 
-/// Makes a user or a role the owner. The former one keeps no right.
+/// Makes a user or a role the owner. The former one keeps no right. Returns a warning about what stays theirs.
 pub(crate) async fn hand_over(
     service: &Service,
     caller: &Caller,
     (kind, name): (Kind, &str),
     to: &Grantee,
-) -> Result<(), Error> {
+) -> Result<Option<String>, Error> {
     caller.require(kind.permission_to_share())?;
     service.check_ready()?;
     let timeout = service.settings.gateway_hold;
@@ -111,20 +113,32 @@ pub(crate) async fn hand_over(
         let site = || Grantee::User(ANONYMOUS.to_owned());
         return Err(kind.refusal(name, &found.owner.unwrap_or_else(site), Right::Own));
     }
+    let mut warning = None;
     if kind == Kind::Context {
         let check = || check_lasting(service, caller, name);
-        service.patiently(timeout, check).await?;
+        let context = service.patiently(timeout, check).await?;
+        warning = warehouse::may_use_one(&context.settings).then(|| {
+            format!(
+                "unless Spark has a hive-site.xml, this context's Hive tables, also new ones, pass \
+                 to the next context {name} of its creator {}, and not to the new owner's",
+                context.user
+            )
+        });
     }
     check_known(service, to).await?;
     let edit = Edit::hand_over(found.object, Box::new(caller.clone()), to.clone());
     let changed = change(service, edit, timeout).await?;
     changed
-        .map(drop)
+        .map(|_| warning)
         .map_err(|failed| failure(&object, to, failed))
 }
 
 /// Refuses a context whose end is not up to its owner.
-async fn check_lasting(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
+async fn check_lasting(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<ContextRecord, Error> {
     let (context, _) = names::find(service, caller, name, Usage::Read).await?;
     let why = if context.user == ANONYMOUS {
         "it belongs to the site"
@@ -133,7 +147,7 @@ async fn check_lasting(service: &Service, caller: &Caller, name: &str) -> Result
     } else if livy::sessions::has_own_context(service, &context.id).await? {
         "it ends with its Livy session"
     } else {
-        return Ok(());
+        return Ok(context);
     };
     Err(Error::Invalid(format!(
         "context {name} cannot be handed over: {why}"

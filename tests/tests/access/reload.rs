@@ -115,6 +115,9 @@ async fn a_bad_file_changes_nothing_and_a_good_one_ends_a_stream() {
         "config-reload-failed",
     )
     .await;
+    let lost = format!("{fewer}include \"locks.conf\"");
+    site.reload(&lost, "locks.conf does not exist: restore it")
+        .await;
     let line = site.text_at_start.lines().count() + 2;
     site.shows("/readyz", &format!(".conf:{line}:")).await;
     site.shows("/metrics", "\ndoyen_config_last_reload_successful 0")

@@ -70,9 +70,7 @@ class Sharing:
         A job in a shared context runs with the settings and credentials of that context.
         """
         query = {**_grantee(user, role), "right": right}
-        response = self._transport.call(Request("POST", _path(kind, name), query))
-        for warning in response.json().get("warnings", []):
-            log.warning("%s %s: %s", kind, name, warning)
+        self._change(kind, name, Request("POST", _path(kind, name), query))
 
     def unshare(
         self, kind: ObjectKind, name: str, *, user: str | None = None, role: str | None = None
@@ -87,7 +85,11 @@ class Sharing:
         self, kind: ObjectKind, name: str, *, user: str | None = None, role: str | None = None
     ) -> None:
         """Makes a user or a role the owner of an object. The former owner keeps no right."""
-        self._transport.call(Request("PUT", _path(kind, name, "owner"), _grantee(user, role)))
+        self._change(kind, name, Request("PUT", _path(kind, name, "owner"), _grantee(user, role)))
+
+    def _change(self, kind: ObjectKind, name: str, request: Request) -> None:
+        for warning in self._transport.call(request).json().get("warnings", []):
+            log.warning("%s %s: %s", kind, name, warning)
 
     def grants(self, kind: ObjectKind, name: str) -> list[Grant]:
         """The grants of an object. Others than its owner get only those that apply to them."""

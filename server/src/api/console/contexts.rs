@@ -11,7 +11,7 @@ use crate::service::contexts::history::describe_end;
 use crate::service::contexts::{self, Listed, objects};
 use crate::service::grants::Kind;
 use crate::service::jobs::list::{JobQuery, Load, loads};
-use crate::service::owners::owner_name;
+use crate::service::owners::{other_creator, owner_name};
 use crate::service::selection::Search;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::{Grantee, Right};
@@ -143,6 +143,10 @@ fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup 
         ("Server", code(record.server().unwrap_or_default())),
         ("Slots", html! { @if is_live { (slots(app, load)) } }),
         ("Owner", text(&owner_name(&found.owner))),
+        (
+            "Creator",
+            text(other_creator(&record.user, &found.owner).unwrap_or_default()),
+        ),
         ("Started", time(record.started)),
         ("Ended", record.ended.map(time).unwrap_or_default()),
         (

@@ -7,7 +7,7 @@ use crate::api::http::body::{Bounded, announced};
 use crate::api::http::error_code::ErrorCode;
 use crate::api::http::reply::{self, Outcome, Refusal};
 use crate::api::http::request::ApiRequest;
-use crate::service::owners::owner_name;
+use crate::service::owners::{other_creator, owner_name};
 use crate::service::{Error, data};
 use axum::body::{Body, Bytes};
 use axum::http::header::{
@@ -39,6 +39,10 @@ pub(super) struct ListedData<'a> {
     name: &'a str,
     /// A user, or `role:` and a role.
     owner: String,
+    /// Who created it, if that is not its owner. It counts for their quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    creator: Option<&'a str>,
     bytes: u64,
     sha256: &'a str,
 }
@@ -53,6 +57,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let listed = files.iter().map(|file| ListedData {
         name: &file.name,
         owner: owner_name(&file.current_owner()),
+        creator: other_creator(&file.user, &file.current_owner()),
         bytes: file.bytes,
         sha256: data::sha256(file),
     });

@@ -96,7 +96,7 @@ pub(super) async fn hand_over(app: &App, request: &ApiRequest) -> Outcome {
     let owner = grantee(&request.query)?;
     let changed = sharing::hand_over(&app.service, &request.caller, object(request), &owner);
     let mut response = match changed.await {
-        Ok(()) => reply::success_with(StatusCode::OK, None, Vec::new()),
+        Ok(warning) => reply::success_with(StatusCode::OK, None, Vec::from_iter(warning)),
         Err(error) => reply::of_error(error),
     };
     let detail = Detail::of_grant(&owner, Some(Right::Own));

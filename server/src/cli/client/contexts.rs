@@ -64,6 +64,7 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
         ("id", cell(&context["id"])),
         ("state", cell(&context["state"])),
         ("owner", cell(&context["user"])),
+        ("creator", cell(&context["creator"])),
         ("waiting for", cell(&context["waitingFor"])),
         ("server", cell(&context["server"])),
         ("spare of pool", cell(&context["sparePool"])),

@@ -3,8 +3,11 @@
 //! A warehouse is never moved, because its metastore holds absolute paths.
 
 use crate::auth::ANONYMOUS;
+use crate::config::spark_settings::DEFAULTED;
 use crate::engine::paths::{WAREHOUSES, make_private};
+use crate::engine::settings::Settings;
 use crate::support::hex::hex;
+use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::store::key::escape;
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -43,6 +46,18 @@ impl Warehouses {
     pub(crate) fn claim(&self, name: &str, owner: &str) -> io::Result<()> {
         claim(&claims(&self.0), &folder_name(name), owner).map(drop)
     }
+}
+
+/// Whether a context with these settings (JSON) has a warehouse here, unless Spark has a `hive-site.xml`.
+pub(crate) fn may_use_one(settings: &str) -> bool {
+    const HIVE: &str = "spark.session.hive.enabled";
+    const FACTORY: &str = "context-factory";
+    let has_hive = Settings::parse(settings).is_ok_and(|settings| {
+        let is_default = settings.texts(DEFAULTED).iter().any(|name| name == FACTORY);
+        let has_factory = settings.get(FACTORY).is_some() && !is_default;
+        settings.flag(HIVE) || (has_factory && settings.get(HIVE).is_none())
+    });
+    has_hive && !is_cluster_mode(settings)
 }
 
 /// It is also the context's name, unless that is long or has special characters.

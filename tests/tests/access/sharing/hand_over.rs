@@ -50,6 +50,9 @@ async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
     assert_eq!(fields, ["RUNNING", "role:etl", "alice"]);
     let listed = expect(&carol, "GET /contexts?details=true", 200).await;
     assert_eq!(listed.json()[0]["user"], "role:etl");
+    for list in ["GET /contexts?details=true", "GET /data?details=true"] {
+        assert_eq!(expect(&bob, list, 200).await.json()[0]["creator"], "alice");
+    }
 
     expect(&bob, &format!("DELETE /jobs/{}", site.job), 200).await;
     alice.wait_job(&site.job, "KILLED", SOON).await.unwrap();
@@ -58,13 +61,19 @@ async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
     }
 
     // The history stays the role's, also when the grants of ended contexts are cleaned up.
-    alice.create_process_context("next").await.unwrap();
-    expect(alice, "POST /contexts/next/grants?user=bob&right=see", 200).await;
+    expect(
+        alice,
+        "POST /contexts/next?spark.session.hive.enabled=true",
+        200,
+    )
+    .await;
+    let handed = expect(alice, "PUT /contexts/next/owner?user=bob", 200).await;
+    assert!(handed.text().contains("Hive tables"), "{}", handed.brief());
     expect(&bob, "GET /contexts/team/log", 200).await;
     for api in [alice, &carol] {
         expect(api, "GET /contexts/team", 404).await;
     }
-    alice.delete_context("next").await.unwrap();
+    bob.delete_context("next").await.unwrap();
 }
 
 #[tokio::test]

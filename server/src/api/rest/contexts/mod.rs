@@ -10,7 +10,7 @@ use crate::service::Error;
 use crate::service::contexts::objects::{self, Dropped};
 use crate::service::contexts::settings::{Layer, fit};
 use crate::service::contexts::{self, Listed, Stopped, history, reset};
-use crate::service::owners::owner_name;
+use crate::service::owners::{other_creator, owner_name};
 use crate::support::time::instant;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue, LOCATION};
@@ -127,6 +127,10 @@ pub(super) struct ListedContext<'a> {
     name: &'a str,
     /// Its owner: a user, or `role:` and a role.
     user: String,
+    /// Who created it, if that is not its owner. It counts for their quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    creator: Option<&'a str>,
     state: ContextState,
     #[schema(format = DateTime)]
     start_time: String,
@@ -169,6 +173,7 @@ pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
                 id: record.id.as_str(),
                 name,
                 user: owner_name(owner),
+                creator: other_creator(&record.user, owner),
                 state: record.state.into(),
                 start_time: instant(record.started),
             },
@@ -186,12 +191,11 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
     let context = contexts::get(&app.service, &request.caller, request.segment(1)).await?;
     let record = &context.record;
     let end_cause = EndCause::of(record).and_then(cause_name);
-    let owner = owner_name(&context.owner);
     let report = ContextReport {
         id: record.id.as_str(),
         name: &record.name,
-        creator: Some(record.user.as_str()).filter(|creator| *creator != owner),
-        user: owner,
+        creator: other_creator(&record.user, &context.owner),
+        user: owner_name(&context.owner),
         start_time: instant(record.started),
         end_time: record.ended.map_or_else(|| "Empty".to_owned(), instant),
         state: record.state.into(),
