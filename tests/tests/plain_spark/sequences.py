@@ -146,6 +146,10 @@ def check_known(doyen: Doyen, plain: Plain, using: str, functions: list[str]) ->
         Step(Door.JOB, CACHED + COUNT_FILES),
         ADD_FILE,
         Step(Door.SESSION, COUNT_FILES),
+        Step(Door.CONNECT, f"cache table @kept as {COUNT_FILES}"),
+        ADD_FILE,
+        Step(Door.QUERY, f"refresh FILES; {COUNT_FILES}"),
+        Step(Door.QUERY, "refresh 'FILES'--it's a comment\n; refresh table @a--it's another"),
         *(Step(Door.QUERY, f"set k={value}; set l=${{k}} {value}") for value in SETTING_VALUES),
         Step(Door.QUERY, "set hivevar:n=3; select id from range(5) where id < ${hivevar:n}"),
     ]
@@ -182,7 +186,7 @@ class Run(NamedTuple):
 
 def _run(doyen: Doyen, plain: Plain, steps: list[Step]) -> Run:
     prefix = f"r{next(RUNS)}_"
-    folders = [doyen.folder / prefix, plain.folder / prefix]
+    folders = [side.folder / f"{prefix}--files" for side in (doyen, plain)]
     errors = 0
     for number, step in enumerate([ADD_FILE, *steps]):
         if step.door is None:

@@ -97,6 +97,8 @@ private[doyen] object SqlScript {
     tokens.take(3).map(_.getText).toList match {
       case List("SET", _, "." | "=" | ":") => true
       case "SET" :: ("VAR" | "VARIABLE" | "TIME" | "CATALOG") :: _ => false
+      case "REFRESH" :: ("TABLE" | "FUNCTION") :: _ => false
+      case "REFRESH" :: path :: _ => !path.startsWith("'") && !path.startsWith("\"")
       case ("SET" | "ADD" | "LIST") :: _ :: _ => true
       case _ => false
     }
