@@ -59,6 +59,15 @@ def _file_lists(doyen: Doyen) -> None:
     assert doyen.cell(doyen.session, "pyspark", "frame.count()")["text/plain"] == "2"
     assert doyen.query("select * from of_frame").row_count == 2
 
+    # Each cell looks the table up again, so each frame has a list of its own.
+    doyen.query("create table often using parquet as select 1 n")
+    doyen.cell(doyen.session, "pyspark", "frames = []")
+    for _ in range(70):
+        doyen.cell(doyen.session, "pyspark", "frames.append(spark.table('often'))")
+    doyen.sql_cell("insert into often values (2)")
+    counts = doyen.cell(doyen.session, "pyspark", "frames[0].count(), frames[-1].count()")
+    assert counts["text/plain"] == "(2, 2)", counts
+
     # Another job begins between a job's lookup and its write.
     gate = Path("gate").absolute()
     os.mkfifo(gate)

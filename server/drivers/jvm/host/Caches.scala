@@ -17,11 +17,12 @@ import org.apache.spark.sql.execution.datasources.FileIndex
  *   cached data frames stay until they are unpersisted
  */
 private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
-  private val ForgottenListsMax = 64
-
   private var installed = Option.empty[OwnedCache]
 
-  /** The file lists that were forgotten, by the notebook or job whose variables may have them. */
+  /**
+   * The file lists that were forgotten, by the notebook or job whose variables may have them. It
+   * keeps none alive, and each addition removes the references to those that were collected.
+   */
   private val forgotten = mutable.WeakHashMap.empty[AnyRef, List[WeakReference[FileIndex]]]
 
   // What the context's factory has cached stays.
@@ -62,7 +63,7 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       val lists = Lookups.forget(session).map(new WeakReference(_))
       for (user <- users if lists.nonEmpty) synchronized {
         val earlier = forgotten.getOrElse(user, Nil).filter(_.get != null)
-        forgotten(user) = (lists ++ earlier).take(ForgottenListsMax)
+        forgotten(user) = lists ++ earlier
       }
     }
 
