@@ -98,6 +98,16 @@ def _outside_writes(doyen: Doyen) -> None:
         (folder / f"{count}.csv").write_text("1")
         assert doyen.job("Expression", f"{view} or spark.table('again').count()") == count
 
+    # A cache that is built on the renewed one goes with it.
+    part = "spark.table('again').where(\"_c0 = '1'\").cache().createTempView('part')"
+    assert doyen.job("Expression", f"{part} or spark.table('part').count()") == 2
+    doyen.job("Expression", view)
+    assert doyen.job("Expression", "spark.catalog.isCached('part')")
+    (folder / "3.csv").write_text("1")
+    doyen.job("Expression", view)
+    for rows in ("again", "again where _c0 = '1'", "part"):
+        assert doyen.query(f"select * from {rows}").row_count == 3, rows
+
 
 def _added_jar(doyen: Doyen) -> None:
     source = "public class Added { public static int n() { return 42; } }"

@@ -110,9 +110,7 @@ final class OwnedCache(
       val plans = if (orphans.isEmpty) Nil else sharedPlans(frames)
       val inputs = Seq[Seq[AnyRef]](orphans, views, plans).flatten
       if (!inputs.corresponds(compared)(_ eq _)) {
-        val parts = (plans ++ plans.flatMap(normalized)).flatMap(_.collectWithSubqueries {
-          case part => part
-        })
+        val parts = (plans ++ plans.flatMap(normalized)).flatMap(partsOf)
         val (kept, unused) = orphans.partition { entry =>
           temporaryView(entry.plan).exists(views.map(_.tableMeta).contains) ||
           parts.exists(_.sameResult(entry.plan))
@@ -143,7 +141,7 @@ final class OwnedCache(
       cache: => Unit): Unit = {
     val owners = if (isOfCatalog(plan, name)) Set.empty[String] else callers()
     // A view may have kept the entry of an earlier run.
-    find().filterNot(entry => hasSameInput(plan, entry.plan)).foreach(dropIfOrphan)
+    find().filterNot(entry => hasSameInput(plan, entry.plan)).foreach(dropWithDependents)
     val isNew = find().isEmpty
     cache
     // Runs that overlap must not hand old data on for ever.
@@ -154,14 +152,23 @@ final class OwnedCache(
     }
   }
 
+  /** An entry that is built on an outdated one would answer a part of the queries with old rows. */
+  private def dropWithDependents(outdated: CachedData): Unit =
+    if (dropIfOrphan(outdated)) {
+      for (entry <- entries if partsOf(entry.plan).exists(_.sameResult(outdated.plan))) {
+        dropIfOrphan(entry)
+      }
+    }
+
   /** Spark's `uncacheQuery` would plan other jobs' entries again, with this session's settings. */
-  private def dropIfOrphan(entry: CachedData): Unit = {
+  private def dropIfOrphan(entry: CachedData): Boolean = {
     val isOrphan = synchronized {
       val isOrphan = ownersOf(entry) == Set(Ended)
       if (isOrphan) store.set(this, entries.filterNot(_ eq entry).toVector)
       isOrphan
     }
     if (isOrphan) entry.cachedRepresentation.cacheBuilder.clearCache(false)
+    isOrphan
   }
 
   private def ownersOf(entry: CachedData): Set[String] =
@@ -198,11 +205,13 @@ object OwnedCache {
 
   /** False if the source may have changed in between without a sign, as a database can. */
   private def hasSameInput(plan: LogicalPlan, cached: LogicalPlan): Boolean =
-    listed(plan) == listed(cached) && plan.collectWithSubqueries { case part => part }.forall {
+    listed(plan) == listed(cached) && partsOf(plan).forall {
       case part if part.children.nonEmpty => true
       case _: Range | _: LocalRelation => true
       case leaf => listed(leaf).nonEmpty || cached.exists(_ eq leaf)
     }
+
+  private def partsOf(plan: LogicalPlan) = plan.collectWithSubqueries { case part => part }
 
   private def listed(plan: LogicalPlan) = Lookups.files(plan, _ => true).collect {
     case list: InMemoryFileIndex =>
