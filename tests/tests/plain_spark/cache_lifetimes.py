@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from doors import CONTEXT, Doyen, until
+import pyspark
+from doors import CONTEXT, Door, Doyen, until
 
 
 def check(doyen: Doyen) -> None:
@@ -17,6 +18,8 @@ def check(doyen: Doyen) -> None:
     _outside_writes(doyen)
     _added_jar(doyen)
     _kept_by_a_setting(doyen)
+    if not pyspark.__version__.startswith("3."):
+        _variables(doyen)
 
 
 def _data(doyen: Doyen) -> None:
@@ -125,3 +128,10 @@ def _kept_by_a_setting(doyen: Doyen) -> None:
     plan = list(doyen.client.sql("explain select * from range(3)", context=name))
     doyen.client.delete_context(name)
     assert "InMemoryRelation" in str(plan), plan
+
+
+def _variables(doyen: Doyen) -> None:
+    doyen.run(Door.JOB, ["declare variable declared = 1"])
+    assert doyen.run(Door.QUERY, ["set var declared = declared + 1", "select declared"]) == [[2]]
+    for door in (Door.QUERY, Door.JOB):
+        assert doyen.run(door, ["select declared"]) == [[1]], door

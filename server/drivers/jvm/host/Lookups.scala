@@ -3,7 +3,9 @@ package org.apache.spark.sql.doyen
 import java.util.concurrent.TimeUnit
 
 import scala.collection.JavaConverters._
+import scala.collection.mutable
 
+import org.apache.spark.SPARK_VERSION
 import org.apache.spark.sql.SparkSession
 import org.apache.spark.sql.catalyst.analysis.FunctionRegistryBase
 import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
@@ -15,7 +17,7 @@ import org.apache.spark.sql.execution.datasources._
  */
 object Lookups {
 
-  /** A session with the settings, views and temporary functions of this one, and no lookups. */
+  /** A session with the settings and temporary objects of this one, and no lookups. */
   def freshCopy(session: SparkSession): SparkSession = {
     val copy = session.getClass.getMethod("cloneSession").invoke(session).asInstanceOf[SparkSession]
     forgetFunctions(copy)
@@ -25,8 +27,19 @@ object Lookups {
       val field = Internals.field(catalogs, name)
       field.set(copy.sessionState.catalogManager, catalogs.synchronized(field.get(catalogs)))
     }
+    for (from <- variables(session); to <- variables(copy)) {
+      from.synchronized(definitions(to) ++= definitions(from))
+    }
     copy
   }
+
+  /** What holds the variables of `DECLARE`, from Spark 4 on. Spark does not copy them. */
+  private def variables(session: SparkSession): Option[AnyRef] =
+    if (SPARK_VERSION.startsWith("3.")) None
+    else Some(Internals.read[AnyRef](session.sessionState.catalogManager, "tempVariableManager"))
+
+  private def definitions(variables: AnyRef) =
+    Internals.read[mutable.Map[String, AnyRef]](variables, "variables")
 
   /** Whether Spark SQL has started in this session. To start it takes seconds. */
   def hasStarted(session: SparkSession): Boolean =
