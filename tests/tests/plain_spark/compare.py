@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import cache_lifetimes
+import catalog_plugins
 import sequences
 import submitted
 import values
@@ -37,7 +38,7 @@ DELTA = {
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    checks = ["caches", "sequences", "values", "submit", "jdbc"]
+    checks = ["caches", "iceberg", "sequences", "values", "submit", "jdbc"]
     parser.add_argument("checks", nargs="+", choices=checks)
     parser.add_argument("--url", required=True)
     parser.add_argument("--gateway", required=True, help="HOST:PORT of Spark Connect")
@@ -45,6 +46,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--short", action="store_true", help="one seed, and few steps")
     parser.add_argument("--hive", action="store_true")
     parser.add_argument("--delta", metavar="CLASS_PATH")
+    parser.add_argument("--iceberg", metavar="JAR")
     return parser.parse_args()
 
 
@@ -71,6 +73,8 @@ def main() -> None:
     if options.delta:
         settings.update(DELTA, **{"spark.jars": options.delta.replace(":", ",")})
         formats = ["delta"]
+    if options.iceberg:
+        settings.update(catalog_plugins.iceberg_settings(options.iceberg))
     with ThreadPoolExecutor() as pool:
         starting = pool.submit(Doyen, options.url, options.gateway, settings)
         plain = Plain(settings)
@@ -92,6 +96,9 @@ def main() -> None:
                 values.check(doyen, plain, f"seed {seed}", values.generate(seed))
         elif check == "caches":
             cache_lifetimes.check(doyen)
+            catalog_plugins.check_instances(doyen)
+        elif check == "iceberg":
+            catalog_plugins.check_iceberg(doyen)
         elif check == "submit":
             submitted.check(options.doyen, options.url, SETTINGS)
         else:

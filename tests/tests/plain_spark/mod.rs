@@ -70,6 +70,13 @@ async fn sequences_agree_with_delta() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_share_the_connections_of_iceberg_but_not_its_cache() {
+    needs!(Heavy, Connect);
+    let iceberg = format!("--iceberg={}", fetch("2.12/1.7.1")[0].display());
+    compare(options(Need::Connect), &[&iceberg, "iceberg"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_see_what_they_see_under_spark_submit() {
     needs!(Heavy, Connect);
     compare(options(Need::Connect), &["submit"]).await;

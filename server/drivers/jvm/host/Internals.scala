@@ -196,11 +196,15 @@ object Internals {
     found.take(root.enumerate(found)).toSeq
   }
 
+  /** Those of its class and of the superclasses. */
+  private[doyen] def fields(owner: AnyRef): Iterator[Field] = {
+    val classes = Iterator.iterate[Class[_]](owner.getClass)(_.getSuperclass).takeWhile(_ != null)
+    classes.flatMap(_.getDeclaredFields.iterator)
+  }
+
   /** scalac prefixes the name of a private field with its owner if an inner class uses it. */
   private[doyen] def field(owner: AnyRef, name: String): Field = {
-    val classes = Iterator.iterate[Class[_]](owner.getClass)(_.getSuperclass).takeWhile(_ != null)
-    val found = classes
-      .flatMap(_.getDeclaredFields.iterator)
+    val found = fields(owner)
       .find(field => field.getName == name || field.getName.endsWith("$$" + name))
       .getOrElse(throw new NoSuchFieldException(s"${owner.getClass.getName}.$name"))
     found.setAccessible(true)

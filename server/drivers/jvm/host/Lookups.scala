@@ -21,6 +21,7 @@ object Lookups {
   def freshCopy(session: SparkSession): SparkSession = {
     val copy = session.getClass.getMethod("cloneSession").invoke(session).asInstanceOf[SparkSession]
     forgetFunctions(copy)
+    CatalogPlugins.share(session, copy)
     // Spark copies the current database of its own catalog only.
     val catalogs = session.sessionState.catalogManager
     for (name <- Seq("_currentCatalogName", "_currentNamespace")) {

@@ -50,6 +50,7 @@ const SOURCES: &[Source] = sources![
     "host/ArrowPieces.scala",
     "host/Bootstrap.scala",
     "host/Caches.scala",
+    "host/CatalogPlugins.scala",
     "host/CellClasses.scala",
     "host/CellJson.scala",
     "host/CellOutput.scala",
