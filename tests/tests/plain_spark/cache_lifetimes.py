@@ -16,6 +16,7 @@ def check(doyen: Doyen) -> None:
     _data(doyen)
     _file_lists(doyen)
     _outside_writes(doyen)
+    _caches_of_others(doyen)
     _added_jar(doyen)
     _kept_by_a_setting(doyen)
     if not pyspark.__version__.startswith("3."):
@@ -110,6 +111,54 @@ def _outside_writes(doyen: Doyen) -> None:
     doyen.job("Expression", view)
     for rows in ("again", "again where _c0 = '1'", "part"):
         assert doyen.query(f"select * from {rows}").row_count == 3, rows
+
+
+def _caches_of_others(doyen: Doyen) -> None:
+    folder = doyen.folder / "published"
+    folder.mkdir()
+    read = f"spark.read.csv('{folder}')"
+
+    def job(code: str) -> Any:
+        return doyen.job("Expression", code)
+
+    def publish(name: str, frame: str) -> Any:
+        view = f"{frame}.cache().createOrReplaceGlobalTempView('{name}')"
+        return job(f"{view} or [list(row) for row in spark.table('global_temp.{name}').collect()]")
+
+    def assert_cached(name: str, count: int) -> None:
+        select = f"select * from global_temp.{name}"
+        assert doyen.query(select).row_count == count, name
+        assert "InMemoryRelation" in str(list(doyen.query(f"explain {select}"))), name
+
+    # A new read does not get the files of an earlier run, before or after a derived cache.
+    for count in (1, 2):
+        (folder / f"{count}.csv").write_text("1")
+        assert job(f"{read}.count()") == count
+        assert publish("total", f"{read}.groupBy().count()") == [[count]]
+        assert job(f"{read}.select('_c0').distinct().union({read}).count()") == count + 1
+        if count > 1:
+            assert_cached("raw", count - 1)
+        assert len(publish("raw", read)) == count
+    assert "InMemoryRelation" in job(f"{read}._jdf.queryExecution().toString()")
+
+    # A view with a list of its own follows the cache that answers it.
+    job(f"{read}.createGlobalTempView('equal')")
+    job(f"spark.sql('select 1').write.mode('append').csv('{folder}')")
+    assert_cached("equal", 3)
+    for count, renew in [
+        (4, lambda: publish("raw", read)),
+        (5, lambda: doyen.query("refresh table global_temp.raw")),
+    ]:
+        (folder / f"{count}.csv").write_text("1")
+        renew()
+        assert_cached("equal", count)
+
+    # A notebook's cache answers that notebook as in plain Spark, and nobody with other files.
+    doyen.query("; ".join(f"drop view global_temp.{name}" for name in ("total", "raw", "equal")))
+    doyen.cell(doyen.session, "pyspark", f"{read}.cache().count()")
+    (folder / "6.csv").write_text("1")
+    assert doyen.cell(doyen.session, "pyspark", f"{read}.count()")["text/plain"] == "5"
+    assert job(f"[{read}.count(), {read}.cache().count()]") == [6, 6]
 
 
 def _added_jar(doyen: Doyen) -> None:

@@ -54,7 +54,7 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
     for (found <- cache(earlyOwners) if !keepsData) {
       // Forgets the jobs whose last stream has ended.
       Jobs.active
-      found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id), shared.named.frames)
+      found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id))
     }
   }
 
@@ -69,8 +69,9 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
 
   private def cache(earlyOwners: => Set[String]): Option[OwnedCache] = synchronized {
     for (session <- shared.existingSession if installed.isEmpty && OwnedCache.exists(session)) {
-      val made = new OwnedCache(session, () => callers, relist)
-      made.install(earlyOwners)
+      def unlessKept(owners: => Set[String]) = if (keepsData) Set.empty[String] else owners
+      val made = new OwnedCache(session, () => unlessKept(callers), () => shared.named.frames, relist)
+      made.install(unlessKept(earlyOwners))
       installed = Some(made)
     }
     installed
@@ -92,7 +93,7 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       if (written.nonEmpty) forgotten(user) = others
       written.map(_.get)
     }
-    val plans = synchronized(installed).toList.flatMap(_.sharedPlans(shared.named.frames))
+    val plans = synchronized(installed).toList.flatMap(_.sharedPlans)
     (ofWriter ++ plans.flatMap(Lookups.tableFiles)).filter(isWritten).foreach(_.refresh())
   }
 

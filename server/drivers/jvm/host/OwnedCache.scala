@@ -10,7 +10,7 @@ import org.apache.spark.sql.catalyst.catalog.{CatalogTable, TemporaryViewRelatio
 import org.apache.spark.sql.catalyst.plans.logical.{LocalRelation, LogicalPlan, Range, SubqueryAlias, View}
 import org.apache.spark.sql.catalyst.trees.TreeNodeTag
 import org.apache.spark.sql.execution.{CacheManager, CachedData}
-import org.apache.spark.sql.execution.datasources.InMemoryFileIndex
+import org.apache.spark.sql.execution.datasources.{InMemoryFileIndex, LogicalRelation}
 import org.apache.spark.storage.StorageLevel
 
 /**
@@ -21,15 +21,18 @@ import org.apache.spark.storage.StorageLevel
  *   the context's
  * @param callers
  *   for whom the calling thread works; nobody, if what it caches is to stay
+ * @param frames
+ *   the named data frames
  * @param onWrite
  *   gets each folder that a session has written to or refreshed
  */
 final class OwnedCache(
     session: SparkSession,
     callers: () => Set[String],
+    frames: () => Seq[Dataset[_]],
     onWrite: (SparkSession, Path) => Unit)
     extends CacheManager
-    with OwnedCache.OfSpark43 {
+    with OwnedCache.OfAllVersions {
   import OwnedCache._
 
   private val store = Internals.field(this, "cachedData")
@@ -65,9 +68,32 @@ final class OwnedCache(
       super.cacheQuery(spark, plan, name, level)
     }
 
+  override def useCachedData(plan: LogicalPlan): LogicalPlan = useEntries(plan, Nil)
+
+  override def useCachedData(plan: LogicalPlan, canUse: CachedData => Boolean): LogicalPlan =
+    useEntries(plan, List(canUse))
+
+  /** Spark compares folders, not files. Another's entry must not answer a plan with other files. */
+  private def useEntries(plan: LogicalPlan, further: List[AnyRef]): LogicalPlan = {
+    val usable = entries.filter { entry =>
+      val owners = ownersOf(entry)
+      owners.isEmpty || listsWithOtherFiles(plan, entry.plan).isEmpty || callers().exists(owners)
+    }
+    if (usable.isEmpty) plan
+    else {
+      val cache = new CacheManager
+      store.set(cache, usable.toVector)
+      val types = classOf[LogicalPlan] :: further.map(_ => classOf[Function1[_, _]])
+      val method = classOf[CacheManager].getMethod("useCachedData", types: _*)
+      val call = MethodHandles.lookup.unreflect(method)
+      call.invokeWithArguments(cache :: plan :: further: _*).asInstanceOf[LogicalPlan]
+    }
+  }
+
   override def recacheByPath(spark: Classic.Session, path: Path, system: FileSystem): Unit = {
     onWrite(spark, system.makeQualified(path))
     super.recacheByPath(spark, path, system)
+    relistShared(entriesBelow(system.makeQualified(path)))
   }
 
   override def recacheByPath(
@@ -82,23 +108,28 @@ final class OwnedCache(
     }
     val call = MethodHandles.lookup.unreflectSpecial(inherited.head, classOf[OwnedCache])
     call.invokeWithArguments(this, spark, path, system, Boolean.box(flag))
+    relistShared(entriesBelow(system.makeQualified(path)))
   }
 
   /** `REFRESH TABLE` and `TRUNCATE` renew the list of their own lookup, which may not be the entry's. */
   override def recacheByPlan(spark: Classic.Session, plan: LogicalPlan): Unit = {
     val renewed = Lookups.files(plan, _ => true)
     lazy val forms = plan :: normalized(plan).toList
+    val affected = entries.filter { entry =>
+      renewed.nonEmpty && entry.plan.exists(part => forms.exists(part.sameResult))
+    }
     for {
-      entry <- entries if renewed.nonEmpty && entry.plan.exists(part => forms.exists(part.sameResult))
+      entry <- affected
       list <- Lookups.files(entry.plan, _ => true)
       if renewed.exists(other => (other ne list) && other.rootPaths == list.rootPaths)
     } list.refresh()
     Lookups.tableFiles(plan).flatMap(_.rootPaths).distinct.foreach(onWrite(spark, _))
     super.recacheByPlan(spark, plan)
+    relistShared(affected)
   }
 
-  /** Drops the entries whose owners have ended, unless a shared view or one of `frames` has them. */
-  def release(isAlive: String => Boolean, frames: => Seq[Dataset[_]]): Unit =
+  /** Drops the entries whose owners have ended, unless a shared view or a named frame has them. */
+  def release(isAlive: String => Boolean): Unit =
     releasing.synchronized {
       val orphans = synchronized {
         for (entry <- entries if !ownersOf(entry).forall(isAlive)) {
@@ -107,10 +138,10 @@ final class OwnedCache(
         entries.filter(ownersOf(_) == Set(Ended))
       }
       val views = if (orphans.isEmpty) Nil else sharedViews
-      val plans = if (orphans.isEmpty) Nil else sharedPlans(frames)
+      val plans = if (orphans.isEmpty) Nil else sharedPlans
       val inputs = Seq[Seq[AnyRef]](orphans, views, plans).flatten
       if (!inputs.corresponds(compared)(_ eq _)) {
-        val parts = (plans ++ plans.flatMap(normalized)).flatMap(partsOf)
+        val parts = comparableParts(plans)
         val (kept, unused) = orphans.partition { entry =>
           temporaryView(entry.plan).exists(views.map(_.tableMeta).contains) ||
           parts.exists(_.sameResult(entry.plan))
@@ -120,9 +151,33 @@ final class OwnedCache(
       }
     }
 
-  /** The plans of these frames, and of those that are views for all jobs. */
-  def sharedPlans(frames: Seq[Dataset[_]]): Seq[LogicalPlan] =
-    sharedViews.flatMap(_.plan) ++ frames.map(_.queryExecution.analyzed)
+  /** The plans of the named frames, and of those that are views for all jobs. */
+  def sharedPlans: Seq[LogicalPlan] =
+    sharedViews.flatMap(_.plan) ++ frames().map(_.queryExecution.analyzed)
+
+  private def comparableParts(plans: Seq[LogicalPlan]): Seq[LogicalPlan] =
+    (plans ++ plans.flatMap(normalized)).flatMap(partsOf)
+
+  /**
+   * Lists the files of the shared plans that these renewed entries answer, so that they still do.
+   * An entry's own list must go on saying which files its data is from.
+   */
+  private def relistShared(renewed: Seq[CachedData]): Unit = {
+    lazy val parts = comparableParts(sharedPlans)
+    lazy val held = entries.flatMap(entry => Lookups.files(entry.plan, _ => true))
+    // Another job's data frame must not fail this job. Such a frame keeps its list.
+    for (entry <- renewed if ownersOf(entry).nonEmpty) Try {
+      for {
+        part <- parts if Try(part.sameResult(entry.plan)).getOrElse(false)
+        list <- listsWithOtherFiles(part, entry.plan) if !held.exists(_ eq list)
+      } list.refresh()
+    }
+  }
+
+  private def entriesBelow(folder: Path): Seq[CachedData] = entries.filter { entry =>
+    val roots = Lookups.files(entry.plan, _ => true).flatMap(_.rootPaths)
+    roots.exists(_.toString.startsWith(folder.toString))
+  }
 
   private def sharedViews: Seq[TemporaryViewRelation] = {
     val catalog = session.sessionState.catalog
@@ -141,7 +196,8 @@ final class OwnedCache(
       cache: => Unit): Unit = {
     val owners = if (isOfCatalog(plan, name)) Set.empty[String] else callers()
     // A view may have kept the entry of an earlier run.
-    find().filterNot(entry => hasSameInput(plan, entry.plan)).foreach(dropWithDependents)
+    val outdated = find().filterNot(entry => hasSameInput(plan, entry.plan))
+    outdated.foreach(dropWithDependents)
     val isNew = find().isEmpty
     cache
     // Runs that overlap must not hand old data on for ever.
@@ -150,6 +206,7 @@ final class OwnedCache(
       if (owners.isEmpty) entry.plan.setTagValue(Owners, owners)
       else if (isNew || earlier.nonEmpty) entry.plan.setTagValue(Owners, earlier ++ owners)
     }
+    if (isNew && outdated.nonEmpty) relistShared(find().toList)
   }
 
   /** An entry that is built on an outdated one would answer a part of the queries with old rows. */
@@ -179,8 +236,12 @@ final class OwnedCache(
 
 object OwnedCache {
 
-  /** Declares what Spark 4.3 calls after a write, so that it can be overridden on every version. */
-  trait OfSpark43 {
+  /** Declares the methods that only some versions of Spark have, so that all can be overridden. */
+  trait OfAllVersions {
+    def useCachedData(plan: LogicalPlan): LogicalPlan
+
+    def useCachedData(plan: LogicalPlan, canUse: CachedData => Boolean): LogicalPlan
+
     def recacheByPath(spark: Classic.Session, path: Path, system: FileSystem, flag: Boolean): Unit
   }
 
@@ -214,8 +275,25 @@ object OwnedCache {
   private def partsOf(plan: LogicalPlan) = plan.collectWithSubqueries { case part => part }
 
   private def listed(plan: LogicalPlan) = Lookups.files(plan, _ => true).collect {
-    case list: InMemoryFileIndex =>
-      list.allFiles().map(file => (file.getPath, file.getLen, file.getModificationTime)).toSet
+    case list: InMemoryFileIndex => filesOf(list)
+  }
+
+  private def filesOf(list: InMemoryFileIndex) =
+    list.allFiles().map(file => (file.getPath, file.getLen, file.getModificationTime)).toSet
+
+  /** The lists of `plan` with other files than `cached` has for a source that Spark finds equal. */
+  private def listsWithOtherFiles(plan: LogicalPlan, cached: LogicalPlan): Seq[InMemoryFileIndex] = {
+    def sources(in: LogicalPlan) = for {
+      leaf <- in.collectWithSubqueries { case leaf: LogicalRelation => leaf }
+      list <- Lookups.files(leaf, _ => true).collect { case list: InMemoryFileIndex => list }
+    } yield leaf.relation -> list
+    val ofCached = sources(cached)
+    sources(plan).collect {
+      case (source, list) if ofCached.exists { case (other, old) =>
+            (old ne list) && other == source && filesOf(old) != filesOf(list)
+          } =>
+        list
+    }
   }
 }
 
