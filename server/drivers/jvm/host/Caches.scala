@@ -17,11 +17,12 @@ import org.apache.spark.sql.execution.datasources.FileIndex
  *   cached data frames stay until they are unpersisted
  */
 private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
-  private val ForgottenListsMax = 64
-
   private var installed = Option.empty[OwnedCache]
 
-  /** The file lists that were forgotten, by the notebook or job whose variables may have them. */
+  /**
+   * The file lists that were forgotten, by the notebook or job whose variables may have them. It
+   * keeps none alive, and each addition removes the references to those that were collected.
+   */
   private val forgotten = mutable.WeakHashMap.empty[AnyRef, List[WeakReference[FileIndex]]]
 
   // What the context's factory has cached stays.
@@ -53,7 +54,7 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
     for (found <- cache(earlyOwners) if !keepsData) {
       // Forgets the jobs whose last stream has ended.
       Jobs.active
-      found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id), shared.named.frames)
+      found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id))
     }
   }
 
@@ -62,14 +63,15 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       val lists = Lookups.forget(session).map(new WeakReference(_))
       for (user <- users if lists.nonEmpty) synchronized {
         val earlier = forgotten.getOrElse(user, Nil).filter(_.get != null)
-        forgotten(user) = (lists ++ earlier).take(ForgottenListsMax)
+        forgotten(user) = lists ++ earlier
       }
     }
 
   private def cache(earlyOwners: => Set[String]): Option[OwnedCache] = synchronized {
     for (session <- shared.existingSession if installed.isEmpty && OwnedCache.exists(session)) {
-      val made = new OwnedCache(session, () => callers, relist)
-      made.install(earlyOwners)
+      def unlessKept(owners: => Set[String]) = if (keepsData) Set.empty[String] else owners
+      val made = new OwnedCache(session, () => unlessKept(callers), () => shared.named.frames, relist)
+      made.install(unlessKept(earlyOwners))
       installed = Some(made)
     }
     installed
@@ -91,7 +93,7 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       if (written.nonEmpty) forgotten(user) = others
       written.map(_.get)
     }
-    val plans = synchronized(installed).toList.flatMap(_.sharedPlans(shared.named.frames))
+    val plans = synchronized(installed).toList.flatMap(_.sharedPlans)
     (ofWriter ++ plans.flatMap(Lookups.tableFiles)).filter(isWritten).foreach(_.refresh())
   }
 
