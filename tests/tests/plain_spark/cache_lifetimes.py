@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -145,10 +146,11 @@ def _caches_of_others(doyen: Doyen) -> None:
     job(f"{read}.createGlobalTempView('equal')")
     job(f"spark.sql('select 1').write.mode('append').csv('{folder}')")
     assert_cached("equal", 3)
-    for count, renew in [
+    renewals: list[tuple[int, Callable[[], object]]] = [
         (4, lambda: publish("raw", read)),
         (5, lambda: doyen.query("refresh table global_temp.raw")),
-    ]:
+    ]
+    for count, renew in renewals:
         (folder / f"{count}.csv").write_text("1")
         renew()
         assert_cached("equal", count)
