@@ -294,14 +294,15 @@ async fn ready(
     session: ObjectRecord,
 ) -> Result<ObjectRecord, Error> {
     let report = super::act(service, client, session, Action::Get(0..0)).await?;
-    match &report.state {
-        State::Idle | State::Busy => Ok(report.object),
-        state => Err(not_ready(
-            service,
-            &report.object.id.number.to_string(),
-            state,
-        )),
+    if matches!(report.state, State::Idle | State::Busy) {
+        return Ok(report.object);
     }
+    // A user who has lost the right to the context gets 403, also once that has ended the session.
+    let attached =
+        || super::session_context::check_attached(service, client.caller, &report.object);
+    client.patiently(attached).await?;
+    let id = report.object.id.number.to_string();
+    Err(not_ready(service, &id, &report.state))
 }
 
 fn not_ready(service: &Service, id: &str, state: &State) -> Error {
