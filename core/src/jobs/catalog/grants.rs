@@ -162,6 +162,20 @@ impl Sharing {
         })
     }
 
+    fn of_data_file(
+        &self,
+        key: Key,
+        found: &Snapshot,
+        transaction: Transaction,
+    ) -> Result<Decision, ChangeError> {
+        let file = read::<DataRecord>(found, &key, "a data file")?;
+        let mut record = file.value.clone();
+        self.apply(Some(&file.value.user), record.grants(), |grants| {
+            record.set_grants(&grants);
+            transaction.put(key, encode(&record), file.version)
+        })
+    }
+
     fn of_binary(
         &mut self,
         key: Key,
@@ -203,17 +217,20 @@ impl Decide for Sharing {
         found: &Snapshot,
         transaction: Transaction,
     ) -> Result<Decision, ChangeError> {
-        match self.object.clone() {
+        let decision = match self.object.clone() {
             Shareable::Context(id) => self.of_context(layout, &id, found, transaction),
             Shareable::Binary(name) => self.of_binary(layout.binary(&name), found, transaction),
-            Shareable::DataFile(key) => {
-                let file = read::<DataRecord>(found, &key, "a data file")?;
-                let mut record = file.value.clone();
-                self.apply(Some(&file.value.user), record.grants(), |grants| {
-                    record.set_grants(&grants);
-                    transaction.put(key, encode(&record), file.version)
-                })
+            Shareable::DataFile(key) => self.of_data_file(key, found, transaction),
+        };
+        match decision {
+            // The new owner may have deleted it, or handed it on.
+            Err(ChangeError::NotFound | ChangeError::NotOwner)
+                if self.is_in_doubt && self.action == Action::HandOver =>
+            {
+                let why = "the object was deleted or handed over meanwhile";
+                Err(ChangeError::Uncommitted(why.to_owned()))
             }
+            decision => decision,
         }
     }
 

@@ -221,6 +221,22 @@ fn a_hand_over_in_doubt_succeeds_although_it_took_the_right_away() {
 }
 
 #[test]
+fn a_hand_over_in_doubt_is_not_denied_when_the_new_owner_has_deleted_the_object() {
+    let mut store = StoreModel::new();
+    run(&mut store, upload_as("alice", Private), None).unwrap();
+    let deleted: Doubt<'_> = &|store, late| {
+        store.commit(late, Stamp(1));
+        run(store, delete_as("bob"), None).unwrap();
+    };
+    let edit = hand_to_team(Shareable::Binary("b".into()), "alice");
+    let outcome = run(&mut store, edit, Some(deleted));
+    assert!(
+        matches!(outcome, Err(ChangeError::Uncommitted(_))),
+        "{outcome:?}"
+    );
+}
+
+#[test]
 fn only_an_administrator_hands_over_a_binary_without_an_owner() {
     let mut store = StoreModel::new();
     run(&mut store, upload("imported"), None).unwrap();
