@@ -36,8 +36,11 @@ async fn attach(api: &Api) -> Session {
 
 async fn create_etl(api: &Api) {
     let home = spark::home(&Need::Spark.python()).unwrap();
+    // Without it, each site compiles Doyen's part of the JVM during the creation.
+    let compiled = doyen_tests::jvm::folder();
     let settings = [
         ("doyen.engine", "spark"),
+        ("doyen.jvm-dir", compiled.to_str().unwrap()),
         ("spark.home", home.to_str().unwrap()),
         ("spark.session.hive.enabled", "true"),
         ("spark.driver.extraJavaOptions", "-XX:TieredStopAtLevel=1"),
