@@ -2,21 +2,21 @@
 
 pub use crate::admin::backup::fuzzing::backup;
 pub use crate::admin::import::fuzzing::{import_java, import_rest, import_zookeeper};
-pub use crate::auth::fuzzing::{shiro_ini, token_file};
+pub use doyen_auth::fuzzing::{shiro_ini, token_file};
 
-use crate::api::http::request::{Params, check_escapes, segments};
-use crate::config::{body_to_json, parse_untrusted};
-use crate::storage::metadata::embedded::frame;
-use crate::storage::metadata::embedded::frame::{Answer, Request};
-use crate::support::encoding::Encoding;
 use axum::http::Uri;
 use bytes::BytesMut;
+use doyen_api::http::request::{Params, check_escapes, segments};
+use doyen_config::{body_to_json, parse_untrusted};
+use doyen_metadata::embedded::frame;
+use doyen_metadata::embedded::frame::{Answer, Request};
+use doyen_support::encoding::Encoding;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 /// A request for logins or TLS is met, refused or warned of, whatever stands around it.
 pub fn access_settings(bytes: &[u8]) {
-    crate::config::access_settings(bytes);
+    doyen_config::access_settings(bytes);
 }
 
 /// A job gets valid JSON that means the same as the body.

@@ -3,8 +3,8 @@
 //! The stores make their files private. What root creates in the folder of the service's user, that
 //! user cannot open, and the servers then fail long after the command that caused it.
 
-use crate::config::{BinaryKind, Settings, StoreKind};
-use crate::support::exit::Failure;
+use doyen_config::{BinaryKind, Settings, StoreKind};
+use doyen_support::exit::Failure;
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 use std::os::unix::fs::MetadataExt;

@@ -4,13 +4,13 @@
 //! only reads are checked with the configuration.
 
 use super::ownership;
-use crate::auth::engine_user::EngineUser;
-use crate::config::features::engine_user;
-use crate::config::{BinaryKind, Configuration, Problem, Settings, StoreKind};
-use crate::storage::binaries::cache;
-use crate::storage::metadata::embedded;
-use crate::support::exit;
-use crate::support::exit::Failure;
+use doyen_auth::engine_user::EngineUser;
+use doyen_config::features::engine_user;
+use doyen_config::{BinaryKind, Configuration, Problem, Settings, StoreKind};
+use doyen_metadata::embedded;
+use doyen_stores::binaries::cache;
+use doyen_support::exit;
+use doyen_support::exit::Failure;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};

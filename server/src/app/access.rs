@@ -1,11 +1,11 @@
 //! Starts authentication and the audit log of a server.
 
-use crate::api::http::access::{Access, Policy};
-use crate::auth::Logins;
-use crate::auth::audit::AuditLog;
-use crate::config::Settings;
-use crate::config::features::access::AccessSettings;
-use crate::support::exit::Failure;
+use doyen_api::http::access::{Access, Policy};
+use doyen_auth::Logins;
+use doyen_auth::audit::AuditLog;
+use doyen_config::Settings;
+use doyen_config::features::access::AccessSettings;
+use doyen_support::exit::Failure;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;

@@ -1,7 +1,7 @@
 //! The arguments of the processes that Doyen starts itself.
 
-use crate::config::ConfigArgs;
 use clap::Args;
+use doyen_config::ConfigArgs;
 use doyen_core::identity::{Address, Incarnation};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -58,7 +58,7 @@ fn incarnation(text: &str) -> Result<Incarnation, String> {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    crate::config::duration(text)
+    doyen_config::duration(text)
         .filter(|time| !time.is_zero())
         .ok_or_else(|| "expected a duration above 0, e.g. 30s".to_owned())
 }

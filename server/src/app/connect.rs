@@ -1,15 +1,15 @@
 //! The ports of Spark Connect: the gateway's in a server, and the relay's in a driver.
 
 use super::DriverArgs;
-use crate::api::connect::Port;
-use crate::config::Settings;
-use crate::config::features::Features;
-use crate::engine::observed::relay::Relay;
-use crate::net::tls::cluster::ClusterTlsSettings;
-use crate::net::tls::https::Https;
-use crate::net::tunnel::ServerTls;
-use crate::support::exit::Failure;
+use doyen_api::connect::Port;
+use doyen_config::Settings;
+use doyen_config::features::Features;
+use doyen_engine::observed::relay::Relay;
 use doyen_runtime::transport::Encryption;
+use doyen_support::exit::Failure;
+use doyen_support::net::tls::cluster::ClusterTlsSettings;
+use doyen_support::net::tls::https::Https;
+use doyen_support::net::tunnel::ServerTls;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 

@@ -4,8 +4,8 @@ use super::in_runtime;
 use super::stores::Stores;
 use crate::admin::import;
 use crate::admin::import::{Report, Request};
-use crate::config::Settings;
-use crate::support::exit::Failure;
+use doyen_config::Settings;
+use doyen_support::exit::Failure;
 use std::process::ExitCode;
 
 /// Runs an import; `finish` shows its report and chooses the exit code.

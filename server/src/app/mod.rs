@@ -16,14 +16,14 @@ mod tasks;
 pub use args::{DriverArgs, KeeperArgs, StoreArgs};
 pub(crate) use import::import;
 
-use crate::config::{Configuration, Scope, Settings};
-use crate::engine::cluster::sidecar::{self, SidecarArgs};
-use crate::engine::keeper;
-use crate::engine::launcher::own_session;
-use crate::storage::metadata::embedded::run_store;
-use crate::support::exit;
-use crate::support::exit::Failure;
-use crate::support::text::fail;
+use doyen_config::{Configuration, Scope, Settings};
+use doyen_engine::cluster::sidecar::{self, SidecarArgs};
+use doyen_engine::keeper;
+use doyen_engine::launcher::own_session;
+use doyen_metadata::embedded::run_store;
+use doyen_support::exit;
+use doyen_support::exit::Failure;
+use doyen_support::text::fail;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -37,7 +37,7 @@ pub fn server(settings: Settings) -> ExitCode {
 }
 
 pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
-    crate::support::allocator::release_large_buffers();
+    doyen_support::allocator::release_large_buffers();
     block_on(server::run(configuration))
 }
 

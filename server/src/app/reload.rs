@@ -3,12 +3,12 @@
 //! Drivers use none of these, and keep getting the texts that the server started with.
 
 use super::server::Site;
-use crate::config::Configuration;
-use crate::config::features::Features;
-use crate::config::reload::ReloadStatus;
-use crate::service::Extras;
-use crate::support::exit::Failure;
-use crate::support::reloadable::Reloadable;
+use doyen_config::Configuration;
+use doyen_config::features::Features;
+use doyen_config::reload::ReloadStatus;
+use doyen_service::Extras;
+use doyen_support::exit::Failure;
+use doyen_support::reloadable::Reloadable;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -1,7 +1,7 @@
 //! The thread that serves requests. Core, the transport and the store's client stay on the main
 //! thread, so that no request delays them.
 
-use crate::support::exit::Failure;
+use doyen_support::exit::Failure;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;

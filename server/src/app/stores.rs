@@ -1,20 +1,20 @@
 //! The stores that the settings name, opened alike for servers and drivers.
 
 use super::heeded::HeededStore;
-use crate::config::{BinaryKind, Settings, StoreKind};
-use crate::storage::binaries::apart::Apart;
-use crate::storage::binaries::checked::Checked;
-use crate::storage::binaries::files::FileBinaries;
-use crate::storage::binaries::hdfs::HdfsBinaries;
-use crate::storage::binaries::postgres::PostgresBinaries;
-use crate::storage::binaries::s3::S3Binaries;
-use crate::storage::metadata::embedded::{EmbeddedStore, StoreError};
-use crate::storage::metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
-use crate::storage::metadata::postgres::PostgresStore;
-use crate::storage::metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
-use crate::support::exit::Failure;
+use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_core::jobs::driver::Heeded;
+use doyen_metadata::embedded::{EmbeddedStore, StoreError};
+use doyen_metadata::folders::{EmbeddedFolders, FolderList, PostgresFolders};
+use doyen_metadata::postgres::PostgresStore;
+use doyen_metadata::zookeeper::{Watched, ZooKeeperOptions, ZooKeeperStore};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
+use doyen_stores::binaries::apart::Apart;
+use doyen_stores::binaries::checked::Checked;
+use doyen_stores::binaries::files::FileBinaries;
+use doyen_stores::binaries::hdfs::HdfsBinaries;
+use doyen_stores::binaries::postgres::PostgresBinaries;
+use doyen_stores::binaries::s3::S3Binaries;
+use doyen_support::exit::Failure;
 use futures_util::future::{BoxFuture, FutureExt, pending};
 use std::path::Path;
 use std::sync::Arc;

@@ -4,9 +4,9 @@ use super::client::ClientVerb;
 use super::logging::LogFormat;
 use crate::app::{DriverArgs, KeeperArgs, StoreArgs};
 use crate::client::connection::ConnectionArgs;
-use crate::config::ConfigArgs;
-use crate::config::features::recorder;
 use clap::{Args, Parser, Subcommand};
+use doyen_config::ConfigArgs;
+use doyen_config::features::recorder;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -147,7 +147,7 @@ pub(crate) enum Verb {
     Keeper(KeeperArgs),
     /// Start a driver beside Spark's JVM in cluster mode (started by that JVM)
     #[command(hide = true)]
-    Sidecar(crate::engine::cluster::sidecar::SidecarArgs),
+    Sidecar(doyen_engine::cluster::sidecar::SidecarArgs),
     /// Stand for Spark's JVM in cluster mode (started by keepers)
     #[command(hide = true)]
     StandIn {

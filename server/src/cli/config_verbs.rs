@@ -2,13 +2,13 @@
 
 use super::args::{CheckArgs, JsonArgs};
 use crate::admin::preflight;
-use crate::config::effective::effective;
-use crate::config::report::Report;
-use crate::config::{BinaryKind, Configuration, Effect, Input, KeyDoc, Scope, Source, key_table};
-use crate::storage::binaries::hdfs;
-use crate::storage::binaries::hdfs::HdfsOptions;
-use crate::support::exit;
-use crate::support::text::{cut, keyed_table, line, rendered, width, wrapped};
+use doyen_config::effective::effective;
+use doyen_config::report::Report;
+use doyen_config::{BinaryKind, Configuration, Effect, Input, KeyDoc, Scope, Source, key_table};
+use doyen_stores::binaries::hdfs;
+use doyen_stores::binaries::hdfs::HdfsOptions;
+use doyen_support::exit;
+use doyen_support::text::{cut, keyed_table, line, rendered, width, wrapped};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;

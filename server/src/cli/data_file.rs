@@ -1,9 +1,9 @@
 //! `doyen data-file`: what a job runs to get a data file.
 
-use crate::engine::files::data_files;
-use crate::support::exit;
-use crate::support::text;
 use clap::Args;
+use doyen_engine::files::data_files;
+use doyen_support::exit;
+use doyen_support::text;
 use std::io::Read;
 use std::process::ExitCode;
 

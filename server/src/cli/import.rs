@@ -2,12 +2,12 @@
 
 use crate::admin::import::{JobRules, Report, Request, RestSource};
 use crate::app;
-use crate::config::ConfigArgs;
-use crate::config::Settings;
-use crate::config::predecessor::{MetadataSource, Predecessor};
-use crate::support::exit;
-use crate::support::text::{fail, line, rendered, table, width};
 use clap::{ArgGroup, Args};
+use doyen_config::ConfigArgs;
+use doyen_config::Settings;
+use doyen_config::predecessor::{MetadataSource, Predecessor};
+use doyen_support::exit;
+use doyen_support::text::{fail, line, rendered, table, width};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;

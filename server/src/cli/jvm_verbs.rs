@@ -1,14 +1,14 @@
 //! `doyen jvm`: the part of Doyen that runs inside Spark's JVM.
 
-use crate::config::ConfigArgs;
-use crate::config::Settings;
-use crate::config::features::connect;
-use crate::engine::spark::class_archive::{self, Urgency};
-use crate::engine::spark::{Installation, JvmFolders, default_python, fetch_libraries};
-use crate::engine::{environment, settings};
-use crate::support::exit;
-use crate::support::text;
 use clap::{Args, Subcommand};
+use doyen_config::ConfigArgs;
+use doyen_config::Settings;
+use doyen_config::features::connect;
+use doyen_engine::spark::class_archive::{self, Urgency};
+use doyen_engine::spark::{Installation, JvmFolders, default_python, fetch_libraries};
+use doyen_engine::{environment, settings};
+use doyen_support::exit;
+use doyen_support::text;
 use std::path::PathBuf;
 use std::process::ExitCode;
 

@@ -1,11 +1,11 @@
 //! `doyen completions` and `doyen man-pages`, generated from the command line's definition.
 
 use super::args::Cli;
-use crate::support::exit;
-use crate::support::text;
 use clap::{Command, CommandFactory};
 use clap_complete::Shell;
 use clap_mangen::Man;
+use doyen_support::exit;
+use doyen_support::text;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};

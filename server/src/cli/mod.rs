@@ -17,13 +17,13 @@ pub use crate::compat::cli::*;
 
 use crate::admin::doctor;
 use crate::app;
-use crate::config::{Configuration, Input, Scope, Settings, Snapshot};
-use crate::engine::variables;
-use crate::support::exit;
-use crate::support::rotated::RotatedLog;
-use crate::support::text::{error, fail};
 use args::{Cli, ConfigVerb, JsonArgs, Verb};
 use clap::{CommandFactory, Parser};
+use doyen_config::{Configuration, Input, Scope, Settings, Snapshot};
+use doyen_engine::variables;
+use doyen_support::exit;
+use doyen_support::rotated::RotatedLog;
+use doyen_support::text::{error, fail};
 use rustix::process::{DumpableBehavior, Resource, getrlimit, set_dumpable_behavior, setrlimit};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -128,7 +128,7 @@ fn driver(args: crate::app::DriverArgs) -> io::Result<ExitCode> {
 
 /// [`load`] for a command that only uses the stores.
 fn with_settings(
-    config: &crate::config::ConfigArgs,
+    config: &doyen_config::ConfigArgs,
     given: BTreeMap<String, String>,
     go: impl FnOnce(Settings) -> ExitCode,
 ) -> ExitCode {
@@ -147,7 +147,7 @@ fn load(
     scope: Scope,
     go: impl FnOnce(Configuration) -> ExitCode,
 ) -> ExitCode {
-    crate::storage::binaries::environment::extend_environment(&given);
+    doyen_stores::binaries::environment::extend_environment(&given);
     match Configuration::inspect(input, overrides, given, scope) {
         (Some(configuration), report) if report.errors.is_empty() => {
             for warning in report.warnings() {
@@ -168,7 +168,7 @@ fn load(
 
 fn version(args: &JsonArgs) -> ExitCode {
     let version = env!("CARGO_PKG_VERSION");
-    crate::support::text::line(&if args.json {
+    doyen_support::text::line(&if args.json {
         serde_json::json!({ "name": "doyen", "version": version }).to_string()
     } else {
         format!("doyen {version}")

@@ -1,13 +1,13 @@
 //! `doyen token`: creates, lists and revokes the tokens of a token file.
 
-use crate::auth::tokens;
-use crate::auth::tokens::Entry;
-use crate::auth::{Permissions, check_name, check_role};
-use crate::config::ConfigArgs;
-use crate::config::Settings;
-use crate::support::exit;
-use crate::support::text;
 use clap::{ArgGroup, Args, Subcommand};
+use doyen_auth::tokens;
+use doyen_auth::tokens::Entry;
+use doyen_auth::{Permissions, check_name, check_role};
+use doyen_config::ConfigArgs;
+use doyen_config::Settings;
+use doyen_support::exit;
+use doyen_support::text;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -223,8 +223,8 @@ fn permission(text: &str) -> Result<String, String> {
 
 /// The time at which a duration from now ends.
 fn expiry(text: &str) -> Result<String, &'static str> {
-    crate::support::typed_time::duration(text)
-        .or_else(|| crate::config::duration(text))
+    doyen_support::typed_time::duration(text)
+        .or_else(|| doyen_config::duration(text))
         .filter(|duration| duration.as_secs() > 0)
         .and_then(|duration| OffsetDateTime::now_utc().checked_add(duration.try_into().ok()?))
         .and_then(tokens::timestamp)

@@ -1,15 +1,15 @@
 //! Where the servers are and how to log in: flags, the environment and files.
 
 use super::error::Error;
-use crate::net::client::{self, Proxy, Trust};
-use crate::net::host::has_loopback_host;
-use crate::net::tls::pem::{self, authorities};
-use crate::support::encoding::Encoding;
-use crate::support::errors::root_cause;
-use crate::support::{named_file, typed_time};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use doyen_support::encoding::Encoding;
+use doyen_support::errors::root_cause;
+use doyen_support::net::client::{self, Proxy, Trust};
+use doyen_support::net::host::has_loopback_host;
+use doyen_support::net::tls::pem::{self, authorities};
+use doyen_support::{named_file, typed_time};
 use reqwest::Identity;
 use reqwest::header::HeaderValue;
 use std::io::Read;

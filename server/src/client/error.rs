@@ -1,6 +1,6 @@
 //! Why a command failed, and its exit code.
 
-use crate::support::exit;
+use doyen_support::exit;
 
 /// A failed command.
 #[derive(Debug, thiserror::Error)]

@@ -3,8 +3,8 @@
 use super::error::Error;
 use super::http::Client;
 use super::message::Response;
-use crate::support::errors::{has_cause, root_cause};
-use crate::support::retry::{Retry, RetryPolicy};
+use doyen_support::errors::{has_cause, root_cause};
+use doyen_support::retry::{Retry, RetryPolicy};
 use reqwest::StatusCode;
 use std::time::Duration;
 use url::Url;

@@ -179,7 +179,7 @@ impl Response {
             (Some(label), Some(reason)) => format!("{label}: {reason}"),
             (_, None) => match String::from_utf8_lossy(&self.body).trim() {
                 "" => self.status.to_string(),
-                text => crate::support::text::cut(text, 1_000),
+                text => doyen_support::text::cut(text, 1_000),
             },
         }
     }

@@ -1,6 +1,6 @@
 //! Spinners, bars and notes on standard error. Only notes are written if that is no terminal.
 
-use crate::support::text;
+use doyen_support::text;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -55,7 +55,7 @@ impl Mock {
             None | Some("/readyz" | "/livez" | "/favicon.ico") => ("200 OK".to_owned(), ""),
             Some("/console.js") => (
                 "200 OK".to_owned(),
-                include_str!("../../../server/src/api/console/console.js"),
+                include_str!("../../../server/crates/api/src/console/console.js"),
             ),
             Some(_) if head.contains("text/html") => ("200 OK".to_owned(), PAGE),
             Some(_) => self.answer(),

@@ -45,16 +45,25 @@ pub(super) enum Hidden {
 
 pub(super) struct Crates {
     crates: Vec<Crate>,
+    /// So many of them, from the first, are for users. The others count where those re-export them.
+    promised: usize,
     /// The items that these crates define.
     defined: BTreeMap<Definition, Id>,
     hidden: Hidden,
 }
 
 impl Crates {
-    /// Reads `NAME.json` in the folder for each name.
+    /// Reads `NAME.json` in the folder for each name, and the other crates in it for re-exports.
     pub(super) fn read(folder: &Path, names: &[&str], hidden: Hidden) -> Outcome<Self> {
         let (mut crates, mut defined) = (Vec::new(), BTreeMap::new());
-        for (position, name) in names.iter().enumerate() {
+        let mut all: Vec<String> = names.iter().map(ToString::to_string).collect();
+        for file in fs::read_dir(folder)? {
+            let file = file?.file_name();
+            let name = file.to_str().and_then(|file| file.strip_suffix(".json"));
+            all.extend(name.filter(|name| !names.contains(name)).map(str::to_owned));
+        }
+        all[names.len()..].sort();
+        for (position, name) in all.iter().enumerate() {
             let file = folder.join(format!("{name}.json"));
             let at = |error: String| trouble(format!("{}: {error}", file.display()));
             let json = fs::read(&file).map_err(|error| at(error.to_string()))?;
@@ -69,6 +78,7 @@ impl Crates {
         }
         Ok(Self {
             crates,
+            promised: names.len(),
             defined,
             hidden,
         })
@@ -126,7 +136,7 @@ impl Crates {
     /// Every item that users can name, with all its paths.
     pub(super) fn public_paths(&self) -> BTreeMap<Id, Vec<String>> {
         let mut paths = BTreeMap::new();
-        for (position, read) in self.crates.iter().enumerate() {
+        for (position, read) in self.crates[..self.promised].iter().enumerate() {
             let root = Id(position, read.root);
             self.walk(root, name(self.item(root)), &mut Vec::new(), &mut paths);
         }

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The crates whose items are promised.
+/// The crates whose items are promised. Those in `server/crates/` are not for users.
 const CRATES: [&str; 4] = ["doyen_core", "doyen_runtime", "doyen_sim", "doyen"];
 const SNAPSHOTS: &str = "xtask/api";
 

@@ -26,7 +26,7 @@ impl Test {
     /// Whether it only computes. The others start programs and mostly wait for them.
     pub(super) fn computes(&self) -> bool {
         let package = self.binary.split("::").next();
-        matches!(package, Some("doyen-core" | "doyen-sim"))
+        matches!(package, Some("doyen-core" | "doyen-sim" | "doyen-config"))
     }
 
     /// Whether only `--full` selects it.
@@ -70,7 +70,11 @@ pub(super) fn list(mut call: Call) -> Outcome<Vec<Test>> {
     let listing: Listing = serde_json::from_str(&json)?;
     let mut tests = Vec::new();
     for (binary, suite) in listing.rust_suites {
-        let folder = suite.cwd.file_name().unwrap_or_default().display();
+        let folder = suite
+            .cwd
+            .strip_prefix(program::root())
+            .unwrap_or(&suite.cwd);
+        let folder = folder.to_string_lossy().replace('/', "::");
         // The root of `programs` is `tests/main.rs`; other test programs are named after theirs.
         let root = match (suite.kind.as_str(), suite.binary_name.as_str()) {
             ("test", "programs") => format!("{folder}::tests"),

@@ -6,12 +6,16 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
+/// Stands for every crate in `server/crates/`. Cargo allows no circle among them.
+const INNER: &str = "server/crates/*";
+
 /// Each crate of ours, and which others of ours it may depend on.
-const ARROWS: [(&str, &[&str]); 7] = [
+const ARROWS: [(&str, &[&str]); 8] = [
     ("doyen-core", &[]),
     ("doyen-runtime", &["doyen-core"]),
     ("doyen-sim", &["doyen-core", "doyen-runtime"]),
-    ("doyen", &["doyen-core", "doyen-runtime"]),
+    (INNER, &["doyen-core", "doyen-runtime"]),
+    ("doyen", &["doyen-core", "doyen-runtime", INNER]),
     (
         "doyen-tests",
         &["doyen", "doyen-core", "doyen-runtime", "doyen-sim"],
@@ -60,7 +64,8 @@ pub(super) fn check(metadata: &Value) -> Vec<Complaint> {
         let mut complain = |text: String| {
             complaints.push(Complaint::new(&format!("package {name}"), 0, text));
         };
-        let Some((_, may)) = ARROWS.iter().find(|(package, _)| *package == name) else {
+        let row = row_of(name, &package["manifest_path"]);
+        let Some((_, may)) = ARROWS.iter().find(|(package, _)| *package == row) else {
             complain(
                 "has no allowed dependencies listed: add it to xtask/src/tidy/crates.rs".to_owned(),
             );
@@ -68,8 +73,9 @@ pub(super) fn check(metadata: &Value) -> Vec<Complaint> {
         };
         for dependency in package["dependencies"].as_array().unwrap_or(&empty) {
             let other = dependency["name"].as_str().unwrap_or("");
-            let is_ours = ARROWS.iter().any(|(package, _)| *package == other);
-            if is_ours && !may.contains(&other) && other != name {
+            let other_row = row_of(other, &dependency["path"]);
+            let is_ours = ARROWS.iter().any(|(package, _)| *package == other_row);
+            if is_ours && !may.contains(&other_row) && other_row != row {
                 complain(format!("must not depend on {other}"));
             } else if !is_ours && name == "doyen-core" && !CORE_USES.contains(&other) {
                 complain(format!("depends on {other}: core uses only {CORE_USES:?}"));
@@ -77,6 +83,14 @@ pub(super) fn check(metadata: &Value) -> Vec<Complaint> {
         }
     }
     complaints
+}
+
+/// The name in [`ARROWS`] of the package at this path.
+fn row_of<'a>(name: &'a str, path: &Value) -> &'a str {
+    match path.as_str() {
+        Some(path) if path.contains("/server/crates/") => INNER,
+        _ => name,
+    }
 }
 
 /// Each third-party dependency of the workspace has a comment, above or beside it, with its purpose.
@@ -91,7 +105,7 @@ pub(super) fn explained(manifest: &str) -> Vec<Complaint> {
         .filter_map(|(_, (index, line))| {
             let (name, _) = line.split_once(" = ")?;
             let text = format!("add a comment that says what `{name}` is used for");
-            let is_ours = ARROWS.iter().any(|(package, _)| *package == name);
+            let is_ours = name.starts_with("doyen-");
             (!is_ours).then(|| Complaint::new("Cargo.toml", index + 1, text))
         })
         .collect()
@@ -135,6 +149,24 @@ mod tests {
             let found = complaints(package, &[dependency]);
             assert_eq!(found.len(), 1, "{found:?}");
             assert!(found[0].contains(part), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_server_may_use_its_inner_crates() {
+        let inner = json!([{"name": "doyen-auth", "path": "/r/server/crates/auth"}]);
+        for (name, folder, count) in [
+            ("doyen", "server", 0),
+            ("doyen-api", "server/crates/api", 0),
+            ("doyen-sim", "sim", 1),
+        ] {
+            let path = format!("/r/{folder}/Cargo.toml");
+            let package = json!({"name": name, "manifest_path": path, "dependencies": inner});
+            assert_eq!(
+                check(&json!({"packages": [package]})).len(),
+                count,
+                "{name}"
+            );
         }
     }
 

@@ -21,29 +21,14 @@ const LAYERS: [&[&str]; 10] = [
 /// What `cluster` may name of `records`; the other records are those of jobs.
 const CLUSTER_RECORDS: [&str; 4] = ["cluster", "layout", "singleton", "Rest"];
 
-/// The layers of the server, the lowest first.
-const SERVER_LAYERS: [&[&str]; 14] = [
-    &["support"],
-    &["net"],
-    &["storage"],
-    &["auth"],
-    &["config"],
-    &["engine"],
-    &["tasks"],
-    &["service"],
-    &["api"],
+/// The layers of the crate `doyen`, the lowest first. Those below them are crates.
+const SERVER_LAYERS: [&[&str]; 5] = [
     &["client"],
     &["admin"],
     &["app"],
     &["cli"],
     &["compat", "fuzzing", "main"],
 ];
-
-/// The crates of HTTP servers, which the service must not name.
-const HTTP_CRATES: [&str; 3] = ["axum", "hyper", "maud"];
-
-/// The crates whose folders are checked.
-const LIBRARIES: [&str; 3] = ["core/src/", "runtime/src/", "server/src/"];
 
 /// The only part of the simulator that runs the real runtime.
 const WITH_RUNTIME: &str = "sim/src/backend/madsim";
@@ -81,28 +66,15 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
         Some(Complaint::new(path, line, text))
     };
     let imports = imports(&source.text, &module).into_iter();
-    imports
-        .filter_map(complaint)
-        .chain(http_in_service(source))
-        .collect()
-}
-
-fn http_in_service(source: &Source) -> impl Iterator<Item = Complaint> {
-    let lines = (1..).zip(source.text.lines());
-    let lines = lines.filter(|_| source.path.starts_with("server/src/service/"));
-    lines.filter_map(|(number, line)| {
-        let mut crates = HTTP_CRATES.iter();
-        let name = crates.find(|name| code(line).contains(&format!("{name}::")))?;
-        let text = format!("the service knows no HTTP: use `{name}` in a door, below `api`");
-        Some(Complaint::new(&source.path, number, text))
-    })
+    imports.filter_map(complaint).collect()
 }
 
 /// Checks the folders of the libraries: each has its root in `mod.rs`, and none imports itself by way
 /// of its siblings.
 pub(super) fn check_folders(sources: &[&Source]) -> Vec<Complaint> {
     let mut complaints = Vec::new();
-    for root in LIBRARIES {
+    let roots = sources.iter().filter_map(|file| library(&file.path));
+    for root in roots.collect::<BTreeSet<_>>() {
         let files = sources
             .iter()
             .filter_map(|file| Some((module(&file.path, root)?, *file)));
@@ -140,6 +112,13 @@ pub(super) fn check_folders(sources: &[&Source]) -> Vec<Complaint> {
     complaints
 }
 
+/// The folder of sources that has this file, if it is one of core, runtime or server.
+fn library(path: &str) -> Option<&str> {
+    let root = &path[..path.find("/src/")? + "/src/".len()];
+    let tops = ["core/", "runtime/", "server/src/", "server/crates/"];
+    tops.iter().any(|top| root.starts_with(top)).then_some(root)
+}
+
 /// A chain of imports that leads from one module to another, without the first.
 fn way<'a>(
     edges: &'a BTreeMap<String, BTreeSet<String>>,
@@ -173,8 +152,8 @@ fn core_rule(own: &str, import: &[String]) -> Option<&'static str> {
 
 fn server_rule(own: &str, import: &[String]) -> Option<&'static str> {
     match (own, import[0].as_str()) {
-        // Released paths are re-exported below these two.
-        ("compat", _) | ("config" | "cli", "compat") => None,
+        // Released paths are re-exported below `cli`.
+        ("compat", _) | ("cli", "compat") => None,
         (_, imported) => layer_rule(&SERVER_LAYERS, own, imported),
     }
 }
@@ -335,12 +314,8 @@ mod tests {
                 "use crate::process::Process;",
             ),
             (
-                "server/src/storage/x.rs",
-                "use crate::support::rotated::append;",
-            ),
-            (
-                "server/src/api/x.rs",
-                "use {axum::Router, crate::service::Error};",
+                "server/src/app/x.rs",
+                "use {axum::Router, crate::admin::A};",
             ),
             ("runtime/src/host.rs", "use crate::anything::At;"),
         ] {
@@ -372,18 +347,9 @@ mod tests {
                 "has no layer",
             ),
             ("core/src/new.rs", "", "`new` has no layer"),
-            (
-                "server/src/storage/x.rs",
-                "use crate::config::C;",
-                "above it",
-            ),
+            ("server/src/admin/x.rs", "use crate::cli::C;", "above it"),
             ("server/src/app/x.rs", "use crate::http::H;", "has no layer"),
             ("server/src/new.rs", "", "`new` has no layer"),
-            (
-                "server/src/service/x.rs",
-                "use axum::Json;",
-                "knows no HTTP",
-            ),
         ] {
             let found = complaints(path, text);
             assert!(found.len() == 1 && found[0].contains(part), "{found:?}");
@@ -408,10 +374,10 @@ mod tests {
 
     #[test]
     fn a_root_beside_its_folder_is_reported() {
-        let found = folders(&[("runtime/src/a.rs", ""), ("runtime/src/a/b.rs", "")]);
-        assert!(
-            found.len() == 1 && found[0].contains("runtime/src/a/mod.rs"),
-            "{found:?}"
-        );
+        for root in ["runtime/src/a", "server/crates/api/src/a"] {
+            let found = folders(&[(&format!("{root}.rs"), ""), (&format!("{root}/b.rs"), "")]);
+            let remedy = format!("{root}/mod.rs");
+            assert!(found.len() == 1 && found[0].contains(&remedy), "{found:?}");
+        }
     }
 }

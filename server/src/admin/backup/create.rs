@@ -9,8 +9,6 @@ use super::format::{
 use super::marker::{Marker, UNFINISHED};
 use super::verify::{Summary, Tally};
 use super::{Result, Site};
-use crate::storage::logs::log::LogRecord;
-use crate::support::hex::hex;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;
@@ -23,6 +21,8 @@ use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Stored;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::BinaryError;
+use doyen_stores::logs::log::LogRecord;
+use doyen_support::hex::hex;
 use futures_util::StreamExt;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -235,7 +235,7 @@ impl<W: Write> Backup<'_, W> {
 
     fn problem(&mut self, text: &str) {
         match self.problems.len() < PROBLEMS_MAX {
-            true => self.problems.push(crate::support::text::cut(text, 500)),
+            true => self.problems.push(doyen_support::text::cut(text, 500)),
             false => self.unlisted_problems += 1,
         }
     }

@@ -14,12 +14,12 @@
 //! | `end` | a [`Trailer`] as JSON; the last entry |
 
 use super::Result;
-use crate::support::hex::hex;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::Rest;
 use doyen_core::records::restore::SavedRecord;
 use doyen_core::store::transaction::TRANSACTION_BYTES_MAX;
 use doyen_core::time::Stamp;
+use doyen_support::hex::hex;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;

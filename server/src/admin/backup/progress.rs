@@ -1,6 +1,6 @@
 //! Progress on standard error: a spinner on a terminal, else a line every ten seconds.
 
-use crate::support::text;
+use doyen_support::text;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressFinish};
 use std::time::{Duration, Instant};
 

@@ -1,16 +1,16 @@
 //! The stores of a site as blocking calls, which wait for a store that fails over.
 
 use super::Result;
-use crate::storage::metadata::embedded;
-use crate::storage::metadata::postgres;
-use crate::storage::metadata::postgres::PostgresOptions;
-use crate::storage::metadata::zookeeper::ZooKeeperStore;
-use crate::support::retry::RetryPolicy;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Operation, Query, ReadOutcome, Snapshot, Stored, Transaction,
 };
+use doyen_metadata::embedded;
+use doyen_metadata::postgres;
+use doyen_metadata::postgres::PostgresOptions;
+use doyen_metadata::zookeeper::ZooKeeperStore;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
+use doyen_support::retry::RetryPolicy;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::Result;
 use super::format::{Entry, Header, Reader, Trailer};
 use super::progress::Progress;
-use crate::auth::tokens::timestamp;
+use doyen_auth::tokens::timestamp;
 use doyen_core::records::restore::{Contents, Survey};
 use serde::Serialize;
 use std::io::Read;

@@ -1,8 +1,8 @@
 //! Checks the configuration itself, this server's place in the seed list, and its strategy.
 
 use super::finding::Finding;
-use crate::config::ConfigArgs;
-use crate::config::{Configuration, Input, Scope, Settings};
+use doyen_config::ConfigArgs;
+use doyen_config::{Configuration, Input, Scope, Settings};
 use std::collections::BTreeMap;
 
 const MASTERS: &str = "spark.jobserver.ha.masters";

@@ -2,7 +2,7 @@
 
 use super::finding::{Finding, Verdict};
 use crate::admin::preflight::nearest_existing;
-use crate::config::{BinaryKind, Settings};
+use doyen_config::{BinaryKind, Settings};
 use rustix::fs::{Access, access, statvfs};
 use std::collections::BTreeSet;
 use std::fs;

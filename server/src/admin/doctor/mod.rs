@@ -13,11 +13,11 @@ mod stores;
 
 use super::preflight;
 use crate::client::connection::ConnectionArgs;
-use crate::config::ConfigArgs;
-use crate::config::{Configuration, Settings};
-use crate::support::exit;
-use crate::support::text;
 use clap::Args;
+use doyen_config::ConfigArgs;
+use doyen_config::{Configuration, Settings};
+use doyen_support::exit;
+use doyen_support::text;
 use finding::{Finding, Verdict};
 use std::process::ExitCode;
 use std::sync::Arc;

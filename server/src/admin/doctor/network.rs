@@ -1,7 +1,7 @@
 //! Checks this server's ports, and the cluster ports of the other seed nodes.
 
 use super::finding::Finding;
-use crate::config::Settings;
+use doyen_config::Settings;
 use doyen_core::identity::Address;
 use futures_util::future::join_all;
 use std::io::{self, ErrorKind};

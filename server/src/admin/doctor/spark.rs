@@ -1,12 +1,12 @@
 //! Checks Spark, Java and Python, as the driver of a context with default settings finds them.
 
 use super::finding::{Finding, Verdict};
-use crate::config::Settings;
-use crate::engine::spark::class_archive::{Sharing, Unusable};
-use crate::engine::spark::{Installation, JvmFolders, default_python, site_files};
-use crate::engine::{environment, settings};
-use crate::support::text::cut;
+use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
+use doyen_engine::spark::class_archive::{Sharing, Unusable};
+use doyen_engine::spark::{Installation, JvmFolders, default_python, site_files};
+use doyen_engine::{environment, settings};
+use doyen_support::text::cut;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;

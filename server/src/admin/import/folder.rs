@@ -7,11 +7,11 @@
 //! ```
 
 use super::source::{Error, Objects, OldBinary, Result};
-use crate::storage::binaries::hdfs::HdfsFolder;
-use crate::storage::binaries::s3::S3Folder;
 use async_trait::async_trait;
 use doyen_core::records::job::BinaryType;
 use doyen_runtime::store::{BinaryError, Content};
+use doyen_stores::binaries::hdfs::HdfsFolder;
+use doyen_stores::binaries::s3::S3Folder;
 use futures_util::{StreamExt, TryStreamExt};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@ use super::report::Outcome;
 use super::site::Site;
 use super::source::{Error, LIVE_STATES, OldJob, Result};
 use super::target::{Target, record};
-use crate::auth::ANONYMOUS;
+use doyen_auth::ANONYMOUS;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::imported::{Completeness, ImportedRecord};
 use doyen_core::records::job::{JobError, JobRecord, JobState};

@@ -29,8 +29,8 @@ pub(crate) use jobs::JobRules;
 pub(crate) use report::Report;
 pub(crate) use rest::RestSource;
 
-use crate::config::predecessor::Predecessor;
 use contexts::Contexts;
+use doyen_config::predecessor::Predecessor;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use futures_util::{StreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};

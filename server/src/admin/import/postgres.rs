@@ -4,11 +4,11 @@ use super::source::{
     Error, LIVE_STATES, Metadata, Objects, OldBinary, OldContext, OldJob, Result, binary_type,
     damaged, full_hash,
 };
-use crate::storage::metadata::postgres::{PlainConnection, PostgresOptions};
 use async_trait::async_trait;
 use bytes::Bytes;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_core::time::Stamp;
+use doyen_metadata::postgres::{PlainConnection, PostgresOptions};
 use doyen_runtime::store::{BinaryError, Content};
 use futures_util::{StreamExt, stream};
 use std::io::{self, ErrorKind};

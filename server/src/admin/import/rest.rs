@@ -6,13 +6,13 @@
 use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,
 };
-use crate::net::client::{self, BodyError, Proxy, Trust};
-use crate::net::tls::pem::authorities;
-use crate::support::errors::root_cause;
-use crate::support::named_file;
 use async_trait::async_trait;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
+use doyen_support::errors::root_cause;
+use doyen_support::named_file;
+use doyen_support::net::client::{self, BodyError, Proxy, Trust};
+use doyen_support::net::tls::pem::authorities;
 use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

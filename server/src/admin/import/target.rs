@@ -1,7 +1,6 @@
 //! Doyen's stores, as an import writes to them: with retries, and not at all in a dry run.
 
 use super::source::{Error, Result};
-use crate::support::retry::{Retry, RetryPolicy};
 use bytes::Bytes;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::cluster::ClusterRecord;
@@ -15,6 +14,7 @@ use doyen_core::store::transaction::{
 use doyen_core::store::{Versioned, decode};
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryDao, Content, MetaDataDao};
+use doyen_support::retry::{Retry, RetryPolicy};
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,7 +105,7 @@ impl Target {
         if text.len() <= INLINE_BYTES_MAX {
             return Ok(Payload::Inline(text));
         }
-        let name = crate::storage::binaries::checked::name_of(what, text.as_bytes());
+        let name = doyen_stores::binaries::checked::name_of(what, text.as_bytes());
         let content = stream::iter([Ok(Bytes::from(text))]);
         self.put(&name, content.boxed()).await?;
         Ok(Payload::Object(name))

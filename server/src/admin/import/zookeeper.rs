@@ -11,9 +11,9 @@ use super::source::{
     Error, LIVE_STATES, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged,
     full_hash, stamp,
 };
-use crate::storage::metadata::zookeeper::ZooKeeperOptions;
 use async_trait::async_trait;
 use doyen_core::records::job::{ClassPathEntry, JobError};
+use doyen_metadata::zookeeper::ZooKeeperOptions;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;

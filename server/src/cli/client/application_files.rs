@@ -4,7 +4,7 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use crate::support::text;
+use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 

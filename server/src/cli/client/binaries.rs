@@ -5,7 +5,7 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
-use crate::support::{script, text};
+use doyen_support::{script, text};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

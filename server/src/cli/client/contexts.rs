@@ -6,7 +6,7 @@ use super::settings;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use crate::support::text;
+use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use std::time::Duration;

@@ -5,8 +5,8 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use crate::support::text;
 use clap::{ArgGroup, Args, ValueEnum};
+use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 

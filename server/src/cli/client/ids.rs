@@ -6,7 +6,7 @@ use super::output::{cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use crate::service::jobs::list::IdPrefix;
+use doyen_service::jobs::list::IdPrefix;
 use serde_json::Value;
 use uuid::Uuid;
 

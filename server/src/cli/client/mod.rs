@@ -20,8 +20,8 @@ mod submit;
 pub(super) use args::ClientVerb;
 
 use crate::client::{error::Error, http::Client, with_client};
-use crate::support::text;
 use args::{BinariesVerb, ContextsVerb, Remote};
+use doyen_support::text;
 use std::process::ExitCode;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Standard output: tables for people, unchanged bytes for programs.
 
 use crate::client::error::Error;
-use crate::support::terminal::readable;
-use crate::support::text;
 use comfy_table::ColumnConstraint;
+use doyen_support::terminal::readable;
+use doyen_support::text;
 use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal, Write};
 

@@ -3,7 +3,7 @@
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::message::Body;
-use crate::config::{Hidden, body_to_json, hidden_in_body};
+use doyen_config::{Hidden, body_to_json, hidden_in_body};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::cmp::Reverse;

@@ -7,7 +7,7 @@ use super::{ids, logs, output, settings};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Request, Response};
-use crate::support::text;
+use doyen_support::text;
 use reqwest::Method;
 use std::cell::Cell;
 use std::time::{Duration, Instant};

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// The user of every idempotency key.
 const USER: &str = "anonymous";
-/// How long a context may take to start, and to stop (`server/src/api/http/settings.rs`).
+/// How long a context may take to start, and to stop (`server/crates/api/src/http/settings.rs`).
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 const DELETION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a submission waits.
@@ -111,7 +111,7 @@ fn uuid_v7(millis: u64, random: &mut Random) -> String {
     format!("{high:08x}-{low:04x}-7{a:03x}-{b:04x}-{c:012x}")
 }
 
-/// The context that a job of this id gets for itself (server/src/service/jobs/submit.rs).
+/// The context that a job of this id gets for itself (server/crates/service/src/jobs/submit.rs).
 fn own_context(job: &str, ask: &Ask) -> NewAdhoc {
     // As fresh as the job's id, and another one.
     let (rest, last) = job.split_at(job.len().saturating_sub(1));

@@ -1,0 +1,228 @@
+//! The list of contexts, and the page of one context.
+
+use super::widgets::{self, badge, card, code, facts, table, text, time, url};
+use super::{context_history, jobs, sessions, sharing};
+use crate::App;
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::grants::{Grantee, Right};
+use doyen_core::time::Stamp;
+use doyen_service::Error;
+use doyen_service::contexts::ended::{self, NAMES_MAX};
+use doyen_service::contexts::history::describe_end;
+use doyen_service::contexts::{self, Listed, objects};
+use doyen_service::grants::Kind;
+use doyen_service::jobs::list::{JobQuery, Load, loads};
+use doyen_service::owners::{other_creator, owner_name};
+use doyen_service::selection::Search;
+use maud::{Markup, html};
+
+pub(super) fn link(context: &Listed) -> Markup {
+    html! { a href=(url("/console/contexts/", &context.name)) { (context.name) } }
+}
+
+/// The live contexts for another page; none if the caller may not read contexts.
+pub(super) async fn live(app: &App, caller: &Caller) -> Result<Vec<Listed>, Error> {
+    match caller.has(Permission::ContextsRead) {
+        true => contexts::list(&app.service, caller).await,
+        false => Ok(Vec::new()),
+    }
+}
+
+pub(super) async fn list_page(
+    app: &App,
+    caller: &Caller,
+    name: Option<&str>,
+) -> Result<Markup, Error> {
+    let (patience, search) = (app.settings.short_timeout, Search::new(name));
+    let live = app
+        .service
+        .patiently(patience, || live(app, caller))
+        .await?;
+    let ended = ended::list(&app.service, caller, &search).await?;
+    let loads = loads(&app.service, caller).await?;
+    let live = live.iter().filter(|context| search.matches(&context.name));
+    let live = live.map(|context| {
+        let record = &context.record;
+        [
+            link(context),
+            badge(record.state.name()),
+            code(record.server().unwrap_or_default()),
+            slots(app, loads.get(&record.id)),
+            text(&owner_name(&context.owner)),
+            time(record.started),
+            html! { div class="actions" { (spark_ui(record.url.as_deref())) (stop(&context.name, record, &context.owner, caller)) } },
+        ]
+    });
+    let columns = ["Name", "State", "Server", "Slots", "Owner", "Started", ""];
+    let none = match search.is_empty() {
+        true => "No context is running.",
+        false => "No running context has such a name.",
+    };
+    let live = table(columns, live, none);
+    let rows = ended.contexts.iter().map(|context| {
+        let record = &context.record;
+        [
+            link(context),
+            badge(record.state.name()),
+            text(&owner_name(&context.owner)),
+            record.ended.map(time).unwrap_or_default(),
+            html! { span class="clamp" { (describe_end(record).unwrap_or_default()) } },
+        ]
+    });
+    let rows = table(["Name", "State", "Owner", "Ended", "Cause"], rows, "None.");
+    let recent = html! {
+        (rows)
+        @if ended.is_partial {
+            p class="empty" { "Only the first " (NAMES_MAX) " names of ended contexts were searched." }
+        }
+    };
+    let spares = super::spares::section(app, caller).await?;
+    Ok(html! {
+        (widgets::title_with_search("Contexts", name))
+        div id="contexts" data-live { (card("Active", &live)) (spares) (card("Recently ended", &recent)) }
+    })
+}
+
+pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Markup, Error> {
+    let get = || contexts::get(&app.service, caller, name);
+    let found = app
+        .service
+        .patiently(app.settings.short_timeout, get)
+        .await?;
+    let record = &found.record;
+    let name = caller
+        .visible_name(&record.name, &record.user, &found.owner)
+        .unwrap_or(name);
+    let loads = loads(&app.service, caller).await?;
+    // This bounds the search of the history, with room for clocks that differ.
+    let since = Some(Stamp(record.started.0.saturating_sub(60_000)));
+    let mut query = JobQuery {
+        since,
+        ..JobQuery::default()
+    };
+    query.criteria.context = Some(record.id.to_string());
+    let recent = jobs::recent(app, caller, query).await?;
+    let sessions = sessions::cards(app, caller, &record.id).await?;
+    let history = context_history::card(app, caller, record, &found.owner).await?;
+    let objects = named_objects(app, caller, name).await?;
+    let path = url("/contexts/", name);
+    let sharing = sharing::card(app, caller, (Kind::Context, name), &path).await?;
+    Ok(html! {
+        div id="context" data-live {
+            div class="title" {
+                h1 { (name) }
+                (badge(record.state.name()))
+                div class="actions" {
+                    (spark_ui(found.url.as_deref()))
+                    a class="button" href={ (path) "/config" } { "Settings" }
+                    (stop(name, record, &found.owner, caller))
+                }
+            }
+            (summary(app, &found, loads.get(&record.id)))
+            @if let Some(error) = &record.error {
+                (widgets::error("Why it ended", error))
+            } @else if let Some(cause) = describe_end(record) {
+                (card("Why it ended", &html! { p { (cause) } }))
+            }
+            (sessions)
+            (recent)
+            (objects)
+            (history)
+        }
+        (sharing)
+        @if caller.has(Permission::ContextsLog) { (widgets::log(&path, record.id.as_str())) }
+    })
+}
+
+fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup {
+    let record = &found.record;
+    let is_live = !record.state.is_final();
+    facts(&[
+        ("Server", code(record.server().unwrap_or_default())),
+        ("Slots", html! { @if is_live { (slots(app, load)) } }),
+        ("Owner", text(&owner_name(&found.owner))),
+        (
+            "Creator",
+            text(other_creator(&record.user, &found.owner).unwrap_or_default()),
+        ),
+        ("Started", time(record.started)),
+        ("Ended", record.ended.map(time).unwrap_or_default()),
+        (
+            "Application",
+            code(found.application_id.as_deref().unwrap_or_default()),
+        ),
+        (
+            "Waiting for",
+            text(found.waiting_for.as_deref().unwrap_or_default()),
+        ),
+        (
+            "Attempt",
+            html! { @if record.restart_policy().is_some() { (record.attempt()) } },
+        ),
+        ("Id", code(record.id.as_str())),
+    ])
+}
+
+/// Nothing if the context has no named objects, or the caller may not read them.
+async fn named_objects(app: &App, caller: &Caller, context: &str) -> Result<Markup, Error> {
+    if !caller.has(Permission::ObjectsRead) {
+        return Ok(html! {});
+    }
+    let list = objects::list(&app.service, caller, context).await?;
+    let may_drop = list.total > 0 && objects::may_delete(&app.service, caller, context).await;
+    let rows = list.objects.iter().map(|object| {
+        let path = url(&(url("/contexts/", context) + "/objects/"), &object.name);
+        let question = format!("Drop the named object {}?", object.name);
+        let drop = widgets::delete_button("Drop", &path, &question);
+        [
+            html! { strong { (object.name) } },
+            code(&object.kind),
+            html! { @if may_drop { div class="actions" { (drop) } } },
+        ]
+    });
+    Ok(html! {
+        @if list.total > 0 {
+            section id="objects" class="card" {
+                h2 {
+                    "Named objects"
+                    @if list.total > list.objects.len() {
+                        span class="muted" { "the first " (list.objects.len()) " of " (list.total) }
+                    }
+                }
+                (table(["Name", "Type", ""], rows, ""))
+            }
+        }
+    })
+}
+
+fn slots(app: &App, load: Option<&Load>) -> Markup {
+    let Load { running, queued } = load.copied().unwrap_or_default();
+    let max = app.extras.console.slots;
+    let label = match queued {
+        0 => format!("{running} of {max}"),
+        _ => format!("{running} of {max}, {queued} queued"),
+    };
+    widgets::meter(running, max.into(), &label)
+}
+
+/// A job can influence this address, so no other scheme becomes a link.
+fn spark_ui(address: Option<&str>) -> Markup {
+    let address = address.filter(|a| a.starts_with("http://") || a.starts_with("https://"));
+    html! {
+        @if let Some(address) = address {
+            a class="button" href=(address) target="_blank" rel="noopener noreferrer" { "Spark UI" }
+        }
+    }
+}
+
+fn stop(name: &str, context: &ContextRecord, owner: &Grantee, caller: &Caller) -> Markup {
+    let may_stop =
+        caller.has(Permission::ContextsDelete) && caller.right_to(owner) == Some(Right::Own);
+    if context.state.is_final() || !may_stop {
+        return html! {};
+    }
+    let question = format!("Stop the context {name} and kill its jobs?");
+    widgets::delete_button("Stop", &url("/contexts/", name), &question)
+}

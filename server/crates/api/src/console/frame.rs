@@ -1,0 +1,162 @@
+//! What surrounds every page: the navigation, the style sheet, the script and the security headers.
+
+use super::Page;
+use crate::http::access::rules;
+use crate::http::request::ApiRequest;
+use axum::body::Body;
+use axum::http::HeaderValue;
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::response::Response;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use doyen_auth::Permission;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use std::sync::LazyLock;
+
+// Both are inline, so a page never meets the script of another release behind a load balancer.
+const STYLE: &str = include_str!("console.css");
+const SCRIPT: &str = include_str!("console.js");
+const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E\
+    %3Crect width='32' height='32' rx='8' fill='%234f5bd5'/%3E\
+    %3Cpath d='M11 9h4a7 7 0 0 1 0 14h-4z' fill='none' stroke='white' stroke-width='3.5'/%3E%3C/svg%3E";
+
+const SECTIONS: [(Page, &str, &str); 7] = [
+    (Page::Overview, "Overview", "/"),
+    (Page::Cluster, "Cluster", "/console/cluster"),
+    (Page::Contexts, "Contexts", "/console/contexts"),
+    (Page::Jobs, "Jobs", "/console/jobs"),
+    (Page::Query, "SQL", "/console/sql"),
+    (Page::Binaries, "Binaries", "/console/binaries"),
+    (Page::Data, "Data", "/console/data"),
+];
+
+/// Allows the two inline blocks, by hash, and requests to this server.
+static POLICY: LazyLock<String> = LazyLock::new(|| {
+    let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
+    format!(
+        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; \
+         img-src data:; connect-src 'self'; form-action 'self'; base-uri 'none'; \
+         frame-ancestors 'none'"
+    )
+});
+
+/// Replaces the body of `response` with a whole page.
+pub(super) fn page(
+    page: Page,
+    request: &ApiRequest,
+    content: &Markup,
+    response: Response,
+) -> Response {
+    let mut response = response.map(|_| Body::from(document(page, request, content).into_string()));
+    let headers = [
+        (CONTENT_TYPE, "text/html; charset=UTF-8"),
+        (CONTENT_SECURITY_POLICY, POLICY.as_str()),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (REFERRER_POLICY, "same-origin"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    for (name, value) in headers {
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
+    }
+    response
+}
+
+/// An error of the API as a page.
+pub(super) async fn failure(
+    wanted: Page,
+    request: &ApiRequest,
+    mut response: Response,
+) -> Response {
+    let status = response.status();
+    let text = message(&mut response).await;
+    let permission = response.headers().get("doyen-required-permission");
+    let permission = permission.and_then(|name| name.to_str().ok());
+    let content = html! {
+        section id="failure" class="card failure" {
+            h1 { (status.as_u16()) " " (status.canonical_reason().unwrap_or_default()) }
+            p id="reason" { (text) }
+            @if let Some(name) = permission {
+                p { "This page needs the permission " code { (name) } "." }
+            }
+            @if status == 401 {
+                p { "Reload the page to log in. A token goes into the password field." }
+            }
+        }
+    };
+    page(wanted, request, &content, response)
+}
+
+/// Takes the text out of an error response.
+pub(super) async fn message(response: &mut Response) -> String {
+    let body = axum::body::to_bytes(std::mem::take(response.body_mut()), usize::MAX).await;
+    let text = String::from_utf8_lossy(&body.unwrap_or_default()).into_owned();
+    let json: Value = serde_json::from_str(&text).unwrap_or_default();
+    json["result"].as_str().map_or(text, str::to_owned)
+}
+
+fn document(page: Page, request: &ApiRequest, content: &Markup) -> Markup {
+    let current = match page {
+        Page::Context => Page::Contexts,
+        Page::Job => Page::Jobs,
+        Page::Binary => Page::Binaries,
+        Page::DataFile => Page::Data,
+        other => other,
+    };
+    let caller = &request.caller;
+    let is_offered = |section: Page| {
+        let required = rules::permission(section.operation());
+        section == Page::Overview || required.is_none_or(|required| caller.has(required))
+    };
+    let section = SECTIONS.iter().find(|(section, ..)| *section == current);
+    let section_title = section.map_or("", |(_, title, _)| *title);
+    let title = request
+        .segments
+        .get(1)
+        .map_or(section_title, String::as_str);
+    let events = caller.has(Permission::EventsRead).then_some("/events");
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Doyen" }
+                link rel="icon" href=(ICON);
+                style { (PreEscaped(STYLE)) }
+            }
+            body data-events=[events] {
+                header class="top" {
+                    a class="brand" href="/" { img src=(ICON) alt=""; "Doyen" }
+                    nav {
+                        @for (section, label, path) in SECTIONS {
+                            @if is_offered(section) {
+                                a href=(path) aria-current=[(section == current).then_some("page")] {
+                                    (label)
+                                }
+                            }
+                        }
+                    }
+                    div class="session" {
+                        @if let Some(user) = caller.name() { span class="user" { (user) } }
+                        span id="live" class="badge" role="status" hidden {}
+                    }
+                }
+                main {
+                    p id="outage" class="notice bad" role="alert" hidden {}
+                    noscript { p class="notice warn" { "Updates, logs and actions need JavaScript." } }
+                    (content)
+                }
+                p id="toast" role="alert" hidden {}
+                footer {
+                    "Doyen " (env!("CARGO_PKG_VERSION")) " · Times are in UTC · "
+                    a href="/openapi.json" { "OpenAPI" }
+                }
+                script type="module" { (PreEscaped(SCRIPT)) }
+            }
+        }
+    }
+}

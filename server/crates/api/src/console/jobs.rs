@@ -1,0 +1,189 @@
+//! The list of jobs, with the filters and the cursor of `GET /jobs`.
+
+use super::frame;
+use super::widgets::{self, badge, card, table, text, url};
+use crate::App;
+use crate::http::reply::Failure;
+use crate::http::request::{ApiRequest, Params};
+use crate::rest::jobs::list::parse;
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::records::job::JobRecord;
+use doyen_service::jobs::list::JobQuery;
+use doyen_service::{Error, jobs};
+use doyen_stores::logs::status::Progress;
+use doyen_support::time::{duration, instant};
+use maud::{Markup, html};
+
+const JOBS_PER_PAGE: usize = 25;
+const RECENT_JOBS: usize = 6;
+const FILTERS: [&str; 6] = ["name", "status", "context", "user", "since", "until"];
+const STATUSES: [&str; 5] = ["RUNNING", "QUEUED", "FINISHED", "ERROR", "KILLED"];
+
+pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
+    // A form also sends its empty fields, which the API would take for filters.
+    let given = |name: &str| request.query.get(name).filter(|value| !value.is_empty());
+    let mut filters = String::new();
+    for name in FILTERS {
+        filters.extend(given(name).map(|value| url(&format!("{name}="), value) + "&"));
+    }
+    let cursor = given("cursor").map(|cursor| url("cursor=", cursor));
+    let query = format!(
+        "limit={JOBS_PER_PAGE}&{filters}{}",
+        cursor.as_deref().unwrap_or_default()
+    );
+    let query = match parse(&Params::parse(&query)) {
+        Ok(query) => query,
+        Err(refusal) => {
+            let message = frame::message(&mut refusal.into_response()).await;
+            return Ok(html! {
+                h1 { "Jobs" }
+                (filter_form(&request.query))
+                p id="bad-filter" class="notice bad" role="alert" { (message) }
+            });
+        }
+    };
+    let list = || list(app, &request.caller, &query);
+    let (rows, next) = app
+        .service
+        .patiently(app.settings.short_timeout, list)
+        .await?;
+    let first_page = format!("/console/jobs?{filters}");
+    Ok(html! {
+        h1 { "Jobs" }
+        (filter_form(&request.query))
+        div id="jobs" data-live {
+            section class="card" { (rows) }
+            div class="actions" {
+                @if cursor.is_some() { a id="newest" class="button" href=(first_page) { "Newest" } }
+                @if let Some(next) = &next {
+                    a id="older" class="button" href={ (first_page) (url("cursor=", next)) } { "Older" }
+                }
+            }
+        }
+    })
+}
+
+fn filter_form(query: &Params) -> Markup {
+    let status = query.get("status").unwrap_or_default();
+    let times =
+        "A date or a time in UTC, as the console prints it, or a duration before now, such as 2h";
+    html! {
+        form id="filter" class="card fields" role="search" method="get" action="/console/jobs" {
+            label {
+                "Name"
+                input type="search" name="name" placeholder="Class or binary" value=[query.get("name")];
+            }
+            label {
+                "Status"
+                select name="status" {
+                    option value="" { "any" }
+                    @for known in STATUSES { option selected[known == status] { (known) } }
+                    @if !status.is_empty() && !STATUSES.contains(&status) { option selected { (status) } }
+                }
+            }
+            label { "Context" input name="context" value=[query.get("context")]; }
+            label { "User" input name="user" value=[query.get("user")]; }
+            @for (label, name) in [("Since (UTC)", "since"), ("Until (UTC)", "until")] {
+                label { (label) input name=(name) placeholder="2h or 2025-03-05" title=(times) value=[query.get(name)]; }
+            }
+            button class="primary" { "Filter" }
+        }
+    }
+}
+
+/// A card with the last jobs that match a query, if the caller may read jobs.
+pub(super) async fn recent(
+    app: &App,
+    caller: &Caller,
+    mut query: JobQuery,
+) -> Result<Markup, Error> {
+    if !caller.has(Permission::JobsRead) {
+        return Ok(html! {});
+    }
+    query.limit = RECENT_JOBS;
+    let (rows, next) = list(app, caller, &query).await?;
+    let context = query
+        .criteria
+        .context
+        .map(|context| url("context=", &context));
+    let since = query.since.map(|since| url("&since=", &instant(since)));
+    let all: String = context.into_iter().chain(since).collect();
+    let content = html! {
+        (rows)
+        @if next.is_some() { p class="more" { a href={ "/console/jobs?" (all) } { "All jobs" } } }
+    };
+    Ok(card("Recent jobs", &content))
+}
+
+/// The table of one page, and the cursor of the next.
+async fn list(
+    app: &App,
+    caller: &Caller,
+    query: &JobQuery,
+) -> Result<(Markup, Option<String>), Error> {
+    let page = jobs::list::list(&app.service, caller, query).await?;
+    let progress = jobs::progress(&app.service, &page.jobs).await?;
+    let mut rows = Vec::new();
+    for job in &page.jobs {
+        let kill = kill(app, caller, job).await;
+        rows.push(row(job, progress.get(&job.id), caller, &kill));
+    }
+    let columns = [
+        "Job",
+        "Status",
+        "Context",
+        "Owner",
+        "Submitted",
+        "Duration",
+        "",
+    ];
+    Ok((table(columns, rows, "No jobs."), page.next))
+}
+
+fn row(
+    job: &JobRecord,
+    progress: Option<&Progress>,
+    caller: &Caller,
+    kill: &Markup,
+) -> [Markup; 7] {
+    let (id, is_live) = (
+        job.id.as_str(),
+        matches!(job.status(), "RUNNING" | "QUEUED"),
+    );
+    let duration = match is_live {
+        true => html! {
+            div { (widgets::duration(widgets::now().0.saturating_sub(job.started.0))) }
+            (widgets::progress(progress.map(|progress| progress.tasks), "tasks"))
+        },
+        false => text(&duration(job.started, job.ended).replace("secs", "s")),
+    };
+    [
+        html! {
+            a class="job" href=(url("/console/jobs/", id)) { span { (jobs::title(job)) } small { (id) } }
+        },
+        badge(job.status()),
+        context_link(&job.context_name, caller),
+        text(&job.user),
+        widgets::time(job.started),
+        duration,
+        html! { @if is_live { div class="actions" { (kill) } } },
+    ]
+}
+
+pub(super) fn context_link(name: &str, caller: &Caller) -> Markup {
+    match name {
+        "" => text("ad hoc"),
+        _ if !caller.has(Permission::ContextsRead) => text(name),
+        _ => html! { a href=(url("/console/contexts/", name)) { (name) } },
+    }
+}
+
+/// Nothing if the job has ended, or the caller may not kill it.
+pub(super) async fn kill(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
+    if !jobs::may_kill(&app.service, caller, job).await {
+        return html! {};
+    }
+    let id = job.id.as_str();
+    widgets::delete_button("Kill", &url("/jobs/", id), &format!("Kill the job {id}?"))
+}

@@ -1,0 +1,148 @@
+//! The query page: a form, and a page of the rows of the query in `?job=`.
+
+use super::contexts;
+use super::jobs::kill;
+use super::widgets::{self, badge, url};
+use crate::App;
+use crate::http::reply::Failure;
+use crate::http::request::ApiRequest;
+use doyen_auth::caller::Caller;
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::{JobRecord, JobState, Payload};
+use doyen_service::Error;
+use doyen_service::contexts::Listed;
+use doyen_service::jobs::{self, rows};
+use doyen_stores::records::error_of;
+use doyen_stores::rows::values::type_name;
+use doyen_support::terminal::readable;
+use maud::{Markup, html};
+use serde_json::Value;
+
+const PAGE_ROWS: u64 = 100;
+const CELL_CHARACTERS: usize = 300;
+
+pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
+    let (caller, query) = (&request.caller, &request.query);
+    let offset = query.parsed("offset", "a number of rows")?.unwrap_or(0);
+    let job = match query.get("job") {
+        Some(id) => Some(jobs::record(&app.service, caller, id).await?),
+        None => None,
+    };
+    let contexts = contexts::live(app, caller).await?;
+    let outcome = match &job {
+        Some(job) => outcome(app, caller, job, offset).await?,
+        None => Markup::default(),
+    };
+    Ok(html! {
+        h1 { "SQL" }
+        section class="card" { (form(caller, &contexts, job.as_ref())) }
+        div id="outcome" data-live { (outcome) }
+    })
+}
+
+/// It shows the job's query, so that it can be changed and run again.
+fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup {
+    let config = match job.map(|job| (job.sync, &job.config)) {
+        Some((false, Payload::Inline(text))) => serde_json::from_str(text).unwrap_or_default(),
+        _ => Value::Null,
+    };
+    let parameters = &config["doyen"]["parameters"];
+    let has_parameters = parameters.as_object().is_some_and(|all| !all.is_empty());
+    let running = contexts
+        .iter()
+        .filter(|context| context.record.state == ContextState::Running && !context.record.adhoc);
+    // Anybody can share a context with the caller or hand it over, and would then read the query and its rows.
+    let own = running
+        .clone()
+        .filter(|context| caller.right_to(&context.owner).is_some())
+        .find(|context| caller.may_access(&context.record.user));
+    let own = own.map(|context| context.name.as_str());
+    let running: Vec<&str> = running.map(|context| context.name.as_str()).collect();
+    let chosen = job.map(|job| job.context_name.as_str());
+    html! {
+        form id="query" class="fields" method="dialog" {
+            label class="wide" {
+                "Statements"
+                textarea name="sql" rows="7" spellcheck="false" required autofocus {
+                    (config["doyen"]["sql"].as_str().unwrap_or_default())
+                }
+            }
+            label {
+                "Context"
+                input name="context" list="context-names" required value=[chosen.or(own)];
+                datalist id="context-names" data-live { @for name in &running { option value=(name) {} } }
+            }
+            label {
+                "Parameters (JSON)"
+                input name="parameters" placeholder=r#"{"limit": 10}"# spellcheck="false"
+                    value=[has_parameters.then(|| parameters.to_string())];
+            }
+            div { button class="primary" title="Ctrl+Enter" { "Run" } }
+        }
+    }
+}
+
+async fn outcome(
+    app: &App,
+    caller: &Caller,
+    job: &JobRecord,
+    offset: u64,
+) -> Result<Markup, Error> {
+    let id = job.id.as_str();
+    let rows = match job.state {
+        JobState::Finished => table(app, caller, id, offset).await?,
+        _ => Markup::default(),
+    };
+    let kill = kill(app, caller, job).await;
+    let duration = job.ended.map(|end| end.0.saturating_sub(job.started.0));
+    Ok(html! {
+        div class="title" {
+            (badge(job.status()))
+            @if let Some(millis) = duration { span class="muted" { (widgets::duration(millis)) } }
+            a href=(url("/console/jobs/", id)) { "Job and log" }
+            @if !job.state.is_final() { div class="actions" { (kill) } }
+        }
+        @if let Some(error) = error_of(job) {
+            section class="card error" { h2 { "Error" } pre tabindex="0" { (readable(&error.message)) } }
+        }
+        (rows)
+    })
+}
+
+async fn table(app: &App, caller: &Caller, id: &str, offset: u64) -> Result<Markup, Error> {
+    let mut rows = rows::open(&app.service, caller, id, offset, Some(PAGE_ROWS)).await?;
+    let (shown, total) = (rows.range.clone(), rows.row_count);
+    let cells = rows.cells(CELL_CHARACTERS).await?;
+    let fields = rows.schema.fields();
+    let page = |offset: u64| format!("{}&offset={offset}", url("/console/sql?job=", id));
+    Ok(html! {
+        @for warning in &rows.warnings { p class="notice warn" { (warning) } }
+        section id="rows" class="card" {
+            h2 {
+                @if shown.is_empty() { (total) " rows" }
+                @else { "Rows " (shown.start + 1) " to " (shown.end) " of " (total) }
+                a href={ (url("/jobs/", id)) "/rows?format=spreadsheet" } { "Download CSV" }
+            }
+            div class="scrolled" tabindex="0" {
+                table {
+                    thead { tr { @for field in fields {
+                        th { (field.name()) small { (type_name(field)) } }
+                    } } }
+                    tbody { @for row in &cells { tr { @for (cell, field) in row.iter().zip(fields) {
+                        td data-label=(field.name()) {
+                            @if let Some(text) = cell { (text) } @else { i class="muted" { "NULL" } }
+                        }
+                    } } } }
+                }
+            }
+            @if shown.start > 0 || shown.end < total {
+                p class="more actions" {
+                    @if shown.start > 0 {
+                        a class="button" rel="prev" href=(page(shown.start.saturating_sub(PAGE_ROWS))) { "Previous" }
+                    }
+                    @if shown.end < total { a class="button" rel="next" href=(page(shown.end)) { "Next" } }
+                }
+            }
+        }
+    })
+}

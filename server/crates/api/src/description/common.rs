@@ -1,0 +1,128 @@
+//! What several operations share: logins, general errors and recurring parameters.
+
+use super::{Description, JSON, TEXT, boolean, string};
+use crate::http::access::rules::permission;
+use crate::http::operation::Operation;
+use axum::http::Method;
+use doyen_service::NAME_BYTES_MAX;
+use serde_json::{Value, json};
+
+pub(crate) fn security_schemes() -> Value {
+    json!({
+        "bearer": {
+            "type": "http", "scheme": "bearer",
+            "description": "A token of the server's token file, or an OIDC access token.",
+        },
+        "basic": {
+            "type": "http", "scheme": "basic",
+            "description": "A user's name with a password or a token.",
+        },
+        "certificate": {"type": "mutualTLS", "description": "A client certificate."},
+    })
+}
+
+/// Any one of the schemes, or none at a server without authentication.
+pub(crate) fn security() -> Value {
+    json!([{"bearer": []}, {"basic": []}, {"certificate": []}, {}])
+}
+
+/// Adds the id, and the responses that do not come from the operation's own handler.
+pub(crate) fn complete(own: Description, operation: Operation, method: &Method) -> Description {
+    let mut id = format!("{operation:?}");
+    id[..1].make_ascii_lowercase();
+    let seconds = json!({"type": "integer", "minimum": 0});
+    let mut all = own
+        .field("operationId", id)
+        .error(400, "A parameter is malformed.")
+        .error(403, "The `Host` or `Origin` is not allowed.");
+    if operation.returns_json() {
+        all = all.content(406, TEXT, &string(), "`Accept` excludes JSON.");
+    }
+    let Some(permission) = permission(operation) else {
+        return all.field("security", json!([]));
+    };
+    let forbidden = format!("The user lacks the permission `{}`.", permission.name());
+    if operation.needs_cluster() {
+        all = all
+            .error(500, "The request has timed out, or the server has failed.")
+            .error(
+                503,
+                "The server cannot take the request now: try again, at any server.",
+            );
+    }
+    if operation.is_charged() {
+        all = all.error(409, "A quota of the user, or of a role, has no room.");
+    }
+    let may_be_stale = operation.needs_cluster() && !operation.is_of_livy();
+    if may_be_stale && operation.returns_json() && method == Method::GET {
+        let text = "Present if the store is unavailable: the age of this response in seconds.";
+        all = all.header(200, "Doyen-Stale", &seconds, text);
+    }
+    all.error(401, "The login is missing or wrong.")
+        .header(401, "WWW-Authenticate", &string(), "The accepted schemes.")
+        .error(403, &forbidden)
+        .error(429, "There were too many wrong logins.")
+        .header(429, "Retry-After", &seconds, "Seconds to wait.")
+        .error(503, "The login cannot be verified now.")
+        .header(503, "Retry-After", &seconds, "Seconds to wait.")
+}
+
+/// A name or id in a path. The limit is in bytes, so it is lower for text that is not ASCII.
+pub(crate) fn name() -> Value {
+    json!({"type": "string", "minLength": 1, "maxLength": NAME_BYTES_MAX})
+}
+
+impl Description {
+    pub(crate) fn idempotency_key(self) -> Self {
+        self.parameter(json!({
+            "name": "Idempotency-Key", "in": "header",
+            "schema": {"type": "string", "pattern": "^[ -~]+$", "minLength": 1, "maxLength": 255},
+            "description": "A repeat with the same key, at any server, returns the same object.",
+        }))
+        .error(422, "The `Idempotency-Key` was used with another request.")
+    }
+
+    /// The parameter for fields that spark-jobserver's clients could not read.
+    pub(crate) fn with_details(self) -> Self {
+        self.query(
+            "details",
+            &boolean(false),
+            "Return objects with all their fields.",
+        )
+    }
+
+    /// An optional body of JSON or HOCON.
+    pub(crate) fn configuration(self, object: Value, text: &str) -> Self {
+        let hocon = json!({"type": "string", "description": "HOCON"});
+        self.body(&[(JSON, object), (TEXT, hocon)], false, text)
+    }
+
+    /// The parameters of spark-jobserver's two resets.
+    pub(crate) fn reset(self) -> Self {
+        self.parameter(json!({
+            "name": "reset", "in": "query", "required": true,
+            "schema": {"type": "string", "enum": ["reboot"]},
+        }))
+        .query("sync", &boolean(true), "Wait until it is done.")
+        .success(200, "Done; with `sync=false`, begun.")
+        .error(404, "`reset` is missing.")
+    }
+
+    /// The parameters and the response of a log.
+    pub(crate) fn log(self) -> Self {
+        let offset = json!({"type": "integer", "format": "int64"});
+        let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
+        let state = json!({"type": "string", "enum": ["open", "complete", "truncated"]});
+        self.details(
+            "Offsets are the same at every server. To resume, set `from` to `Doyen-Log-Offset` plus \
+             the bytes received. Without `from`, the server adds notes about missing parts.",
+        )
+        .query("from", &offset, "The first byte; if negative, counted from the end.")
+        .query("size", &count, "The most bytes to return.")
+        .query("follow", &boolean(false), "Keep sending until the log is complete.")
+        .content(200, TEXT, &string(), "The log.")
+        .header(200, "Doyen-Log-Offset", &count, "The offset of the body's first byte.")
+        .header(200, "Doyen-Log-End", &count, "The log's length when the response began.")
+        .header(200, "Doyen-Log-State", &state, "`truncated`: it has ended, and its end may be lost.")
+    }
+}

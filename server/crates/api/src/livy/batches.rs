@@ -1,0 +1,183 @@
+//! `/batches`.
+
+use super::fields::{self, Fields};
+use super::{LivyAppInfo, LivyState, client};
+use crate::App;
+use crate::description::{Description, JSON, schema, string};
+use crate::http::access::Submitted;
+use crate::http::body::Limit;
+use crate::http::reply::{self, Outcome, Refusal};
+use crate::http::request::ApiRequest;
+use axum::body::Body;
+use axum::http::StatusCode;
+use doyen_core::identity::JobId;
+use doyen_core::records::livy::Kind;
+use doyen_service::Error;
+use doyen_service::livy::batches::{self, Batch, BatchState, NewBatch};
+use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
+
+/// An application that runs once.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct LivyBatch {
+    /// It is never used twice.
+    id: u32,
+    name: Option<String>,
+    /// The login that created it; null without authentication.
+    owner: Option<String>,
+    proxy_user: Option<String>,
+    /// `starting`, `running`, `success`, `dead` or `killed`.
+    state: &'static str,
+    /// Spark's application id, once the application has started Spark.
+    app_id: Option<String>,
+    app_info: LivyAppInfo,
+    /// The last ten lines, for a user who may read logs.
+    log: Vec<String>,
+}
+
+/// A page of batches.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct LivyBatches {
+    from: usize,
+    total: usize,
+    /// Livy's name for them.
+    sessions: Vec<LivyBatch>,
+}
+
+const fn word(state: BatchState) -> &'static str {
+    match state {
+        BatchState::Starting => "starting",
+        BatchState::Running => "running",
+        BatchState::Success => "success",
+        BatchState::Dead => "dead",
+        BatchState::Killed => "killed",
+    }
+}
+
+impl From<Batch> for LivyBatch {
+    fn from(batch: Batch) -> Self {
+        let (record, application) = (batch.record, batch.application);
+        Self {
+            id: record.id.number,
+            name: doyen_service::livy::names::shown(&record.owner, record.name.as_deref()),
+            owner: super::owner(record.owner),
+            proxy_user: record.proxy_user,
+            state: word(batch.state),
+            app_id: application.application_id,
+            app_info: LivyAppInfo {
+                spark_ui_url: application.url,
+                ..LivyAppInfo::default()
+            },
+            log: batch.log,
+        }
+    }
+}
+
+pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let mut fields = Fields::read(app, request, body, Limit::LAUNCH).await?;
+    let (launch, file) = (fields.launch()?, fields.text("file")?);
+    let (class, args) = (fields.text("className")?, fields.texts("args")?);
+    let _memory = fields.finish()?;
+    let file = file.ok_or_else(|| Error::Invalid("the field `file` is required".to_owned()))?;
+    let batch = NewBatch {
+        launch,
+        file,
+        class,
+        args,
+    };
+    let batch = match batches::create(&app.service, &client(app, request)?, batch).await {
+        // A hidden upload gets the response to a missing one.
+        Err(Error::NotTheOwner(text)) => {
+            let missing = reply::of_error(Error::Invalid(text));
+            return Ok(Refusal::of_other_user(missing));
+        }
+        created => created?,
+    };
+    let submitted = Submitted {
+        job: Some(JobId::new(batch.record.token.as_str())),
+        context: batch.record.context_name.clone(),
+    };
+    let path = format!("/batches/{}", batch.record.id.number);
+    let mut response = super::created(&path, &LivyBatch::from(batch));
+    response.extensions_mut().insert(submitted);
+    Ok(response)
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let (from, size) = super::page(request)?;
+    let page = batches::list(&app.service, &client(app, request)?, from, size).await?;
+    let batches = LivyBatches {
+        from,
+        total: page.total,
+        sessions: page.items.into_iter().map(LivyBatch::from).collect(),
+    };
+    Ok(reply::json(StatusCode::OK, &batches))
+}
+
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
+    let batch = batches::get(&app.service, &client(app, request)?, request.segment(1)).await?;
+    Ok(reply::json(StatusCode::OK, &LivyBatch::from(batch)))
+}
+
+pub(crate) async fn state(app: &App, request: &ApiRequest) -> Outcome {
+    let client = client(app, request)?;
+    let (id, state) = batches::state(&app.service, &client, request.segment(1)).await?;
+    let state = word(state);
+    Ok(reply::json(StatusCode::OK, &LivyState { id, state }))
+}
+
+pub(crate) async fn log(app: &App, request: &ApiRequest) -> Outcome {
+    super::log::get(app, request, Kind::Batch).await
+}
+
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
+    batches::delete(&app.service, &client(app, request)?, request.segment(1)).await?;
+    Ok(super::message("deleted"))
+}
+
+pub(crate) fn describe_create() -> Description {
+    let mut body = fields::launch_schema();
+    body["required"] = json!(["file"]);
+    body["properties"]["file"] = fields::text_schema();
+    body["properties"]["className"] = fields::text_schema();
+    body["properties"]["args"] = fields::texts_schema();
+    let targets = ["getBatch", "getBatchState", "getBatchLog", "deleteBatch"];
+    super::for_user("Run an application as a batch")
+        .body(&[(JSON, body)], true, "What `spark-submit` takes.")
+        .json(
+            201,
+            &schema("LivyBatch"),
+            "It is stored, and any server launches it.",
+        )
+        .header(201, "Location", &string(), "The path of the batch.")
+        .links(201, &targets, "id", "$response.body#/id")
+        .error(
+            400,
+            "A field is unknown or wrong, the name is taken, or a file is not allowed.",
+        )
+        .error(403, "The user may not choose this proxy user.")
+}
+
+pub(crate) fn describe_list() -> Description {
+    super::describe_page("List the batches").json(200, &schema("LivyBatches"), "Oldest first.")
+}
+
+pub(crate) fn describe_get() -> Description {
+    super::describe_object("Get a batch").json(200, &schema("LivyBatch"), "The batch.")
+}
+
+pub(crate) fn describe_state() -> Description {
+    let text = "Once the state is terminal, the log is complete.";
+    super::describe_object("Get the state of a batch").json(200, &schema("LivyState"), text)
+}
+
+pub(crate) fn describe_log() -> Description {
+    super::describe_log("Read the log of a batch")
+}
+
+pub(crate) fn describe_delete() -> Description {
+    let text = "Nothing of it runs any more.";
+    super::describe_object("Stop and delete a batch").json(200, &schema("LivyMessage"), text)
+}

@@ -1,0 +1,358 @@
+//! `/contexts`.
+
+pub(super) mod openapi;
+
+use crate::App;
+use crate::http::body;
+use crate::http::reply::{self, Exception, MALFORMED_URL, Outcome};
+use crate::http::request::ApiRequest;
+use axum::body::Body;
+use axum::http::header::{HOST, HeaderValue, LOCATION};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use doyen_core::jobs::end_cause::EndCause;
+use doyen_core::records::call::DeletionMode;
+use doyen_core::records::context::ContextState as State;
+use doyen_service::Error;
+use doyen_service::contexts::objects::{self, Dropped};
+use doyen_service::contexts::settings::{Layer, fit};
+use doyen_service::contexts::{self, Listed, Stopped, history, reset};
+use doyen_service::owners::{other_creator, owner_name};
+use doyen_support::time::instant;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// A Spark context, or a context of executables.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Context)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ContextReport<'a> {
+    /// Unique, unlike the name, which can be used again.
+    id: &'a str,
+    name: &'a str,
+    /// Its owner: a user, or `role:` and a role.
+    user: String,
+    /// Who created it, if that is not its owner. It runs as this user, and counts for their quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    creator: Option<&'a str>,
+    #[schema(format = DateTime)]
+    start_time: String,
+    /// A time, or `Empty` until it has ended.
+    end_time: String,
+    state: ContextState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    application_id: Option<String>,
+    /// Spark's web UI.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    url: Option<String>,
+    /// Why it ended, if nobody asked for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    error: Option<Exception>,
+    /// Why it ended: `deleted`, `forced`, `reset`, `livy`, `ad-hoc`, `idle-timeout`, `max-age`,
+    /// `start-failed` or `failed`. Later releases may add causes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    end_cause: Option<&'static str>,
+    /// The same as one line for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    end_message: Option<String>,
+    /// The user who asked for its stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    stopped_by: Option<String>,
+    /// The server that launched its driver.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    server: Option<String>,
+    /// The pool that it was taken from, if it began as a warm spare.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    spare_pool: Option<String>,
+    /// Why it got no warm spare, on a site that has pools.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cold_start: Option<String>,
+    /// Only with a restart policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    attempt: Option<u32>,
+    /// Why the previous attempt ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    restart_cause: Option<String>,
+    /// In cluster mode, what its driver's start waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    waiting_for: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "UPPERCASE")]
+enum ContextState {
+    Started,
+    Running,
+    Restarting,
+    Stopping,
+    Finished,
+    Killed,
+    Error,
+}
+
+impl From<State> for ContextState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Started => Self::Started,
+            State::Running => Self::Running,
+            State::Restarting => Self::Restarting,
+            State::Stopping => Self::Stopping,
+            State::Finished => Self::Finished,
+            State::Killed => Self::Killed,
+            State::Error => Self::Error,
+        }
+    }
+}
+
+/// A context in a list.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ListedContext<'a> {
+    id: &'a str,
+    name: &'a str,
+    /// Its owner: a user, or `role:` and a role.
+    user: String,
+    /// Who created it, if that is not its owner. It counts for their quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    creator: Option<&'a str>,
+    state: ContextState,
+    #[schema(format = DateTime)]
+    start_time: String,
+}
+
+/// What a context was started with. Secrets are masked.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ContextConfig {
+    id: String,
+    name: String,
+    /// The request's settings, merged with the server's.
+    #[schema(value_type = BTreeMap<String, Value>)]
+    settings: Value,
+    /// Settings that had no effect.
+    warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    spark_version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    scala_version: Option<String>,
+    /// The configuration that Spark really got.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<BTreeMap<String, String>>, nullable = false)]
+    spark_conf: Option<BTreeMap<String, Value>>,
+}
+
+/// Without `details`, those that are still starting are left out, as in spark-jobserver.
+pub(super) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let has_details = super::wants_details(request)?;
+    let all = contexts::list(&app.service, &request.caller).await?;
+    if has_details {
+        let listed = all.iter().map(
+            |Listed {
+                 name,
+                 record,
+                 owner,
+             }| ListedContext {
+                id: record.id.as_str(),
+                name,
+                user: owner_name(owner),
+                creator: other_creator(&record.user, owner),
+                state: record.state.into(),
+                start_time: instant(record.started),
+            },
+        );
+        return Ok(reply::json(StatusCode::OK, &listed.collect::<Vec<_>>()));
+    }
+    let started = all
+        .iter()
+        .filter(|context| context.record.state != State::Started);
+    let names: Vec<&str> = started.map(|context| context.name.as_str()).collect();
+    Ok(reply::json(StatusCode::OK, &names))
+}
+
+pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
+    let context = contexts::get(&app.service, &request.caller, request.segment(1)).await?;
+    let record = &context.record;
+    let end_cause = EndCause::of(record).and_then(cause_name);
+    let report = ContextReport {
+        id: record.id.as_str(),
+        name: &record.name,
+        creator: other_creator(&record.user, &context.owner),
+        user: owner_name(&context.owner),
+        start_time: instant(record.started),
+        end_time: record.ended.map_or_else(|| "Empty".to_owned(), instant),
+        state: record.state.into(),
+        application_id: context.application_id,
+        url: context.url,
+        error: record.error.clone().map(Exception::from),
+        end_cause,
+        end_message: end_cause.and_then(|_| history::describe_end(record)),
+        stopped_by: history::stopped_by(record),
+        server: record.server().map(str::to_owned),
+        spare_pool: record.hand_out().map(|hand_out| hand_out.pool),
+        cold_start: fit::cold_start(record),
+        attempt: record.restart_policy().map(|_| record.attempt()),
+        restart_cause: Some(record.restarts().cause).filter(|cause| !cause.is_empty()),
+        waiting_for: context.waiting_for,
+    };
+    Ok(reply::json(StatusCode::OK, &report))
+}
+
+const fn cause_name(cause: EndCause) -> Option<&'static str> {
+    Some(match cause {
+        EndCause::Deleted => "deleted",
+        EndCause::Forced => "forced",
+        EndCause::Reset => "reset",
+        EndCause::Livy => "livy",
+        EndCause::AdHoc => "ad-hoc",
+        EndCause::IdleTimeout(_) => "idle-timeout",
+        EndCause::MaxAge(_) => "max-age",
+        EndCause::StartFailed => "start-failed",
+        EndCause::Failed => "failed",
+        EndCause::Unknown => return None,
+    })
+}
+
+pub(super) async fn config(app: &App, request: &ApiRequest) -> Outcome {
+    let config = contexts::config::get(&app.service, &request.caller, request.segment(1)).await?;
+    let body = ContextConfig {
+        id: config.id.to_string(),
+        name: config.name,
+        settings: config.settings,
+        warnings: config.reported.warnings,
+        spark_version: config.reported.spark_version,
+        scala_version: config.reported.scala_version,
+        spark_conf: config.reported.spark_conf,
+    };
+    Ok(reply::json(StatusCode::OK, &body))
+}
+
+pub(super) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let (service, caller) = (&app.service, &request.caller);
+    let name = contexts::check_name(service, caller, request.segment(1)).await?;
+    let posted = body::configuration(app, request, body).await?;
+    let mut configuration = posted.value;
+    let key = configuration.key.take();
+    let query = Layer::of_query(request.query.iter().filter(|(name, _)| *name != "_method"))?;
+    let settings = Layer::of_body(&configuration.settings)?;
+    let settings = settings.with_hidden(&configuration.hidden).over(query);
+    drop(configuration);
+    Ok(
+        match contexts::create(service, caller, name, settings, key).await {
+            Ok(warnings) => {
+                reply::success_with(StatusCode::OK, Some("Context initialized"), warnings)
+            }
+            Err(Error::ContextFailed(cause)) if cause.error_class == MALFORMED_URL => {
+                reply::exception(
+                    StatusCode::BAD_REQUEST,
+                    "CONTEXT INIT ERROR: Malformed URL",
+                    cause,
+                )
+            }
+            Err(Error::ContextFailed(cause)) => reply::exception(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "CONTEXT INIT ERROR",
+                cause,
+            ),
+            Err(error) => reply::of_error(error),
+        },
+    )
+}
+
+pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
+    let how = match request.query.boolean("force")? {
+        Some(true) => DeletionMode::Forced,
+        Some(false) | None => DeletionMode::Graceful,
+    };
+    Ok(
+        match contexts::stop(&app.service, &request.caller, request.segment(1), how).await {
+            Ok(Stopped::Done) => reply::success(StatusCode::OK, Some("Context stopped")),
+            Ok(Stopped::InProgress) => stopping(app, request),
+            Err(Error::ContextFailed(cause)) => reply::exception(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "CONTEXT DELETE ERROR",
+                cause,
+            ),
+            Err(error) => reply::of_error(error),
+        },
+    )
+}
+
+/// 202 with an empty body and the absolute URI to ask again.
+fn stopping(app: &App, request: &ApiRequest) -> Response {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::ACCEPTED;
+    let host = request
+        .headers
+        .get(HOST)
+        .and_then(|host| host.to_str().ok());
+    let scheme = if app.extras.is_https { "https" } else { "http" };
+    let location = absolute(scheme, &request.uri, host.unwrap_or("localhost"));
+    if let Ok(value) = HeaderValue::from_str(&location) {
+        response.headers_mut().insert(LOCATION, value);
+    }
+    response
+}
+
+fn absolute(scheme: &str, uri: &Uri, host: &str) -> String {
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    match uri.authority() {
+        Some(authority) => format!("{scheme}://{authority}{path}"),
+        None => format!("{scheme}://{host}{path}"),
+    }
+}
+
+pub(super) async fn reset(app: &App, request: &ApiRequest) -> Outcome {
+    match request.query.get("reset") {
+        Some("reboot") => {}
+        Some(_) => {
+            let text = "the only value of the parameter `reset` is `reboot`";
+            return Ok(reply::error(StatusCode::BAD_REQUEST, text));
+        }
+        None => return super::missing_reset(),
+    }
+    if request.query.boolean("sync")? == Some(false) {
+        reset::begin(&app.service, &request.caller).await?;
+        return Ok(reply::success(
+            StatusCode::OK,
+            Some("Context reset requested"),
+        ));
+    }
+    reset::reset(&app.service, &request.caller).await?;
+    Ok(reply::success(StatusCode::OK, Some("Context reset")))
+}
+
+pub(super) async fn list_objects(app: &App, request: &ApiRequest) -> Outcome {
+    let list = objects::list(&app.service, &request.caller, request.segment(1)).await?;
+    Ok(reply::json(StatusCode::OK, &list))
+}
+
+pub(super) async fn drop_object(app: &App, request: &ApiRequest) -> Outcome {
+    let (context, object) = (request.segment(1), request.segment(3));
+    Ok(
+        match objects::delete(&app.service, &request.caller, context, object).await? {
+            Dropped::Done => reply::success(StatusCode::OK, Some("Object dropped")),
+            Dropped::Requested => {
+                let text = "The object will be dropped when the context's driver responds";
+                reply::success(StatusCode::ACCEPTED, Some(text))
+            }
+        },
+    )
+}

@@ -1,0 +1,91 @@
+//! `GET /jobs`.
+
+use super::report::JobReport;
+use crate::App;
+use crate::http::reply::{self, Failure, Outcome, Remembered};
+use crate::http::request::ApiRequest;
+use crate::http::request::Params;
+use axum::http::header::LINK;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use doyen_core::time::Stamp;
+use doyen_service::jobs::list::{self, JobQuery};
+use doyen_service::selection::Search;
+use doyen_support::typed_time;
+use uuid::Uuid;
+
+const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
+
+/// How many jobs are listed without `limit`.
+const LIMIT_DEFAULT: usize = 50;
+/// A longer list is encoded off the thread that serves HTTP.
+const ENCODED_IN_PLACE_MAX: usize = 1_000;
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
+    let mut page = list::list(&app.service, &request.caller, &parse(&request.query)?).await?;
+    let next = page.next.take();
+    let is_long = page.jobs.len() > ENCODED_IN_PLACE_MAX;
+    let encode = move || {
+        let reports: Vec<_> = page.jobs.iter().map(JobReport::of).collect();
+        reply::holding(reply::json(StatusCode::OK, &reports), Some(page.memory))
+    };
+    let mut response = match is_long {
+        true => app.service.limits.compute(&request.caller, encode).await?,
+        false => encode(),
+    };
+    if let Some(cursor) = &next {
+        link_next(&mut response, request, cursor);
+    }
+    if request.query.get("cursor").is_some() {
+        // A stale repeat has no headers, and would pass for the last page.
+        response.extensions_mut().remove::<Remembered>();
+    }
+    Ok(response)
+}
+
+fn link_next(response: &mut Response, request: &ApiRequest, cursor: &str) {
+    let query = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(request.query.iter().filter(|(name, _)| *name != "cursor"))
+        .append_pair("cursor", cursor)
+        .finish();
+    let link = format!("</jobs?{query}>; rel=\"next\"");
+    for (name, value) in [(NEXT_CURSOR, cursor), (LINK, &link)] {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+}
+
+/// The parameters of the list, which the console has too.
+pub(crate) fn parse(query: &Params) -> Result<JobQuery, Failure> {
+    let limit = query.integer("limit")?;
+    Ok(JobQuery {
+        criteria: query.criteria(),
+        name: Search::new(query.get("name")),
+        since: time(query, "since")?,
+        until: time(query, "until")?,
+        id: query.parsed("idPrefix", "the beginning of a job's id")?,
+        cursor: cursor(query)?,
+        limit: limit.map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(0)),
+    })
+}
+
+fn cursor(query: &Params) -> Result<Option<Uuid>, Failure> {
+    let Some(text) = query.get("cursor") else {
+        return Ok(None);
+    };
+    match Uuid::try_parse(text) {
+        Ok(position) if position.get_version_num() == 7 => Ok(Some(position)),
+        _ => {
+            let reason = format!(
+                "'{text}' is not a cursor: use the header Doyen-Next-Cursor of the previous page"
+            );
+            Err(reply::bad_parameter("cursor", &reason).into())
+        }
+    }
+}
+
+fn time(query: &Params, name: &str) -> Result<Option<Stamp>, Failure> {
+    let moment = query.get(name).map(typed_time::moment).transpose();
+    moment.map_err(|reason| reply::bad_parameter(name, &reason).into())
+}

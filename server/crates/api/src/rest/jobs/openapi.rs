@@ -1,0 +1,229 @@
+//! The description of `/jobs`.
+
+use crate::description::common::name;
+use crate::description::{Description, JSON, TEXT, array, binary, boolean, schema, string};
+use serde_json::json;
+
+const TAG: &str = "jobs";
+
+fn of_existing(summary: &str) -> Description {
+    Description::new(TAG, summary)
+        .path("id", &name(), "The job's id.")
+        .error(404, "There is no such job.")
+}
+
+pub(crate) fn list() -> Description {
+    let limit = json!({"type": "integer", "format": "int32", "default": 50});
+    let time = json!({"type": "string", "examples": ["2025-03-05T09:10:11Z", "2025-03-05", "24h"]});
+    Description::new(TAG, "List jobs, newest first")
+        .query(
+            "limit",
+            &limit,
+            "The size of a page; over 10,000 counts as 10,000.",
+        )
+        .query("status", &string(), "Statuses, separated by commas.")
+        .query("context", &string(), "The name or id of a context.")
+        .query("user", &string(), "Who submitted them.")
+        .query(
+            "name",
+            &string(),
+            "A part of the main class, or of the name of a binary or the context.",
+        )
+        .query("idPrefix", &string(), "The first characters of their ids.")
+        .query("since", &time, "Started at or after this time, or age.")
+        .query("until", &time, "Started before this time, or age.")
+        .query(
+            "cursor",
+            &string(),
+            "`Doyen-Next-Cursor` of the previous page.",
+        )
+        .json(200, &array(&schema("Job")), "One page, without results.")
+        .header(
+            200,
+            "Doyen-Next-Cursor",
+            &string(),
+            "Absent on the last page.",
+        )
+        .header(
+            200,
+            "Link",
+            &string(),
+            "The next page's URL, with `rel=\"next\"`.",
+        )
+}
+
+pub(crate) fn submit() -> Description {
+    let seconds = json!({"type": "integer", "format": "int32"});
+    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
+    let body = json!({"type": "object", "examples": [{"input": {"string": "a b a"}}]});
+    let others = ["getJob", "getJobLog", "killJob"];
+    Description::new(TAG, "Run a job")
+        .details(
+            "Give `cp` and `mainClass`, in the query or the body, or else `appName` and `classPath`. \
+             Without `context` the job gets an ad-hoc context, and takes its settings too.",
+        )
+        .query("cp", &string(), "Names of binaries and URIs, separated by commas.")
+        .query("mainClass", &string(), "The job's class; an executable's first argument.")
+        .query("appName", &string(), "The older form of `cp`: one binary.")
+        .query("classPath", &string(), "The older form of `mainClass`.")
+        .query("context", &string(), "The name of a running context.")
+        .query("sync", &boolean(false), "Wait for the result.")
+        .query("timeout", &seconds, "Seconds to wait for the result (10) or for acceptance (30).")
+        .query("callbackUrl", &url, "Receives a POST when the job has ended.")
+        .idempotency_key()
+        .configuration(body, "The job's configuration.")
+        .json(200, &schema("JobOutcome"), "The job has ended.")
+        .links(200, &others, "id", "$response.body#/jobId")
+        .json(202, &schema("Job"), "The job is stored, and is validated or queued.")
+        .links(202, &others, "id", "$response.body#/jobId")
+        .links(202, &["getJobConfig"], "id", "$response.body#/jobId")
+        .error(400, "The configuration is invalid, or the job cannot be loaded or rejects it.")
+        .error(404, "The binary, class or context does not exist.")
+        .error(410, "The job of this `Idempotency-Key` has run, and is no longer kept.")
+        .error(409, "The context is stopping.")
+        .error(500, "`timeout` has expired and the job continues, or its context did not start.")
+        .error(503, "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.")
+}
+
+/// What a server sends to a `callbackUrl`.
+pub(crate) fn callback() -> Description {
+    let header = |name: &str, required: bool, text: &str| {
+        json!({
+            "name": name, "in": "header", "required": required, "schema": string(),
+            "description": text,
+        })
+    };
+    let body = json!({"required": true, "content": {JSON: {"schema": schema("JobOutcome")}}});
+    Description::new(TAG, "A job with a callbackUrl has ended")
+        .details("It is sent at least once, with the headers of Standard Webhooks.")
+        .field("security", json!([]))
+        .field("requestBody", body)
+        .parameter(header("webhook-id", true, "The same in every attempt."))
+        .parameter(header("webhook-timestamp", true, "Seconds since 1970."))
+        .parameter(header(
+            "webhook-signature",
+            false,
+            "If the server has a secret for callbacks.",
+        ))
+        .empty(200, "Any 2xx status ends the attempts.")
+}
+
+pub(crate) fn get() -> Description {
+    of_existing("Get a job and its result").json(200, &schema("Job"), "The job.")
+}
+
+pub(crate) fn kill() -> Description {
+    of_existing("Kill a job")
+        .json(200, &schema("KillOutcome"), "It has ended.")
+        .error(404, "It had finished or was killed before.")
+        .error(500, "The kill is still in progress.")
+}
+
+pub(crate) fn config() -> Description {
+    of_existing("Get a job's configuration")
+        .json(200, &json!({"type": "object"}), "What was posted, as JSON.")
+        .error(404, "It was submitted with `sync=true`.")
+}
+
+pub(crate) fn log() -> Description {
+    of_existing("Read or follow a job's log").log()
+}
+
+pub(crate) fn query() -> Description {
+    let seconds = json!({"type": "integer", "format": "int32"});
+    let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
+    let scalar = json!({"type": ["string", "number", "boolean", "null"]});
+    let types = "string boolean int bigint double decimal date timestamp timestamp_ntz binary";
+    let typed = json!({
+        "type": "object", "required": ["type", "value"], "additionalProperties": false,
+        "properties": {"type": {"enum": types.split(' ').collect::<Vec<_>>()}, "value": scalar},
+    });
+    let body = json!({
+        "type": "object", "required": ["sql"], "additionalProperties": false,
+        "properties": {
+            "sql": {"type": "string", "description": "Statements, separated by semicolons."},
+            "parameters": {"type": "object", "additionalProperties": {"oneOf": [scalar, typed]}},
+        },
+        "examples": [{"sql": "select * from range(:n)", "parameters": {"n": 3}}],
+    });
+    Description::new(TAG, "Run a query")
+        .details("The query is a job. When it has finished, `getJobRows` has its rows.")
+        .path("name", &name(), "The name of a running Spark context.")
+        .query("sync", &boolean(false), "Wait until the query has ended.")
+        .query(
+            "timeout",
+            &seconds,
+            "Seconds to wait for the end (10) or for acceptance (30).",
+        )
+        .query(
+            "callbackUrl",
+            &url,
+            "Receives a POST when the query has ended.",
+        )
+        .idempotency_key()
+        .body(
+            &[(JSON, body), (TEXT, string())],
+            true,
+            "JSON, or SQL without parameters.",
+        )
+        .json(
+            200,
+            &schema("JobOutcome"),
+            "It has ended; `result` has `rowCount` and `warnings`.",
+        )
+        .json(
+            202,
+            &schema("Job"),
+            "The job is stored, and is validated or queued.",
+        )
+        .error(
+            400,
+            "The body or a parameter is invalid, or the context has no Spark.",
+        )
+        .error(404, "The context does not exist.")
+        .error(409, "The context is stopping.")
+        .error(
+            410,
+            "The query of this `Idempotency-Key` has run, and is no longer kept.",
+        )
+        .error(500, "`timeout` has expired and the query continues.")
+        .error(
+            503,
+            "With `NO SLOTS AVAILABLE`, the context's slots and queue are full.",
+        )
+}
+
+pub(crate) fn rows() -> Description {
+    let count = json!({"type": "integer", "minimum": 0, "maximum": u64::MAX});
+    let format = json!({"enum": ["json", "csv", "spreadsheet", "arrow"], "default": "json"});
+    let column = json!({
+        "type": "object", "required": ["name", "type"],
+        "properties": {"name": string(), "type": string()},
+    });
+    let rows = json!({
+        "type": "object", "required": ["columns", "rowCount", "rows"],
+        "properties": {"columns": array(&column), "rowCount": count, "rows": array(&array(&json!({})))},
+    });
+    of_existing("Read the rows of a query")
+        .details("Offsets are the same at every server. After a failure the response is aborted.")
+        .query(
+            "format",
+            &format,
+            "`spreadsheet` is CSV in which no text is a formula.",
+        )
+        .query("offset", &count, "The first row, counted from 0.")
+        .query("limit", &count, "The most rows to return; all by default.")
+        .json(200, &rows, "The rows.")
+        .content(200, "text/csv", &string(), "The rows.")
+        .content(200, super::rows::ARROW, &binary(), "The rows.")
+        .header(
+            200,
+            "Doyen-Row-Count",
+            &count,
+            "The rows of the whole result.",
+        )
+        .header(200, "Doyen-Next-Offset", &count, "Absent on the last page.")
+        .error(404, "It is no query.")
+        .error(409, "The query has not finished, or has failed.")
+        .error(500, "The stored rows are damaged.")
+}

@@ -1,0 +1,165 @@
+//! `POST /contexts/<name>/sql`. The JVM checks the statements and the values of parameters.
+
+use super::submit::respond;
+use crate::App;
+use crate::http::body::{self, Limit};
+use crate::http::reply::{Failure, Outcome};
+use crate::http::request::ApiRequest;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use doyen_core::records::rows::QUERY_CLASS;
+use doyen_service::Error;
+use doyen_service::jobs::submit::{self, Callback, Submission, Target};
+use doyen_support::{allowance, encoding};
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::fmt;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Posted {
+    sql: String,
+    #[serde(default, deserialize_with = "each_once")]
+    parameters: Given,
+}
+
+type Given = BTreeMap<String, Box<RawValue>>;
+
+/// A map would keep the last of two values in silence.
+fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Given, D::Error> {
+    struct EachOnce;
+    impl<'de> Visitor<'de> for EachOnce {
+        type Value = Given;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("an object of parameters")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Given, A::Error> {
+            let mut given = Given::new();
+            while let Some((name, value)) = entries.next_entry::<String, _>()? {
+                if given.insert(name.clone(), value).is_some() {
+                    let twice = format!("the parameter {name} is given twice");
+                    return Err(de::Error::custom(twice));
+                }
+            }
+            Ok(given)
+        }
+    }
+    deserializer.deserialize_map(EachOnce)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Typed {
+    r#type: String,
+    value: Box<RawValue>,
+}
+
+/// A parameter as the JVM gets it. Its value is text, so that no digit is lost on the way.
+#[derive(Serialize)]
+struct Parameter {
+    r#type: String,
+    value: Option<String>,
+}
+
+pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let query = &request.query;
+    query.allow_only(&["sync", "timeout", "callbackUrl"])?;
+    let posted = body::parse(app, request, body, Limit::QUERY, |request, bytes| {
+        let text = text_of(&request.headers, &bytes)?;
+        if text.trim_start().starts_with('{') {
+            // Each parameter becomes an object.
+            allowance::spend_on_json(&text.replace(':', "{")).map_err(Error::from)?;
+        }
+        let config = config(&text).map_err(Error::Invalid)?;
+        Ok((config, request.key("POST /contexts/sql", &bytes)?))
+    });
+    let posted = posted.await?;
+    let (config, key) = posted.value;
+    let callback = query.get("callbackUrl");
+    let callback = callback.map(|url| Callback::check(&app.service, url));
+    let submission = Submission {
+        main_class: QUERY_CLASS,
+        class_path: &[],
+        config,
+        key,
+        memory: posted.memory,
+        context: Target::Context(request.segment(1)),
+        sync: query.boolean("sync")?.unwrap_or(false),
+        timeout: query.seconds("timeout")?,
+        callback: callback.transpose()?,
+    };
+    let submitted = submit::submit(&app.service, &request.caller, submission).await?;
+    Ok(respond(app, submitted).await)
+}
+
+/// Without a charset the body is read like a file, also if curl has labelled it as a form.
+fn text_of(headers: &HeaderMap, bytes: &[u8]) -> Result<String, Failure> {
+    let label = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
+    let label = label.unwrap_or_default().to_ascii_lowercase();
+    match label.contains("charset") && !label.contains("urlencoded") {
+        true => Ok(encoding::text(
+            body::encoding(headers)?.decode(bytes).as_bytes(),
+        )),
+        false => Ok(encoding::text(bytes)),
+    }
+}
+
+/// The job's configuration, for a body of JSON or of SQL. No SQL begins with a brace.
+fn config(body: &str) -> Result<String, String> {
+    let posted = match body.trim_start().starts_with('{') {
+        true => serde_json::from_str(body).map_err(|error| format!("invalid query: {error}"))?,
+        false => Posted {
+            sql: body.to_owned(),
+            parameters: BTreeMap::new(),
+        },
+    };
+    if posted.sql.trim().is_empty() {
+        return Err("the query is empty: send SQL, or JSON with the field `sql`".to_owned());
+    }
+    let mut parameters = BTreeMap::new();
+    for (name, value) in &posted.parameters {
+        let parameter = parameter(value.get());
+        let parameter = parameter.map_err(|why| format!("invalid parameter {name}: {why}"))?;
+        parameters.insert(name, parameter);
+    }
+    // The keys of the server's file that jobs get are merged into every configuration.
+    Ok(json!({"doyen": {"sql": posted.sql, "parameters": parameters}}).to_string())
+}
+
+fn parameter(json: &str) -> Result<Parameter, String> {
+    if !json.starts_with('{') {
+        return scalar(json);
+    }
+    let Typed { r#type, value } = serde_json::from_str(json).map_err(|error| error.to_string())?;
+    let value = scalar(value.get())?.value;
+    Ok(Parameter { r#type, value })
+}
+
+/// A number gets the type that it would have as a literal in SQL.
+fn scalar(json: &str) -> Result<Parameter, String> {
+    let as_it_is = || Some(json.to_owned());
+    let (kind, value) = match json {
+        _ if json.starts_with(['{', '[']) => {
+            return Err("expected a string, a number, a boolean or null".to_owned());
+        }
+        _ if json.starts_with('"') || json == "null" => {
+            let text = serde_json::from_str(json).map_err(|error| error.to_string())?;
+            ("string", text)
+        }
+        "true" | "false" => ("boolean", as_it_is()),
+        _ if json.parse::<i32>().is_ok() => ("int", as_it_is()),
+        _ if json.parse::<i64>().is_ok() => ("bigint", as_it_is()),
+        _ if json.contains(['e', 'E']) => ("double", as_it_is()),
+        _ => ("decimal", as_it_is()),
+    };
+    Ok(Parameter {
+        r#type: kind.to_owned(),
+        value,
+    })
+}

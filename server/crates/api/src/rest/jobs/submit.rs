@@ -1,0 +1,209 @@
+//! `POST /jobs`.
+
+use super::report::{JobReport, JobStatus, with_result};
+use crate::App;
+use crate::http::access::Submitted;
+use crate::http::body::{self, cannot_parse};
+use crate::http::reply::{self, Exception, Failure, Outcome};
+use crate::http::request::ApiRequest;
+use crate::http::request::Params;
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::{HeaderValue, WARNING};
+use axum::response::Response;
+use doyen_core::records::job::{JobRecord, JobState};
+use doyen_service::class_path;
+use doyen_service::contexts::settings::{Layer, has_block, is_context_setting};
+use doyen_service::jobs::submit::{self, Callback, Submission, Taken, Target};
+use doyen_service::jobs::{self, JobResult};
+use doyen_stores::records::error_of;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use utoipa::ToSchema;
+
+const SETTINGS_IGNORED: HeaderValue = HeaderValue::from_static(
+    "299 doyen \"context settings are ignored: the job runs in a context that exists\"",
+);
+
+/// How a job has ended.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct JobOutcome<'a> {
+    job_id: &'a str,
+    /// Absent if the job has finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    status: Option<JobStatus>,
+    /// Its return value; with `status`, an `Exception`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Value, required = true)]
+    result: Option<Exception>,
+}
+
+pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outcome {
+    let query = &request.query;
+    let posted = body::job_configuration(app, request, body).await?;
+    let (mut parsed, config) = posted.value;
+    let callback = query.get("callbackUrl");
+    let callback = callback
+        .map(|url| Callback::check(&app.service, url))
+        .transpose()?;
+    let wanted = wanted(query, &parsed.settings)?;
+    let settings = || query.iter().filter(|(name, _)| is_context_setting(name));
+    let named = query.get("context").filter(|name| !name.is_empty());
+    let ignores_settings =
+        named.is_some() && (has_block(&parsed.settings) || settings().next().is_some());
+    let submission = Submission {
+        main_class: &wanted.main_class,
+        class_path: &wanted.entries,
+        config,
+        memory: posted.memory,
+        sync: query.boolean("sync")?.unwrap_or(false),
+        timeout: query.seconds("timeout")?,
+        context: match named {
+            Some(name) => Target::Context(name),
+            None => {
+                let block = Layer::of_block(&parsed.settings)?.with_hidden(&parsed.hidden);
+                Target::AdHoc(block.over(Layer::of_query(settings())?))
+            }
+        },
+        key: parsed.key.take(),
+        callback,
+    };
+    drop(parsed);
+    let submitted = submit::submit(&app.service, &request.caller, submission).await?;
+    let mut response = respond(app, submitted).await;
+    if ignores_settings {
+        response.headers_mut().insert(WARNING, SETTINGS_IGNORED);
+    }
+    Ok(response)
+}
+
+/// The response to a submission of any kind of job.
+pub(super) async fn respond(app: &App, submitted: submit::Submitted) -> Response {
+    let mut response = match submitted.outcome {
+        Ok(Taken::Accepted(job)) => reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job)),
+        Ok(Taken::Ended(job)) => ended(app, &job).await,
+        Err(error) => reply::of_error(error),
+    };
+    if let Some(warning) = submitted.cold_start.as_deref().and_then(warning) {
+        response.headers_mut().append(WARNING, warning);
+    }
+    let (job, context) = (submitted.job, submitted.context);
+    response.extensions_mut().insert(Submitted { job, context });
+    response
+}
+
+/// The text names settings, which may have any characters.
+fn warning(text: &str) -> Option<HeaderValue> {
+    let text = text.replace(|c| !matches!(c, ' '..='~') || matches!(c, '"' | '\\'), "?");
+    HeaderValue::from_str(&format!("299 doyen \"{text}\"")).ok()
+}
+
+async fn ended(app: &App, job: &JobRecord) -> Response {
+    let mut outcome = JobOutcome {
+        job_id: job.id.as_str(),
+        status: None,
+        result: None,
+    };
+    if job.state != JobState::Finished {
+        outcome.status = Some(JobStatus::of(job));
+        outcome.result = Some(error_of(job).unwrap_or_default().into());
+        return reply::json(StatusCode::OK, &outcome);
+    }
+    match jobs::result(&app.service, job).await {
+        Ok(result) => with_result(&outcome, result.or(Some(JobResult::Small("[]")))),
+        // After a 503 the client would repeat the request, and run the job again.
+        Err(_) => {
+            let text = format!(
+                "the job has finished, and its result cannot be read now; ask for it with GET \
+                 /jobs/<jobId>: {}",
+                serde_json::json!(outcome)
+            );
+            reply::error(StatusCode::INTERNAL_SERVER_ERROR, &text)
+        }
+    }
+}
+
+/// What to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Wanted {
+    /// The class, or the first argument of an executable.
+    main_class: String,
+    /// Names of binaries and URIs, in order.
+    entries: Vec<String>,
+}
+
+/// The class and the class path, by either style of parameters; the URL wins over the body.
+fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> {
+    let parameter = |name: &str| query.get(name).filter(|value| !value.is_empty());
+    let wanted = if let Some(app_name) = parameter("appName") {
+        let main_class = parameter("classPath")
+            .ok_or_else(|| cannot_parse("classPath parameter is missing!"))?;
+        let mut entries = class_path::texts(body.get("dependent-jar-uris"));
+        entries.push(app_name.to_owned());
+        Wanted {
+            main_class: main_class.to_owned(),
+            entries,
+        }
+    } else {
+        let entries = match parameter("cp") {
+            Some(cp) => class_path::split(cp),
+            None => class_path::texts(body.get("cp")),
+        };
+        if entries.is_empty() {
+            let text = "To start the job appName or cp parameters should be configured!";
+            return Err(cannot_parse(text));
+        }
+        let main_class = parameter("mainClass")
+            .or_else(|| body.get("mainClass").and_then(Value::as_str))
+            .ok_or_else(|| cannot_parse("mainClass parameter is missing!"))?;
+        Wanted {
+            main_class: main_class.to_owned(),
+            entries,
+        }
+    };
+    class_path::check(&wanted.main_class, &wanted.entries).map_err(|text| cannot_parse(&text))?;
+    Ok(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn class_and_class_path_come_from_either_style_and_the_url_wins() {
+        for (query, body, class, entries) in [
+            ("cp=a,%20b&mainClass=M", json!({}), "M", vec!["a", "b"]),
+            (
+                "",
+                json!({"cp": "a,b", "mainClass": "M"}),
+                "M",
+                vec!["a", "b"],
+            ),
+            (
+                "",
+                json!({"cp": ["a", 7], "mainClass": "M"}),
+                "M",
+                vec!["a", "7"],
+            ),
+            (
+                "cp=u&mainClass=N",
+                json!({"cp": "a", "mainClass": "M"}),
+                "N",
+                vec!["u"],
+            ),
+            (
+                "appName=x&classPath=C&cp=z&mainClass=Y",
+                json!({"dependent-jar-uris": ["d1", "d2"]}),
+                "C",
+                vec!["d1", "d2", "x"],
+            ),
+        ] {
+            let wanted = wanted(&Params::parse(query), body.as_object().unwrap()).unwrap();
+            assert_eq!(wanted.main_class, class, "{query}");
+            assert_eq!(wanted.entries, entries, "{query}");
+        }
+    }
+}

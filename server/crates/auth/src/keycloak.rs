@@ -1,0 +1,86 @@
+//! spark-jobserver's Keycloak provider: a password is exchanged for an access token of the realm.
+
+use super::oidc::{Accepted, Claims, texts};
+use super::settings::{Grants, KeycloakSettings, Secret};
+use super::signing_keys::SigningKeys;
+use super::{Rejection, outbound};
+use doyen_support::named_file;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, StatusCode};
+use url::form_urlencoded::Serializer;
+
+pub(super) struct Keycloak {
+    http: Client,
+    token_url: String,
+    client: String,
+    secret: Option<Secret>,
+    keys: SigningKeys,
+}
+
+impl Keycloak {
+    pub(super) fn open(settings: &KeycloakSettings, http: Client) -> Result<Self, String> {
+        let secret = match &settings.secret_file {
+            Some(file) => {
+                let text = named_file::read_text(file);
+                let text =
+                    text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+                Some(Secret(text.trim().to_owned()))
+            }
+            None => settings.secret.clone(),
+        };
+        // Keycloak may know itself by a public name that this host cannot reach.
+        let endpoint = |name| format!("{}/protocol/openid-connect/{name}", settings.realm_url);
+        Ok(Self {
+            keys: SigningKeys::new(http.clone(), &settings.realm_url, Some(endpoint("certs"))),
+            http,
+            token_url: endpoint("token"),
+            client: settings.client.clone(),
+            secret,
+        })
+    }
+
+    pub(super) async fn log_in(&self, user: &str, password: &str, grants: &Grants) -> Accepted {
+        let secret = self
+            .secret
+            .as_ref()
+            .map(|secret| ("client_secret", &secret.0));
+        let form = Serializer::new(String::new())
+            .append_pair("grant_type", "password")
+            .append_pair("username", user)
+            .append_pair("password", password)
+            .append_pair("client_id", &self.client)
+            .extend_pairs(secret)
+            .finish();
+        let request = self.http.post(&self.token_url).body(form);
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let (status, body) = outbound::send(request).await?;
+        match (
+            status,
+            body["access_token"].as_str(),
+            body["error"].as_str(),
+        ) {
+            (StatusCode::OK, Some(token), _) => self.verify(token, grants).await,
+            (_, _, Some("invalid_grant")) => Err(Rejection::Invalid("wrong user or password")),
+            (_, _, error) => Err(Rejection::Unavailable(format!(
+                "{} answered {status} {:?}; check access-control.keycloak, and that the client \
+                 allows direct access grants",
+                self.token_url,
+                error.unwrap_or_default()
+            ))),
+        }
+    }
+
+    /// Accepts an access token that was issued to our client or for it.
+    pub(super) async fn verify(&self, token: &str, grants: &Grants) -> Accepted {
+        let claims = Claims::verify(token, &self.keys, None).await?;
+        let mut audiences = claims.texts("azp").chain(claims.texts("aud"));
+        if !audiences.any(|name| name == self.client) {
+            return Err(Rejection::Invalid("the token is for another audience"));
+        }
+        if claims.values["typ"] != "Bearer" {
+            return Err(Rejection::Invalid("the token is not an access token"));
+        }
+        let roles = texts(&claims.values["resource_access"][&self.client]["roles"]);
+        claims.accept("preferred_username", roles, grants, "keycloak")
+    }
+}

@@ -1,0 +1,353 @@
+//! Authentication: turns credentials into a user with permissions.
+//!
+//! | credentials | checked by |
+//! | --- | --- |
+//! | token | [`tokens`] |
+//! | user and password | [`shiro`] or [`keycloak`] |
+//! | JWT | [`oidc`] or [`keycloak`] |
+//! | client certificate | the TLS handshake |
+//!
+//! Nothing here knows a route; `http::access` decides what a user may do.
+//!
+//! This crate is a part of the `doyen` program, not a library for users: its items may change in any
+//! release.
+
+#![allow(missing_docs, reason = "items are public only for the crates above")]
+
+pub mod audit;
+mod cache;
+pub mod caller;
+pub mod engine_user;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+mod identity;
+mod keycloak;
+mod known_names;
+mod oidc;
+mod outbound;
+mod permission;
+pub mod settings;
+mod shiro;
+pub mod signature;
+mod signing_keys;
+mod throttle;
+pub mod tokens;
+mod watched;
+
+pub use identity::{ANONYMOUS, Identity, Rejection, UserName, Verdict, check_name, check_role};
+pub(crate) use known_names::KnownNames;
+pub use outbound::is_confidential;
+pub use permission::{Permission, Permissions};
+
+use cache::Cache;
+use doyen_support::reloadable::Reloadable;
+use keycloak::Keycloak;
+use oidc::Oidc;
+use rustls::ClientConfig;
+use settings::{Grants, LoginSettings};
+use shiro::Shiro;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use throttle::{Bucket, Throttle};
+use tokens::Tokens;
+use tokio::sync::Semaphore;
+use watched::Watched;
+
+/// Passwords that are at a provider at once; more wait their turn.
+const PROVIDER_CALLS_MAX: usize = 32;
+
+/// What a request presents. It has no `Debug`, so that it cannot be logged.
+pub enum Credentials<'a> {
+    Bearer(&'a str),
+    Password {
+        user: String,
+        password: String,
+    },
+    /// The common name of a client certificate that TLS has verified.
+    Certificate(&'a str),
+}
+
+/// A setting whose file cannot be used.
+pub struct OpenError {
+    pub key: &'static str,
+    pub message: String,
+}
+
+/// Replaced together, so that a login in flight cannot cache old permissions under new grants.
+struct Roles {
+    grants: Grants,
+    cache: Cache,
+}
+
+/// The logins of one server.
+pub struct Logins {
+    /// As at the start. The current grants are in `roles`.
+    settings: LoginSettings,
+    tokens: Option<Watched<Tokens>>,
+    shiro: Option<(Watched<Shiro>, Arc<ClientConfig>)>,
+    keycloak: Option<Keycloak>,
+    oidc: Option<Oidc>,
+    roles: Reloadable<Roles>,
+    throttle: Throttle,
+    provider_calls: Semaphore,
+    /// What an operator should know about the files.
+    pub warnings: Vec<String>,
+}
+
+impl Logins {
+    /// Reads the files. It calls no provider: a server starts while its provider is down.
+    pub fn open(settings: &LoginSettings) -> Result<Self, OpenError> {
+        let at = |key| move |message| OpenError { key, message };
+        let tls = || outbound::tls(settings.ca_file.as_deref()).map_err(at("doyen.access.ca-file"));
+        let http =
+            || outbound::client(tls()?, settings.timeout).map_err(at("doyen.access.ca-file"));
+        let mut logins = Self {
+            settings: settings.clone(),
+            tokens: None,
+            shiro: None,
+            keycloak: None,
+            oidc: None,
+            roles: Reloadable::new(Roles {
+                grants: settings.grants.clone(),
+                cache: Cache::new(settings.cache_ttl).map_err(at("doyen.access.cache-ttl"))?,
+            }),
+            throttle: Throttle::default(),
+            provider_calls: Semaphore::new(PROVIDER_CALLS_MAX),
+            warnings: Vec::new(),
+        };
+        if let Some(file) = &settings.token_file {
+            let hint = if file.exists() {
+                ""
+            } else {
+                "; `doyen token create` makes it"
+            };
+            let opened = Watched::open(file, Tokens::parse).map_err(|error| error + hint);
+            logins.tokens = Some(opened.map_err(at("doyen.token-file"))?);
+        }
+        if let Some(file) = &settings.shiro_file {
+            let roles = logins.roles.clone();
+            let opened = Watched::open(file, move |text| Shiro::parse(text, &roles.get().grants));
+            let opened = opened.map_err(at("access-control.shiro.config.path"))?;
+            logins.warnings = opened.warnings();
+            logins.shiro = Some((opened, Arc::new(tls()?)));
+        }
+        if let Some(keycloak) = &settings.keycloak {
+            let opened = Keycloak::open(keycloak, http()?);
+            logins.keycloak = Some(opened.map_err(at("doyen.access.keycloak-secret-file"))?);
+        }
+        if let Some(oidc) = &settings.oidc {
+            logins.oidc = Some(Oidc::new(oidc, http()?));
+        }
+        Ok(logins)
+    }
+
+    /// If the grants differ, cached logins are dropped.
+    pub fn set_grants(&self, grants: Grants) {
+        let current = self.roles.get();
+        if current.grants != grants {
+            let cache = current.cache.emptied();
+            self.roles.set(Roles { grants, cache });
+        }
+    }
+
+    /// The key of each file of logins, and whether the file can be used.
+    pub async fn check_files(&self) -> Vec<(&'static str, bool)> {
+        let mut files = Vec::new();
+        if let Some(file) = &self.tokens {
+            let is_valid = self.in_time(file.recent()).await.is_ok();
+            files.push(("doyen.token-file", is_valid));
+        }
+        if let Some((file, _)) = &self.shiro {
+            let is_valid = self.in_time(file.recent()).await.is_ok();
+            files.push(("access-control.shiro.config.path", is_valid));
+        }
+        files
+    }
+
+    /// When the next valid token of the token file expires.
+    pub async fn next_token_expiry(&self) -> Option<time::OffsetDateTime> {
+        let tokens = self.in_time(self.tokens.as_ref()?.recent()).await;
+        tokens.ok()?.next_expiry()
+    }
+
+    pub const fn takes_bearer_tokens(&self) -> bool {
+        self.tokens.is_some() || self.oidc.is_some() || self.keycloak.is_some()
+    }
+
+    /// The users and roles that the configuration and the files name now.
+    pub async fn known_names(&self) -> Result<KnownNames, Rejection> {
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
+        if let Some(file) = &self.tokens {
+            self.in_time(file.latest()).await?.add_names(&mut names);
+        }
+        if let Some((file, _)) = &self.shiro {
+            self.in_time(file.latest()).await?.add_names(&mut names);
+        }
+        Ok(names)
+    }
+
+    /// The same as of a moment ago, which mostly needs no look at the files. An invalid file counts
+    /// with its last valid content, so that its users stay charged to their roles.
+    pub async fn recent_names(&self) -> Result<KnownNames, Rejection> {
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
+        if let Some(file) = &self.tokens {
+            let content = self.in_time(async { Ok(file.last_valid().await) });
+            content.await?.add_names(&mut names);
+        }
+        if let Some((file, _)) = &self.shiro {
+            let content = self.in_time(async { Ok(file.last_valid().await) });
+            content.await?.add_names(&mut names);
+        }
+        Ok(names)
+    }
+
+    /// The same right after [`Self::open`].
+    pub fn names_at_start(&self) -> KnownNames {
+        let mut names = KnownNames::of_settings(&self.settings, &self.roles.get().grants);
+        if let Some(tokens) = self.tokens.as_ref().and_then(Watched::peek) {
+            tokens.add_names(&mut names);
+        }
+        if let Some(shiro) = self.shiro.as_ref().and_then(|(file, _)| file.peek()) {
+            shiro.add_names(&mut names);
+        }
+        names
+    }
+
+    pub async fn log_in(&self, credentials: &Credentials<'_>, address: IpAddr) -> Verdict {
+        match credentials {
+            Credentials::Bearer(token) => self.bearer(token, address).await,
+            // For browsers and for clients that know only Basic. The token says who the user is.
+            Credentials::Password { password, .. } if self.is_own_token(password) => {
+                self.bearer(password, address).await
+            }
+            Credentials::Password { user, password } => {
+                Box::pin(self.password(user, password, address)).await
+            }
+            Credentials::Certificate(name) if self.settings.client_certificates => {
+                let name = UserName::exact(name);
+                let grants = &self.roles.get().grants;
+                let permissions = grants.of(&name, std::iter::empty());
+                let roles = grants.roles_of(&name, std::iter::empty());
+                Identity::verified(name, permissions, roles, "certificate")
+            }
+            Credentials::Certificate(_) => Err(Rejection::Missing),
+        }
+    }
+
+    fn is_own_token(&self, text: &str) -> bool {
+        self.tokens.is_some() && tokens::is_token(text)
+    }
+
+    /// Tokens are too long to be guessed, so a valid one passes even if its address is throttled.
+    async fn bearer(&self, token: &str, address: IpAddr) -> Verdict {
+        let verdict = match &self.tokens {
+            Some(file) if token.starts_with(tokens::PREFIX) => {
+                self.in_time(Self::own_token(file, token)).await
+            }
+            _ => Box::pin(self.in_time(self.jwt(token))).await,
+        };
+        if let Err(Rejection::Invalid(_)) = verdict {
+            let charged = self
+                .throttle
+                .charge(&Bucket::of_token(address), Instant::now());
+            charged.map_err(Rejection::Throttled)?;
+        }
+        verdict
+    }
+
+    async fn own_token(file: &Watched<Tokens>, token: &str) -> Verdict {
+        if let Some(verdict) = file.recent().await?.verify(token) {
+            return verdict;
+        }
+        // A token works as soon as it is created.
+        let verdict = file.latest().await?.verify(token);
+        verdict.unwrap_or(Err(Rejection::Invalid("unknown token")))
+    }
+
+    async fn jwt(&self, token: &str) -> Verdict {
+        let Roles { grants, cache } = &*self.roles.get();
+        let key = cache.key("", token);
+        if let Some(identity) = cache.get(key) {
+            return Ok(identity);
+        }
+        let (identity, valid_for) = match (&self.oidc, &self.keycloak) {
+            (Some(oidc), _) if oidc.is_named_by(token) => oidc.verify(token, grants).await?,
+            (_, Some(keycloak)) => keycloak.verify(token, grants).await?,
+            (Some(_), None) => {
+                return Err(Rejection::Invalid("not a JWT of the configured issuer"));
+            }
+            (None, None) => return Err(Rejection::Invalid("unknown token")),
+        };
+        cache.insert(key, &identity, valid_for);
+        Ok(identity)
+    }
+
+    async fn password(&self, user: &str, password: &str, address: IpAddr) -> Verdict {
+        check_name(user).map_err(Rejection::Invalid)?;
+        let buckets = Bucket::of_password(address, user);
+        let _turn = self
+            .in_time(async { Ok(self.throttle.turn(&buckets[0]).await) })
+            .await?;
+        // The cache comes after the throttle: otherwise it would confirm guesses at any rate.
+        let charged = self.throttle.charge(&buckets, Instant::now());
+        charged.map_err(Rejection::Throttled)?;
+        let verdict = self.in_time(self.check_password(user, password)).await;
+        // While a directory is down, `[users]` and the cache still confirm a right guess, so every failure counts
+        // unless there was nothing to compare the password with.
+        if verdict.is_ok()
+            || (matches!(verdict, Err(Rejection::Unavailable(_))) && !self.knows(user))
+        {
+            self.throttle.refund(&buckets);
+        }
+        verdict
+    }
+
+    /// Whether a password of this user can be confirmed without a provider.
+    fn knows(&self, user: &str) -> bool {
+        let shiro = self.shiro.as_ref().and_then(|(file, _)| file.peek());
+        shiro.is_some_and(|shiro| shiro.has_user(user)) || self.roles.get().cache.has_user(user)
+    }
+
+    async fn check_password(&self, user: &str, password: &str) -> Verdict {
+        let Roles { grants, cache } = &*self.roles.get();
+        let timeout = self.settings.timeout;
+        let key = cache.key(user, password);
+        let mut directories = None;
+        if let Some((file, tls)) = &self.shiro {
+            let shiro = file.recent().await?;
+            if let Some(verdict) = shiro.log_in_locally(user, password, grants) {
+                return verdict;
+            }
+            directories = Some((shiro, tls));
+        }
+        if let Some(identity) = cache.get(key) {
+            return Ok(identity);
+        }
+        let _call = self.provider_calls.acquire().await;
+        let (identity, valid_for) = match (directories, &self.keycloak) {
+            (Some((shiro, tls)), _) => {
+                // A little less time than ours, so that the error names the server that hangs.
+                let login = shiro.log_in_remotely((user, password), grants, tls, timeout * 19 / 20);
+                (login.await?, Duration::MAX)
+            }
+            (None, Some(keycloak)) => keycloak.log_in(user, password, grants).await?,
+            (None, None) => return Err(Rejection::Invalid("this server takes no passwords")),
+        };
+        cache.insert(key, &identity, valid_for);
+        Ok(identity)
+    }
+
+    async fn in_time<T>(
+        &self,
+        work: impl Future<Output = Result<T, Rejection>>,
+    ) -> Result<T, Rejection> {
+        let timeout = self.settings.timeout;
+        tokio::time::timeout(timeout, work)
+            .await
+            .unwrap_or_else(|_| {
+                let text = format!("no answer within {timeout:?} (access-control.auth-timeout)");
+                Err(Rejection::Unavailable(text))
+            })
+    }
+}

@@ -1,0 +1,67 @@
+//! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
+
+use super::Rejection;
+use doyen_support::errors::with_causes;
+use doyen_support::net::client::{self, BodyError, Proxy, Trust};
+use doyen_support::net::host::has_loopback_host;
+use doyen_support::net::tls::pem;
+use reqwest::{Client, RequestBuilder, StatusCode};
+use rustls::ClientConfig;
+use serde_json::Value;
+use std::path::Path;
+use std::time::Duration;
+use url::Url;
+
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Trusts the system's authorities and those of `ca_file`.
+pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let mut roots = pem::system_roots();
+    if let Some(file) = ca_file {
+        roots.extend(pem::read_roots(file)?.roots);
+    }
+    let builder = ClientConfig::builder_with_provider(doyen_support::net::tls::provider())
+        .with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+pub(super) fn client(tls: ClientConfig, timeout: Duration) -> Result<Client, String> {
+    let builder = client::builder(Trust::Custom(Box::new(tls)), Proxy::FromEnvironment);
+    builder
+        .timeout(timeout)
+        .build()
+        .map_err(|error| with_causes(&error))
+}
+
+/// The status of a response and its body, which is null unless it is JSON.
+pub(super) async fn send(request: RequestBuilder) -> Result<(StatusCode, Value), Rejection> {
+    let failed = |error: reqwest::Error| Rejection::Unavailable(with_causes(&error));
+    let mut response = request.send().await.map_err(failed)?;
+    let body = client::read_body(&mut response, RESPONSE_BYTES_MAX).await;
+    let body = body.map_err(|error| match error {
+        BodyError::Transport(error) => failed(error),
+        BodyError::TooLarge(_) => Rejection::Unavailable(format!(
+            "the response of {} is larger than 1 MiB",
+            response.url()
+        )),
+    })?;
+    Ok((
+        response.status(),
+        serde_json::from_slice(&body).unwrap_or_default(),
+    ))
+}
+
+pub(super) async fn get(client: &Client, url: &str) -> Result<Value, Rejection> {
+    match send(client.get(url)).await? {
+        (StatusCode::OK, body) if body.is_object() => Ok(body),
+        (status, _) => Err(Rejection::Unavailable(format!(
+            "{url} answered {status}; expected 200 with a JSON object"
+        ))),
+    }
+}
+
+/// Whether what goes to this URL is encrypted or stays on this host.
+pub fn is_confidential(url: &Url) -> bool {
+    matches!(url.scheme(), "https" | "ldaps") || has_loopback_host(url)
+}

@@ -1,0 +1,104 @@
+//! Which logins a server accepts. Plain values: no file is read to make them.
+
+use super::Permissions;
+use super::identity::UserName;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Clone, Debug, Default)]
+pub struct LoginSettings {
+    pub token_file: Option<PathBuf>,
+    pub shiro_file: Option<PathBuf>,
+    pub keycloak: Option<KeycloakSettings>,
+    pub oidc: Option<OidcSettings>,
+    pub client_certificates: bool,
+    /// Authorities that are trusted for providers, besides the system's.
+    pub ca_file: Option<PathBuf>,
+    pub timeout: Duration,
+    /// How long a provider's acceptance is reused.
+    pub cache_ttl: Duration,
+    pub grants: Grants,
+}
+
+impl LoginSettings {
+    /// Whether callers must log in.
+    pub const fn is_on(&self) -> bool {
+        self.token_file.is_some()
+            || self.shiro_file.is_some()
+            || self.keycloak.is_some()
+            || self.oidc.is_some()
+            || self.client_certificates
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct KeycloakSettings {
+    /// `SERVER/realms/REALM`.
+    pub realm_url: String,
+    pub client: String,
+    pub secret: Option<Secret>,
+    pub secret_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug)]
+pub struct OidcSettings {
+    pub issuer: String,
+    pub audience: String,
+    pub user_claim: String,
+    pub roles_claim: String,
+    /// The `typ` that a token must have.
+    pub token_type: Option<String>,
+    /// The clients whose tokens are accepted; empty for all.
+    pub clients: Vec<String>,
+    pub requires_verified_email: bool,
+}
+
+/// The permissions that the configuration gives. They do not apply to tokens, which list their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Grants {
+    pub roles: BTreeMap<String, Permissions>,
+    pub users: BTreeMap<String, Permissions>,
+    pub everyone: Permissions,
+    /// The roles among the entries of each user, and among those of everyone.
+    pub roles_of_users: BTreeMap<String, BTreeSet<String>>,
+    pub roles_of_everyone: BTreeSet<String>,
+}
+
+impl Grants {
+    /// As in spark-jobserver, a role that is named like a permission grants it.
+    pub(super) fn of<'a>(
+        &self,
+        user: &UserName,
+        roles: impl Iterator<Item = &'a str>,
+    ) -> Permissions {
+        let of_role = |role| match self.roles.get(role) {
+            Some(defined) => *defined,
+            None => Permissions::named(role),
+        };
+        let own = user.entries(&self.users).copied().collect();
+        roles.map(of_role).chain([own, self.everyone]).collect()
+    }
+
+    /// The roles that a provider reports, with those that the configuration gives.
+    pub(super) fn roles_of<'a>(
+        &self,
+        user: &UserName,
+        reported: impl Iterator<Item = &'a str>,
+    ) -> BTreeSet<String> {
+        let own = user.entries(&self.roles_of_users).flatten();
+        let configured = own.chain(&self.roles_of_everyone).cloned();
+        reported.map(str::to_owned).chain(configured).collect()
+    }
+}
+
+/// A password that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(secret)")
+    }
+}

@@ -1,0 +1,126 @@
+//! The part of a server's configuration that its drivers get.
+
+use super::context_defaults::PYTHON;
+use super::features::cluster_mode::{SERVERS_ONLY, SHIPPED};
+use super::features::data::ROOTS;
+use super::hocon::Snapshot;
+use super::key::Kind;
+use super::keys::key_table;
+use super::report::Report;
+use super::types::Settings;
+use super::{document, spray, stores};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+impl Settings {
+    /// The overrides with which a driver reads the same values from the file, although it has its own
+    /// working directory and environment.
+    #[must_use]
+    pub fn overrides_of_drivers(&self) -> Vec<String> {
+        let mut overrides = self.overrides.clone();
+        let mut set = |key: &str, path: &Path| {
+            let path = Value::from(path.to_string_lossy());
+            overrides.push(format!("{key}={path}"));
+        };
+        set("doyen.data-dir", &self.data_dir);
+        set(stores::BINARIES_DIR, &self.binaries_dir);
+        set("spark.jobserver.daorootdir", &self.cache_dir);
+        set(PYTHON, Path::new(&self.python));
+        overrides
+    }
+}
+
+/// A server's configuration for a driver on another host. No `Debug`: it may hold secrets.
+pub struct DriverConfig {
+    /// With includes and substitutions resolved.
+    pub tree: Value,
+    /// The files that it names, by key.
+    pub files: BTreeMap<String, PathBuf>,
+}
+
+impl DriverConfig {
+    pub fn of(settings: &Settings, snapshot: &Snapshot) -> Result<Self, String> {
+        let mut document =
+            document::of_snapshot(settings, snapshot, &settings.overrides_of_drivers())?;
+        spray::rename(&mut document, &mut Report::default());
+        let mut tree = document.root.to_json();
+        let roots: Vec<String> = match tree.pointer(&pointer(ROOTS)) {
+            Some(Value::String(roots)) => roots.split(',').map(str::to_owned).collect(),
+            Some(roots) => serde_json::from_value(roots.clone()).unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let paths = SHIPPED
+            .iter()
+            .copied()
+            .chain(roots.iter().map(|root| root.trim()));
+        keep(&mut tree, &paths.collect::<Vec<_>>());
+        for (block, name) in SERVERS_ONLY.iter().filter_map(|key| key.rsplit_once('.')) {
+            if let Some(Value::Object(block)) = tree.pointer_mut(&pointer(block)) {
+                block.remove(name);
+            }
+        }
+        let paths = key_table().into_iter().filter(|row| row.kind == Kind::Path);
+        let files = paths.filter_map(|row| {
+            let path = PathBuf::from(tree.pointer(&pointer(row.key))?.as_str()?);
+            path.is_file().then(|| (row.key.to_owned(), path))
+        });
+        let files = files.collect();
+        Ok(Self { tree, files })
+    }
+}
+
+/// Removes what lies outside these dotted paths.
+fn keep(tree: &mut Value, paths: &[&str]) {
+    let Value::Object(fields) = tree else { return };
+    fields.retain(|name, value| {
+        let below = paths
+            .iter()
+            .filter_map(|path| path.strip_prefix(name.as_str())?.strip_prefix('.'));
+        let below: Vec<&str> = below.collect();
+        let is_whole = paths.contains(&name.as_str());
+        if !is_whole {
+            keep(value, &below);
+        }
+        is_whole || value.as_object().is_some_and(|inner| !inner.is_empty())
+    });
+}
+
+fn pointer(key: &str) -> String {
+    format!("/{}", key.replace('.', "/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Configuration, Input, Scope};
+
+    #[test]
+    fn a_driver_gets_resolved_values_and_named_files_but_nothing_of_the_http_side() {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, password] = ["site.conf", "password"].map(|name| folder.path().join(name));
+        std::fs::write(&password, "secret").unwrap();
+        let text = format!(
+            "base = {:?}\nspark.contexts.a.b = 1\nakka.http.server.keystorePW = hunter2\n\
+             app {{ a = 1, b = hunter2 }}\ndoyen.job-config-roots = [app.a]\n\
+             doyen.token-file = ${{base}}/tokens\ndoyen.quotas.default.jobs = 1\n\
+             doyen {{ data-dir = ${{base}}, store = postgres, postgres.url = \"postgres://u@h/d\"\n\
+             postgres.password-file = ${{base}}/password }}",
+            folder.path()
+        );
+        std::fs::write(&file, text).unwrap();
+        let input = Input::File(Some(&file));
+        let (read, _) = Configuration::inspect(input, &[], BTreeMap::new(), Scope::Stores);
+        let Configuration { settings, features } = read.unwrap();
+        std::fs::remove_file(&file).unwrap();
+        let config = DriverConfig::of(&settings, &features.snapshot).unwrap();
+        let expected = [("doyen.postgres.password-file".to_owned(), password)];
+        assert_eq!(config.files, expected.into());
+        assert_eq!(config.tree["doyen"]["store"], "postgres");
+        assert_eq!(config.tree["app"]["a"], 1);
+        // Without the logins, which it does not get, a driver would refuse them.
+        assert!(config.tree["doyen"]["quotas"].is_null());
+        assert!(!config.tree.to_string().contains("hunter2"));
+        assert!(config.tree["base"].is_null() && config.tree["spark"]["contexts"].is_null());
+    }
+}

@@ -1,0 +1,106 @@
+//! Pools of warm spares: keys and settings. `context_settings::file` checks their templates.
+
+use crate::checks::Context;
+use crate::key::{KeyDoc, Kind, key};
+use crate::units::duration;
+use doyen_support::text::cut;
+use serde_json::{Map, Value};
+use std::time::Duration;
+
+pub(crate) const POOLS: &str = "doyen.spares";
+const PROXY_USERS: &str = "access-control.shiro.use-as-proxy-user";
+const FIELDS: [&str; 3] = ["size", "max-age", "settings"];
+const NAME_CHARS_MAX: usize = 32;
+const SIZE_MAX: u32 = 100;
+/// Younger spares would spend their time starting.
+const MAX_AGE_MIN: Duration = Duration::from_secs(60);
+const MAX_AGE_DEFAULT: Duration = Duration::from_secs(3_600);
+
+pub(super) const KEYS: &[KeyDoc] = &[key(
+    POOLS,
+    Kind::Object,
+    "{}",
+    "Pools of warm spares by name, each with `size`, `settings` and `max-age` (1h).",
+)];
+
+/// One pool. No `Debug` of its template, which may hold secrets.
+#[derive(Clone)]
+pub struct PoolSettings {
+    pub name: String,
+    pub size: u32,
+    pub max_age: Duration,
+    /// Context settings, over `spark.context-settings`.
+    pub template: Value,
+}
+
+impl std::fmt::Debug for PoolSettings {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "pool {} of {}", self.name, self.size)
+    }
+}
+
+/// The pools that keep at least one spare.
+pub(super) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
+    let (all, mut pools) = (context.values.json(POOLS), Vec::new());
+    for (name, fields) in all.as_object().into_iter().flatten() {
+        match pool(name, fields) {
+            Ok(pool) => pools.extend(pool.filter(|pool| pool.size > 0)),
+            Err(why) => {
+                let name = cut(name, NAME_CHARS_MAX + 1);
+                context.refuse(POOLS, format!("pool `{name}`: {why}"));
+            }
+        }
+    }
+    if !pools.is_empty() && context.values.switch(PROXY_USERS) {
+        let text = format!("with {PROXY_USERS}, the contexts of users never take a spare");
+        context.note(POOLS, &text);
+    }
+    pools
+}
+
+/// `None` for a pool that is set to `null`.
+fn pool(name: &str, fields: &Value) -> Result<Option<PoolSettings>, String> {
+    let fields = match fields {
+        Value::Null => return Ok(None),
+        Value::Object(fields) => fields,
+        _ => {
+            return Err(format!(
+                "write it in braces, as {POOLS}.default {{ size = 2 }}"
+            ));
+        }
+    };
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if !(1..=NAME_CHARS_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
+        return Err(format!(
+            "a name has up to {NAME_CHARS_MAX} lower-case letters, digits and dashes"
+        ));
+    }
+    if let Some(field) = fields
+        .keys()
+        .find(|field| !FIELDS.contains(&field.as_str()))
+    {
+        return Err(format!(
+            "`{}` is unknown: a pool has size, max-age, and context settings in the block settings",
+            cut(field, 100)
+        ));
+    }
+    let text = |field: &str| match fields.get(field)? {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    };
+    let size = text("size").and_then(|size| size.parse().ok());
+    let size = size.filter(|size| *size <= SIZE_MAX);
+    let max_age = text("max-age").map_or(Some(MAX_AGE_DEFAULT), |age| duration(&age));
+    let max_age = max_age.filter(|age| *age >= MAX_AGE_MIN);
+    Ok(Some(PoolSettings {
+        name: name.to_owned(),
+        size: size.ok_or_else(|| format!("set size to a whole number from 0 to {SIZE_MAX}"))?,
+        max_age: max_age.ok_or("set max-age to a duration of at least 1m")?,
+        template: match fields.get("settings") {
+            None | Some(Value::Null) => Map::new().into(),
+            Some(settings @ Value::Object(_)) => settings.clone(),
+            Some(_) => return Err("write its settings in braces".to_owned()),
+        },
+    }))
+}

@@ -1,0 +1,136 @@
+//! Reads the configuration of a running server again, and compares it with that of its start.
+
+use super::features::Features;
+use super::hocon::{Document, Input};
+use super::report::Problem;
+use super::{Configuration, Scope, document};
+use doyen_support::named_file;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The keys and blocks that take effect without a restart.
+const RELOADED: [&str; 6] = [
+    "doyen.access.default-roles",
+    "doyen.access.roles",
+    "doyen.access.users",
+    "doyen.locks",
+    "doyen.quotas",
+    "doyen.spares",
+];
+
+/// A valid configuration.
+pub struct Reload {
+    pub features: Features,
+    /// The other keys that differ from the start.
+    pub needs_restart: Vec<String>,
+}
+
+/// The outcome of a server's reloads.
+#[derive(Clone, Default)]
+pub struct ReloadStatus {
+    /// Why the last one was refused.
+    pub errors: Vec<Problem>,
+    /// As of the last one that was applied.
+    pub needs_restart: Vec<String>,
+}
+
+impl ReloadStatus {
+    /// They leave out the errors' messages, which may quote a value: `/readyz` needs no login.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(error) = self.errors.first() {
+            let place = error.place.as_deref().unwrap_or("the configuration");
+            warnings.push(format!(
+                "the last reload changed nothing: an error in {place}; see the server's log"
+            ));
+        }
+        if !self.needs_restart.is_empty() {
+            let keys = self.needs_restart.join(", ");
+            warnings.push(format!("these changed keys need a restart: {keys}"));
+        }
+        warnings
+    }
+}
+
+impl Configuration {
+    /// Reads the file with the checks of a start. `self` is what the server started with.
+    pub fn reload(&self) -> Result<Reload, Vec<Problem>> {
+        let file = self.settings.config_file.as_deref();
+        if file.is_some_and(named_file::is_pipe) {
+            return Err(self.refusal("a pipe cannot be read again; restart the server"));
+        }
+        let variables = self.settings.environment.clone();
+        let overrides = &self.settings.overrides;
+        let (read, report) = Self::inspect(Input::File(file), overrides, variables, Scope::Server);
+        let Some(read) = read.filter(|_| report.errors.is_empty()) else {
+            return Err(report.errors);
+        };
+        // An emptied file is valid, and would lift every limit.
+        if read.features.access.logins.is_on() != self.features.access.logins.is_on() {
+            return Err(self.refusal("only a restart switches logins on or off"));
+        }
+        let documents = [self.document()?, read.document()?];
+        refuse_lost_include(&documents)?;
+        for warning in report.warnings() {
+            tracing::warn!("{warning}");
+        }
+        let [before, after] = documents.each_ref().map(fixed_values);
+        let mut keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        keys.retain(|key| before.get(*key) != after.get(*key));
+        Ok(Reload {
+            features: read.features,
+            needs_restart: keys.into_iter().cloned().collect(),
+        })
+    }
+
+    fn document(&self) -> Result<Document, Vec<Problem>> {
+        let Self { settings, features } = self;
+        let document = document::of_snapshot(settings, &features.snapshot, &settings.overrides);
+        document.map_err(|error| self.refusal(&error))
+    }
+
+    /// An error about the file as a whole.
+    pub fn refusal(&self, message: &str) -> Vec<Problem> {
+        let file = self.settings.config_file.as_ref();
+        vec![Problem {
+            place: file.map(|file| file.display().to_string()),
+            key: None,
+            message: message.to_owned(),
+        }]
+    }
+}
+
+/// HOCON skips a missing file, which would lift the limits that it holds.
+fn refuse_lost_include([at_start, now]: &[Document; 2]) -> Result<(), Vec<Problem>> {
+    let was_missing = |path| at_start.missing_includes.iter().any(|(_, old)| old == path);
+    let mut missing = now.missing_includes.iter();
+    let Some((origin, path)) = missing.find(|(_, path)| !was_missing(path)) else {
+        return Ok(());
+    };
+    let path = path.display();
+    Err(vec![Problem {
+        place: Some(now.sources.place(*origin)),
+        key: None,
+        message: format!(
+            "the included file {path} does not exist: restore it, or remove this line"
+        ),
+    }])
+}
+
+/// The values that a reload does not apply, by key.
+fn fixed_values(document: &Document) -> BTreeMap<String, Value> {
+    let mut values = BTreeMap::new();
+    let mut open = vec![(String::new(), document.root.to_json())];
+    while let Some((key, value)) = open.pop() {
+        match value {
+            _ if RELOADED.contains(&key.as_str()) => {}
+            Value::Object(fields) if key.is_empty() => open.extend(fields),
+            Value::Object(fields) => {
+                let fields = fields.into_iter();
+                open.extend(fields.map(|(name, value)| (format!("{key}.{name}"), value)));
+            }
+            _ => drop(values.insert(key, value)),
+        }
+    }
+    values
+}

@@ -1,0 +1,215 @@
+//! How a context's settings map to Spark's, and which of them are secret.
+
+use serde_json::{Map, Value};
+
+/// The setting that lists those whose value is only Doyen's built-in default.
+pub const DEFAULTED: &str = "doyen.defaulted";
+/// The list of a context's settings whose values a rule of `doyen.locks` has supplied.
+pub const SUPPLIED: &str = "doyen.supplied";
+/// The setting that lists what the server did not use of a request.
+pub const WARNINGS: &str = "doyen.warnings";
+/// What is shown in place of a secret. It is Spark's own text.
+const MASK: &str = "*********(redacted)";
+/// Everything below a longer path is masked.
+const MASKED_PATH_BYTES_MAX: usize = 1024;
+
+/// Short names of Spark's settings. `mem-per-node` is how spark-jobserver's README spells it.
+const SHORT_NAMES: [(&str, &str); 3] = [
+    ("num-cpu-cores", "spark.cores.max"),
+    ("memory-per-node", "spark.executor.memory"),
+    ("mem-per-node", "spark.executor.memory"),
+];
+/// Prefixes of settings, each with the prefix that Spark gets. Later ones win.
+const PREFIXES: [(&str, &str); 4] = [
+    ("launcher.spark.", "spark."),
+    ("spark.", "spark."),
+    ("hadoop.", "spark.hadoop."),
+    ("passthrough.", ""),
+];
+/// Keys of the server's own file, should they come along in a context's settings.
+const NOT_FOR_SPARK: [&str; 3] = [
+    "spark.jobserver.",
+    "spark.contexts.",
+    "spark.context-settings.",
+];
+
+/// The Spark setting that a context's setting stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SparkKey {
+    pub key: String,
+    /// Of two spellings of one key, that with the higher rank wins.
+    pub rank: usize,
+}
+
+/// `None` for a setting that does not go to Spark.
+pub fn spark_key(path: &str) -> Option<SparkKey> {
+    if NOT_FOR_SPARK.iter().any(|prefix| path.starts_with(prefix)) {
+        return None;
+    }
+    let short = SHORT_NAMES
+        .iter()
+        .map(|(name, key)| (*name == path).then(|| (*key).to_owned()));
+    let prefixed = PREFIXES
+        .iter()
+        .map(|(from, to)| path.strip_prefix(from).map(|rest| format!("{to}{rest}")));
+    short
+        .chain(prefixed)
+        .enumerate()
+        .find_map(|(rank, key)| Some(SparkKey { key: key?, rank }))
+}
+
+/// For a path in `spark.context-settings`, `spark.contexts.NAME` or a pool's template: how many of its
+/// parts lead to that block, and the dotted name of the setting.
+pub fn context_setting(path: &[impl AsRef<str>]) -> Option<(usize, String)> {
+    let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
+    let depth = match path.as_slice() {
+        ["spark.context-settings", _, ..] => 1,
+        ["spark", "context-settings", _, ..] => 2,
+        ["spark", "contexts", _, _, ..] => 3,
+        ["doyen", "spares", _, "settings", _, ..] => 4,
+        _ => return None,
+    };
+    Some((depth, path[depth..].join(".")))
+}
+
+/// Whether the value of a setting of this name is likely to be a secret. A provider of
+/// credentials is a class or a path, which the JVM may need from its start.
+pub fn is_secret(key: &str) -> bool {
+    const WORDS: [&str; 11] = [
+        "secret",
+        "password",
+        "passwd",
+        "passphrase",
+        "apikey",
+        "token",
+        "accesskey",
+        "accountkey",
+        "privatekey",
+        "encryption",
+        "credential",
+    ];
+    let lower = key.to_ascii_lowercase();
+    let joined = lower
+        .replace(['.', '_', '-'], "")
+        .replace("credentialsprovider", "")
+        .replace("credentialprovider", "");
+    // `spark.executorEnv.DB_PASS` and its like.
+    let mut endings = ["_key", "_pass", "_pwd"].into_iter();
+    let is_variable = lower.contains("env.") && endings.any(|ending| lower.ends_with(ending));
+    is_variable || lower.contains(".sas.") || WORDS.iter().any(|word| joined.contains(word))
+}
+
+/// The value with every secret masked, be it by its key or by its text, as in a JDBC URL.
+pub fn masked(path: &str, value: &Value) -> Value {
+    match value {
+        // Each value below would repeat the search of this path.
+        _ if path.len() > MASKED_PATH_BYTES_MAX => MASK.into(),
+        Value::Object(map) => {
+            let entry = |(key, value): (&String, &Value)| {
+                (key.clone(), masked(&format!("{path}.{key}"), value))
+            };
+            Value::Object(map.iter().map(entry).collect::<Map<_, _>>())
+        }
+        Value::Array(items) => {
+            // As in `["--password", "…"]`.
+            let flag_before = |index: usize| {
+                let before = items.get(index.checked_sub(1)?)?.as_str()?;
+                (before.starts_with('-') && !before.contains('=')).then_some(before)
+            };
+            let item = |(index, item)| match flag_before(index) {
+                Some(flag) => masked(&format!("{path}.{}", flag.trim_start_matches('-')), item),
+                None => masked(path, item),
+            };
+            items.iter().enumerate().map(item).collect()
+        }
+        _ if is_secret(path) || ends_like_a_secret(path) => MASK.into(),
+        Value::String(text) if holds_secret(text) => MASK.into(),
+        other => other.clone(),
+    }
+}
+
+/// Short names that also occur inside harmless ones.
+fn ends_like_a_secret(path: &str) -> bool {
+    let last = path.rsplit(['.', '_', '-']).next().unwrap_or(path);
+    let mut names = ["pwd", "pass", "authorization", "cookie"].into_iter();
+    names.any(|name| last.eq_ignore_ascii_case(name))
+}
+
+/// As `password=…`, or as the login of a URL.
+pub fn holds_secret(text: &str) -> bool {
+    let has_login = text.split("://").skip(1).any(|rest| {
+        let authority = rest.split('/').next().unwrap_or(rest);
+        authority
+            .split_once('@')
+            .is_some_and(|(login, _)| login.contains(':'))
+    });
+    let assigned = text.rsplit_once('=').map_or("", |(before, _)| before);
+    // `jdbc:oracle:thin:user/password@host`
+    let oracle = text
+        .strip_prefix("jdbc:oracle:")
+        .and_then(|rest| rest.split_once('@'));
+    has_login || oracle.is_some_and(|(login, _)| login.contains('/')) || is_secret(assigned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn every_spelling_names_its_spark_key() {
+        for (path, key) in [
+            ("num-cpu-cores", Some("spark.cores.max")),
+            ("mem-per-node", Some("spark.executor.memory")),
+            ("launcher.spark.driver.memory", Some("spark.driver.memory")),
+            ("hadoop.fs.defaultFS", Some("spark.hadoop.fs.defaultFS")),
+            ("passthrough.es.nodes", Some("es.nodes")),
+            ("spark.jobserver.port", None),
+            ("python.executable", None),
+        ] {
+            assert_eq!(spark_key(path).map(|found| found.key).as_deref(), key);
+        }
+    }
+
+    #[test]
+    fn secrets_are_known_by_the_names_of_their_settings() {
+        for (key, expected) in [
+            ("spark.hadoop.fs.s3a.secret.key", true),
+            ("spark.hadoop.fs.s3a.access.key", true),
+            ("spark.hadoop.fs.azure.account.key.a.net", true),
+            ("spark.hadoop.fs.azure.sas.data.a.net", true),
+            ("spark.hadoop.fs.gs.auth.service.account.private.key", true),
+            ("spark.hadoop.my.credentials", true),
+            ("spark.hadoop.fs.s3a.aws.credentials.provider", false),
+            (
+                "spark.hadoop.hadoop.security.credential.provider.path",
+                false,
+            ),
+            ("spark.executorEnv.DB_PASS", true),
+            ("spark.llm.api-key", true),
+            ("spark.job.partition_key", false),
+            ("spark.executor.memory", false),
+        ] {
+            assert_eq!(is_secret(key), expected, "{key}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_masked_in_keys_lists_and_urls() {
+        let settings = json!({
+            "db": {"password": 1234, "url": "jdbc:pg://h/d?user=a&password=b", "host": "h"},
+            "mirrors": ["https://anna:pw@h/x", "https://h/a@b"],
+            "args": ["--password", "a", "--db-pwd", "b", "--user", "c"],
+            "headers": {"Authorization": "Bearer a", "bypass": "b"},
+            "oracle": ["jdbc:oracle:thin:scott/pw@h:1521/x", "jdbc:oracle:thin:@//h/x"],
+        });
+        let expected = json!({
+            "db": {"password": MASK, "url": MASK, "host": "h"},
+            "mirrors": [MASK, "https://h/a@b"],
+            "args": ["--password", MASK, "--db-pwd", MASK, "--user", "c"],
+            "headers": {"Authorization": MASK, "bypass": "b"},
+            "oracle": [MASK, "jdbc:oracle:thin:@//h/x"],
+        });
+        assert_eq!(masked("", &settings), expected);
+    }
+}

@@ -1,0 +1,208 @@
+//! An application as a job: what the service stores of it, and the driver reads.
+//!
+//! | of the job | holds |
+//! | --- | --- |
+//! | `main_class` | [`PREFIX`], then the class or the file's name. No class has a colon, so an older driver refuses it |
+//! | `class_path` | the files that lie in the binary store, which keeps them while the job has not ended |
+//! | `config` | a [`Spec`] under the key `sparkSubmit` |
+//! | `error` | the exit code, unless it is 0: see [`exit_code`] |
+
+use doyen_core::records::job::{JobError, JobRecord, JobState};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How the `main_class` of an application begins.
+pub const PREFIX: &str = "main:";
+/// The `doyen.engine` of a context in which one application starts Spark itself. Only the server sets it.
+pub const ENGINE: &str = "application";
+
+const FAILED: &str = "doyen.ApplicationFailed";
+const EXIT_CODE: &str = "the application ended with exit code ";
+const NAME_BYTES_MAX: usize = 200;
+/// For these classes `spark-submit` takes options among the application's arguments, such as another
+/// `--proxy-user` and `--class`.
+const SPARKS_TOOLS: [&str; 4] = [
+    "org.apache.spark.repl.Main",
+    "org.apache.spark.sql.connect.service.SparkConnectServer",
+    "org.apache.spark.sql.hive.thriftserver.HiveThriftServer2",
+    "org.apache.spark.sql.hive.thriftserver.SparkSQLCLIDriver",
+];
+
+/// What to run. No `Debug`: arguments and settings may hold secrets.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Spec {
+    pub file: Resource,
+    /// Without it, a jar's manifest names the class.
+    #[serde(default)]
+    pub class: Option<String>,
+    #[serde(default)]
+    pub args: Vec<String>,
+    #[serde(default)]
+    pub jars: Vec<Resource>,
+    #[serde(default)]
+    pub py_files: Vec<Resource>,
+    #[serde(default)]
+    pub files: Vec<Resource>,
+    #[serde(default)]
+    pub archives: Vec<Resource>,
+    /// For a shared context. A context of its own has them as its settings.
+    #[serde(default)]
+    pub conf: BTreeMap<String, String>,
+}
+
+/// One file of an application.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Resource {
+    /// The name of an entry of the job's class path, or else a URI. It has no hash: whoever may read
+    /// a job's configuration must not be able to run its files.
+    pub from: String,
+    /// The file's base name.
+    pub name: String,
+    /// What followed `#`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
+}
+
+/// The Spark application that a job has started, or runs in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SparkApplication {
+    /// Spark's application id, once a SparkContext exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application_id: Option<String>,
+    /// The address of Spark's UI, if it is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Config<S> {
+    spark_submit: S,
+}
+
+impl Spec {
+    /// Reads a job's configuration, which `POST /jobs` can send too.
+    pub fn parse(config: &[u8]) -> Result<Self, String> {
+        let config: Config<Self> = serde_json::from_slice(config).map_err(|error| {
+            format!("this is no application's configuration ({error}): use POST /applications")
+        })?;
+        config.spark_submit.check()?;
+        Ok(config.spark_submit)
+    }
+
+    /// Whether the file has the configuration of an application.
+    pub(super) fn is_in(config: &std::path::Path) -> bool {
+        std::fs::read(config).is_ok_and(|config| Self::parse(&config).is_ok())
+    }
+
+    pub fn to_config(&self) -> String {
+        serde_json::json!(Config { spark_submit: self }).to_string()
+    }
+
+    /// Whether it is a script, which Spark too tells by the name.
+    pub(crate) fn is_python(&self) -> bool {
+        self.file.has_ending("py")
+    }
+
+    /// The main file first.
+    pub fn resources(&self) -> impl Iterator<Item = &Resource> {
+        let lists = [&self.jars, &self.py_files, &self.files, &self.archives];
+        std::iter::once(&self.file).chain(lists.into_iter().flatten())
+    }
+
+    /// # Errors
+    /// What is wrong, and the remedy.
+    pub fn check(&self) -> Result<(), String> {
+        let mut sources = BTreeMap::new();
+        for resource in self.resources() {
+            for name in [Some(&resource.name), resource.alias.as_ref()]
+                .into_iter()
+                .flatten()
+            {
+                check_name(name)?;
+                if **sources.entry(name).or_insert(&resource.from) != resource.from {
+                    return Err(format!(
+                        "two different files are named {name}, and Spark puts all into one \
+                         folder: rename one"
+                    ));
+                }
+            }
+        }
+        let mut code = [&self.file]
+            .into_iter()
+            .chain(&self.jars)
+            .chain(&self.py_files);
+        if let Some(Resource { name, .. }) = code.find(|resource| resource.alias.is_some()) {
+            return Err(format!(
+                "{name} has a #alias, which only files and archives can have"
+            ));
+        }
+        let name = &self.file.name;
+        if !self.is_python() && !self.file.has_ending("jar") {
+            return Err(format!(
+                "{name} is no application: its name must end in .jar or .py"
+            ));
+        }
+        if self.args.iter().any(|argument| argument.contains('\0')) {
+            return Err("an argument contains a NUL character, which no program can get".into());
+        }
+        match &self.class {
+            Some(_) if self.is_python() => Err(format!(
+                "{name} is a Python script, so it has no class: leave that out"
+            )),
+            Some(class) if class.is_empty() || class.contains(char::is_whitespace) => Err(format!(
+                "`{class}` is not the name of a class, as com.example.Main is"
+            )),
+            Some(class) if SPARKS_TOOLS.contains(&class.as_str()) => Err(format!(
+                "{class} is one of Spark's shells and servers, and no application: use a context"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Resource {
+    pub(crate) fn has_ending(&self, ending: &str) -> bool {
+        self.name
+            .rsplit_once('.')
+            .is_some_and(|(_, own)| own == ending)
+    }
+}
+
+/// Checks the base name or alias of a file. Spark separates lists by commas, and aliases by `#`.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_special = |c: char| c.is_control() || matches!(c, '/' | ',' | '#');
+    if matches!(name, "" | "." | "..") || name.len() > NAME_BYTES_MAX || name.contains(is_special) {
+        return Err(format!(
+            "{name:?} cannot be the name of an application's file: it has 1 to {NAME_BYTES_MAX} \
+             bytes, and no slash, comma, # or control character"
+        ));
+    }
+    Ok(())
+}
+
+pub fn is_application(job: &JobRecord) -> bool {
+    job.main_class.starts_with(PREFIX)
+}
+
+/// The error of an application whose exit code is not 0.
+pub(super) fn failure(code: i32, cause: Option<&str>, stack: String) -> JobError {
+    let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+    JobError {
+        stack,
+        ..JobError::new(FAILED, format!("{EXIT_CODE}{code}{cause}"))
+    }
+}
+
+/// `None` unless the application has ended by itself. A job's record has no field for it.
+pub fn exit_code(job: &JobRecord) -> Option<i32> {
+    if job.state == JobState::Finished {
+        return Some(0);
+    }
+    let error = job.error.as_ref().filter(|e| e.error_class == FAILED)?;
+    let rest = error.message.strip_prefix(EXIT_CODE)?;
+    rest.split(':').next()?.parse().ok()
+}

@@ -1,0 +1,114 @@
+//! The Spark clusters that this server has dealt with lately, and their lists of applications.
+
+use crate::managers::manager::{Application, Manager, Target};
+use crate::{held, managers};
+use doyen_core::identity::ClusterId;
+use doyen_core::jobs::application::{ManagerRequest, ManagerResponse, Reaper};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// All launches and checks share a list for so long.
+const LIST_FRESH_FOR: Duration = Duration::from_millis(900);
+/// A cluster without applications of ours is no longer polled after so long.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
+
+type Listing = Result<Vec<Application>, String>;
+
+/// One Spark cluster.
+pub(super) struct Cluster {
+    pub(super) manager: Arc<dyn Manager>,
+    /// With the Doyen cluster that it is for.
+    pub(super) reaper: tokio::sync::Mutex<Option<(ClusterId, Reaper)>>,
+    listed: tokio::sync::Mutex<Option<(Instant, Listing)>>,
+    used: Mutex<Instant>,
+}
+
+/// By the names of their managers, and by whether these have the settings of client mode.
+#[derive(Default)]
+pub(super) struct Clusters(Mutex<BTreeMap<(String, bool), Arc<Cluster>>>);
+
+impl Clusters {
+    /// The cluster of a target, and a manager with this target's own settings to submit with.
+    pub(super) fn of(&self, target: &Target) -> Result<(Arc<Cluster>, Arc<dyn Manager>), String> {
+        let manager = managers::of(target)?;
+        let cluster = Arc::new(Cluster {
+            manager: Arc::clone(&manager),
+            reaper: tokio::sync::Mutex::default(),
+            listed: tokio::sync::Mutex::default(),
+            used: Mutex::new(Instant::now()),
+        });
+        let mut known = held(&self.0);
+        let known = known
+            .entry((manager.name(), target.is_in_client_mode()))
+            .or_insert_with(|| Arc::clone(&cluster));
+        // Its manager may have had wrong credentials.
+        if known
+            .listed
+            .try_lock()
+            .is_ok_and(|last| matches!(*last, Some((_, Err(_)))))
+        {
+            *known = cluster;
+        }
+        known.touch();
+        Ok((Arc::clone(known), manager))
+    }
+
+    pub(super) fn in_use(&self) -> Vec<Arc<Cluster>> {
+        let mut known = held(&self.0);
+        known.retain(|_, cluster| held(&cluster.used).elapsed() < FORGET_AFTER);
+        known.values().cloned().collect()
+    }
+}
+
+impl Cluster {
+    pub(super) fn touch(&self) {
+        *held(&self.used) = Instant::now();
+    }
+
+    pub(super) async fn applications(&self) -> Listing {
+        let mut listed = self.listed.lock().await;
+        match &*listed {
+            Some((at, listing)) if at.elapsed() < LIST_FRESH_FOR => listing.clone(),
+            Some(_) | None => {
+                let listing = self.manager.applications().await;
+                *listed = Some((Instant::now(), listing.clone()));
+                listing
+            }
+        }
+    }
+
+    /// Lists or kills for a task. A kill that fails is logged, and a later round tries again.
+    pub(super) async fn perform(
+        &self,
+        request: ManagerRequest,
+        why_killed: &str,
+    ) -> ManagerResponse {
+        let (outcome, id) = match request {
+            ManagerRequest::ListApplications => {
+                return ManagerResponse::Applications(self.applications().await.ok());
+            }
+            ManagerRequest::ListRemains => {
+                return ManagerResponse::Remains(self.manager.remains().await.unwrap_or_default());
+            }
+            ManagerRequest::Kill(application) => {
+                (self.manager.kill(&application).await, application.id)
+            }
+            ManagerRequest::KillRemains(remains) => {
+                (self.manager.kill_executors(&remains).await, remains.id)
+            }
+            other => unreachable!("only a launch can carry out {other:?}"),
+        };
+        self.log_kill(&id, outcome, why_killed);
+        ManagerResponse::KillSent
+    }
+
+    fn log_kill(&self, id: &str, outcome: Result<(), String>, why: &str) {
+        let cluster = self.manager.name();
+        match outcome {
+            Ok(()) => tracing::info!(application = id, cluster, "killed an application: {why}"),
+            Err(error) => tracing::warn!(application = id, cluster, "cannot kill yet: {error}"),
+        }
+    }
+}

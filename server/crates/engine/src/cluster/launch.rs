@@ -1,0 +1,378 @@
+//! One launch in cluster mode: prepares its submissions, and makes them when core's [`LaunchTask`]
+//! says so (rules M1, M5).
+
+use super::clusters::Cluster;
+use super::jar_dir::SharedJars;
+use super::launcher::ClusterMode;
+use super::package::{Content, LaunchSecret, PROGRAMS, Package, SECRET, checksums};
+use super::reach::Needs;
+use super::staging::{Offer, Staged, Staging, program_checksums};
+use crate::environment::{ATTEMPT, mark};
+use crate::held;
+use crate::managers::executors::end_executors;
+use crate::managers::manager::{
+    Application, HOST_JAR, Manager, State, Submission, SubmitError, Tag, Target,
+};
+use crate::settings::Settings;
+use crate::spark::secrets::Split;
+use crate::spark::site_files;
+use crate::spark::{Installation, JvmFolders, JvmPart, admits_python, is_for_application};
+use doyen_config::BinaryKind;
+use doyen_config::drivers::DriverConfig;
+use doyen_core::identity::{ClusterId, ContextId, Incarnation};
+use doyen_core::input::EffectReport;
+use doyen_core::jobs::application::executors::Earlier;
+use doyen_core::jobs::application::{
+    Launch as LaunchTask, LaunchError, ManagerRequest, ManagerResponse,
+};
+use doyen_core::records::context::{ContextRecord, IntentNumber};
+use doyen_core::records::job::JobError;
+use doyen_support::task_runner::run_task;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc;
+
+/// What Spark allows beyond the heap in the pods of a Python application. Ours is a jar to it.
+const PYTHON_OVERHEAD: (&str, &str) = ("spark.kubernetes.memoryOverheadFactor", "0.4");
+
+/// YARN's application master otherwise fails an application that starts Spark after 100 s.
+const YARN_WAIT: (&str, &str) = ("spark.yarn.am.waitTime", "365d");
+
+/// See the module.
+pub(super) struct Launch {
+    mode: Arc<ClusterMode>,
+    record: ContextRecord,
+    context: ContextId,
+    name: String,
+    intent: IntentNumber,
+    settings: Settings,
+}
+
+/// What all submissions of a launch have in common.
+struct Prepared {
+    cluster: ClusterId,
+    spark: Installation,
+    part: JvmPart,
+    needs: Needs,
+    split: Split,
+    /// The value of [`PROGRAMS`].
+    programs: String,
+    /// Where the jars go, if not over the staging port.
+    jar_dir: Option<PathBuf>,
+}
+
+/// Carries out the requests of a prepared launch.
+struct Submitter<'a> {
+    launch: &'a Launch,
+    prepared: Prepared,
+    staging: &'a Staging,
+    cluster: Arc<Cluster>,
+    /// With this context's own settings.
+    manager: Arc<dyn Manager>,
+    /// The last submission, whose package is served.
+    offer: Mutex<Option<(Tag, Offer)>>,
+}
+
+impl Submitter<'_> {
+    async fn perform(&self, request: ManagerRequest) -> ManagerResponse {
+        match request {
+            ManagerRequest::Submit => self.submit().await,
+            ManagerRequest::ListApplications => self.list().await,
+            other => unreachable!("a launch does not ask for {other:?}"),
+        }
+    }
+
+    async fn submit(&self) -> ManagerResponse {
+        *held(&self.offer) = None;
+        let (offer, submission) = match self.launch.offer(self.staging, &self.prepared) {
+            Ok(offered) => offered,
+            Err(error) => return ManagerResponse::CannotStart(error.to_string()),
+        };
+        *held(&self.offer) = Some((submission.tag, offer));
+        let outcome = self.manager.submit(&submission).await;
+        if let Err(SubmitError::Unknown(why)) = &outcome {
+            self.launch.waits_for(format!("the cluster manager: {why}"));
+        }
+        ManagerResponse::Submitted(submission.tag, outcome)
+    }
+
+    /// Also notes what the launch waits for.
+    async fn list(&self) -> ManagerResponse {
+        let listed = self.cluster.applications().await;
+        if let Some((tag, offer)) = &*held(&self.offer) {
+            if let Some(why) = offer.failure() {
+                return ManagerResponse::CannotStart(why);
+            }
+            let own = (listed.as_deref()).map(|all| Application::deciding(all, tag.driver()));
+            match own.map(|own| own.filter(|own| !own.state.has_ended())) {
+                Err(why) => self.launch.waits_for(format!("the cluster manager: {why}")),
+                Ok(Some(Application { id, detail, .. })) if offer.was_fetched() => {
+                    self.launch
+                        .waits_for(format!("the driver of {id} ({detail}) to reach the store"));
+                }
+                Ok(Some(application)) => self.launch.waits_for(describe(application)),
+                Ok(None) => {}
+            }
+        }
+        ManagerResponse::Applications(listed.ok())
+    }
+}
+
+impl Launch {
+    pub(super) fn new(
+        mode: Arc<ClusterMode>,
+        context: &ContextRecord,
+        intent: IntentNumber,
+        settings: Settings,
+    ) -> Self {
+        let launch = Self {
+            mode,
+            record: context.clone(),
+            context: context.id.clone(),
+            name: context.name.clone(),
+            intent,
+            settings,
+        };
+        launch.waits_for("the server to build Doyen's JVM part".to_owned());
+        launch
+    }
+
+    pub(super) async fn run(self, reports: mpsc::Sender<EffectReport>) {
+        let error = self.submit().await.err().map(|why| {
+            let (why, output) = why.split_once('\n').unwrap_or((&why, ""));
+            let what = format!("the driver of `{}` was not started: {why}", self.name);
+            JobError {
+                stack: output.to_owned(),
+                ..JobError::new("doyen.LaunchFailed", what)
+            }
+        });
+        let report = EffectReport::Launched {
+            context: self.context.clone(),
+            intent: self.intent,
+            error,
+        };
+        let _ = reports.send(report).await;
+        held(&self.mode.waiting).remove(&(self.context, self.intent));
+    }
+
+    fn waits_for(&self, what: String) {
+        let key = (self.context.clone(), self.intent);
+        let mut waiting = held(&self.mode.waiting);
+        if waiting.get(&key).is_some_and(|last| *last != what) {
+            tracing::info!(context = self.name, "the launch waits for {what}");
+        }
+        waiting.insert(key, what);
+    }
+
+    async fn submit(&self) -> Result<(), String> {
+        let setup = &self.mode.setup;
+        let id = setup.surroundings.borrow().cluster.clone();
+        let id = id.ok_or("this server knows no cluster yet")?;
+        let (target, spark) = self.mode.target(&self.settings).await?;
+        let needs = Needs::of(&setup.settings, setup.data_dir.clone());
+        needs.check_master(&target.master).await?;
+        let (cluster, manager) = self.mode.clusters.of(&target)?;
+        let folders = JvmFolders::new(&self.settings, &setup.data_dir, &spark, &target.environment);
+        let part = folders.prepare(&|step| tracing::info!("{step}")).await;
+        let part = part.map_err(|e| format!("Doyen's JVM part cannot be built: {e}"))?;
+        let split = self.split(&id, &target).await;
+        let programs = program_checksums(setup.own.programs_dir.clone()).await;
+        let is_standalone = target.master.starts_with("spark://");
+        let prepared = Prepared {
+            cluster: id,
+            spark,
+            part,
+            needs,
+            split,
+            programs: programs.map_err(|e| format!("cannot read the workers' programs: {e}"))?,
+            jar_dir: setup.own.jar_dir.clone().filter(|_| is_standalone),
+        };
+        let (host, own) = (setup.settings.cluster.address.host(), &setup.own);
+        let open = || Staging::open(host, own.staging_port, own.programs_dir.clone());
+        let staging = self.mode.staging.get_or_try_init(open).await?;
+        self.waits_for("the cluster manager to accept the driver".to_owned());
+        let mut task = LaunchTask::new(prepared.cluster.clone(), self.context.clone(), self.intent);
+        let submitter = Submitter {
+            launch: self,
+            prepared,
+            staging,
+            cluster,
+            manager,
+            offer: Mutex::default(),
+        };
+        match run_task(&mut task, &setup.metadata, |request| {
+            submitter.perform(request)
+        })
+        .await
+        {
+            Ok(()) => Ok(()),
+            Err(LaunchError::Ended(application)) => {
+                let how = submitter.cluster.manager.diagnostics(&application).await;
+                Err(format!("its application {} ended: {how}", application.id))
+            }
+            Err(LaunchError::Refused(why)) => Err(why),
+            Err(other) => Err(format!("{other:?}")),
+        }
+    }
+
+    /// Rule E14. Returns a warning if some may still run.
+    async fn end_earlier_executors(&self, id: &ClusterId, target: &Target) -> Option<String> {
+        // No driver is drawn yet; the intent alone orders attempts.
+        let tag = Tag::new(id, &self.context, self.intent, Incarnation(0));
+        let earlier = Earlier::before(tag, &self.record)?;
+        self.waits_for("the executors of its previous attempt to end".to_owned());
+        let timeout = self.mode.setup.settings.core.times().driver_take;
+        let warning = end_executors(target, &earlier, timeout).await?;
+        tracing::warn!(context = self.name, "{warning}");
+        Some(warning)
+    }
+
+    /// Spark's settings with Doyen's additions. Waits for the end of earlier attempts' executors.
+    async fn split(&self, id: &ClusterId, target: &Target) -> Split {
+        let mut split = Split::of(&target.properties, &target.master);
+        let of_files = site_files::warnings(&target.spark_home, &target.environment);
+        split.warnings.extend(of_files);
+        for warning in &split.warnings {
+            tracing::warn!(context = self.name, "{warning}");
+        }
+        let overlap = self.end_earlier_executors(id, target).await;
+        split.warnings.extend(overlap);
+        if target.master.starts_with("k8s://") && admits_python(&self.settings) {
+            let (key, factor) = PYTHON_OVERHEAD;
+            split
+                .submitted
+                .entry(key.into())
+                .or_insert_with(|| factor.into());
+        }
+        if target.master == "yarn" && is_for_application(&self.settings) {
+            let (key, time) = YARN_WAIT;
+            split.submitted.insert(key.into(), time.into());
+        }
+        let name = split.submitted.entry("spark.app.name".into());
+        name.or_insert_with(|| self.name.clone());
+        split
+    }
+
+    /// Each submission has a driver incarnation of its own, so at most one takes the context (E2).
+    fn offer(&self, staging: &Staging, prepared: &Prepared) -> io::Result<(Offer, Submission)> {
+        let driver = Incarnation(getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
+        let tag = Tag::new(&prepared.cluster, &self.context, self.intent, driver);
+        let (part, has_connect) = (&prepared.part, self.mode.setup.has_connect);
+        let connect_jar = part.connect_jar.iter().filter(|_| has_connect);
+        let mut files = by_name(part.libraries.iter().chain(connect_jar).cloned());
+        let pyspark = files_of(&prepared.spark.home.join("python/lib"), "zip");
+        let package = Package {
+            libraries: checksums(&files)?,
+            pyspark: checksums(&pyspark)?,
+            ..self.package(prepared, driver)?
+        };
+        files.extend(pyspark);
+        files.insert(HOST_JAR.to_owned(), prepared.part.jar.clone());
+        let secret = LaunchSecret::draw()?;
+        let staged = Staged {
+            token: secret.token(),
+            files,
+            package: Some(secret.seal(&package)?),
+            failure: None,
+        };
+        let mut offer = staging.offer(tag, staged);
+        if let Some(folder) = &prepared.jar_dir {
+            offer.jars = Some(SharedJars::write(folder, &prepared.part.jar, tag)?);
+        }
+        let own = [
+            (SECRET, secret.0),
+            (PROGRAMS, prepared.programs.clone()),
+            (ATTEMPT, mark(&self.context, driver)),
+        ];
+        let mut environment = prepared.split.driver_variables.clone();
+        environment.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        let submission = Submission {
+            tag,
+            jar: prepared.part.jar.clone(),
+            jar_url: offer.jar_url(),
+            tag_jar_url: offer.tag_jar_url(),
+            staging_url: offer.url.clone(),
+            properties: prepared.split.submitted.clone(),
+            environment,
+            executor_environment: prepared.split.executor_variables.clone(),
+        };
+        Ok((offer, submission))
+    }
+
+    fn package(&self, prepared: &Prepared, driver: Incarnation) -> io::Result<Package> {
+        let setup = &self.mode.setup;
+        let mut config =
+            DriverConfig::of(&setup.settings, &setup.snapshot).map_err(io::Error::other)?;
+        let worker_files = setup.own.worker_files.clone();
+        config
+            .files
+            .retain(|key, _| !worker_files.contains_key(key));
+        // The configuration is resolved, so the variables that it refers to stay on the server.
+        let (mut variables, mut hadoop) = (BTreeMap::new(), BTreeMap::new());
+        if let BinaryKind::S3(options) = &setup.settings.binaries {
+            variables = options.variables_for_workers();
+        }
+        if let BinaryKind::Hdfs(options) = &setup.settings.binaries {
+            variables = options.environment();
+            let folder = |name| std::env::var_os(name).map(PathBuf::from);
+            let home = || Some(folder("HADOOP_HOME")?.join("etc/hadoop"));
+            if let Some(folder) = folder("HADOOP_CONF_DIR").or_else(home) {
+                hadoop = files_of(&folder, "xml");
+            }
+            // The objects belong to the server's user, whoever runs the worker.
+            let user = std::env::var("HADOOP_USER_NAME").ok();
+            let user = user.or_else(|| whoami::username().ok());
+            variables.extend(user.map(|user| ("HADOOP_USER_NAME".to_owned(), user)));
+        }
+        let read = |files: BTreeMap<String, PathBuf>| -> io::Result<BTreeMap<String, Content>> {
+            let files = files.into_iter();
+            files
+                .map(|(name, path)| Ok((name, Content::read(&path)?)))
+                .collect()
+        };
+        Ok(Package {
+            cluster: prepared.cluster.clone(),
+            context: self.context.clone(),
+            intent: self.intent,
+            driver,
+            servers: setup.surroundings.borrow().servers.clone(),
+            config: config.tree,
+            files: read(config.files)?,
+            worker_files,
+            hadoop: read(hadoop)?,
+            variables,
+            withheld: prepared.split.withheld.clone(),
+            executor_variables: prepared.split.executor_variables.keys().cloned().collect(),
+            jvm_variables: prepared.split.variable_names.clone(),
+            warnings: prepared.split.warnings.clone(),
+            needs: prepared.needs.clone(),
+            work_dir: setup.own.work_dir.clone(),
+            spark_version: prepared.spark.version.clone(),
+            scala: prepared.spark.scala.clone(),
+            libraries: BTreeMap::new(),
+            pyspark: BTreeMap::new(),
+        })
+    }
+}
+
+/// What a launch with this application waits for.
+pub(super) fn describe(application: &Application) -> String {
+    let Application { id, detail, .. } = application;
+    match application.state {
+        State::Waiting => detail.clone(),
+        _ => format!("{id} ({detail}) to start"),
+    }
+}
+
+fn files_of(folder: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path());
+    by_name(paths.filter(|path| path.extension().is_some_and(|found| found == extension)))
+}
+
+fn by_name(paths: impl Iterator<Item = PathBuf>) -> BTreeMap<String, PathBuf> {
+    let named = |path: PathBuf| Some((path.file_name()?.to_str()?.to_owned(), path));
+    paths.filter_map(named).collect()
+}

@@ -1,0 +1,304 @@
+//! A server's effects for contexts in cluster mode: launch, proof of death and kill
+//! (rules M1 and M3). All other effects pass on to the launcher of this host.
+
+use super::clusters::{Cluster, Clusters};
+use super::launch::{Launch, describe};
+use super::staging::Staging;
+use crate::launcher::Surroundings;
+use crate::managers::executors::end_executors;
+use crate::managers::manager::Target;
+use crate::settings::Settings;
+use crate::spark::{Installation, JvmFolders, placed};
+use crate::{environment, held, managers};
+use async_trait::async_trait;
+use doyen_config::Settings as ServerSettings;
+use doyen_config::features::cluster_mode::ClusterModeSettings;
+use doyen_core::identity::{ContextId, Incarnation};
+use doyen_core::input::{EffectReport, Verdict};
+use doyen_core::jobs::application::executors::Earlier;
+use doyen_core::jobs::application::{DeathCheck, is_cluster_mode};
+use doyen_core::output::Effect;
+use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::decode;
+use doyen_core::store::transaction::{Query, ReadOutcome};
+use doyen_runtime::launcher::Launcher;
+use doyen_runtime::store::MetaDataDao;
+use doyen_support::task_runner::run_task;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OnceCell, mpsc, watch};
+
+/// How long a proof of death waits for the manager to say how the driver ended.
+const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a REST request waits for the cluster manager's word on a launch.
+const DESCRIBE_WITHIN: Duration = Duration::from_secs(2);
+
+/// What cluster mode needs of its server.
+pub struct ClusterSetup {
+    pub settings: ServerSettings,
+    pub snapshot: Arc<doyen_config::Snapshot>,
+    pub own: ClusterModeSettings,
+    /// Whether the Spark Connect gateway is on.
+    pub has_connect: bool,
+    pub data_dir: PathBuf,
+    pub metadata: Arc<dyn MetaDataDao>,
+    pub surroundings: watch::Receiver<Surroundings>,
+}
+
+/// Cluster mode of one server. It contacts nothing until a context or the configuration uses it.
+pub struct ClusterMode {
+    pub(super) setup: ClusterSetup,
+    pub(super) clusters: Clusters,
+    pub(super) staging: OnceCell<Staging>,
+    /// What each launch of this server waits for.
+    pub(super) waiting: Mutex<BTreeMap<(ContextId, IntentNumber), String>>,
+    /// The drivers that the manager is asked about, and whether with a kill.
+    checks: Mutex<BTreeSet<(Incarnation, bool)>>,
+    /// By `spark.home`: finding PySpark starts a Python.
+    installations: Mutex<BTreeMap<Option<String>, Installation>>,
+}
+
+impl ClusterMode {
+    pub fn new(setup: ClusterSetup) -> Arc<Self> {
+        Arc::new(Self {
+            setup,
+            clusters: Clusters::default(),
+            staging: OnceCell::new(),
+            waiting: Mutex::default(),
+            checks: Mutex::default(),
+            installations: Mutex::default(),
+        })
+    }
+
+    /// What the start of a context waits for, as a noun phrase; `None` in client mode.
+    pub async fn waiting_for(&self, context: &ContextRecord) -> Option<String> {
+        if !matches!(
+            context.state,
+            ContextState::Started | ContextState::Restarting
+        ) {
+            return None;
+        }
+        if let Some(what) = self.launch_waits_for(&context.id) {
+            return Some(what);
+        }
+        let asked = async {
+            let cluster = self
+                .cluster_of(&cluster_settings(&context.settings)?)
+                .await?;
+            let applications = match cluster.applications().await {
+                Ok(applications) => applications,
+                Err(why) => return Some(format!("the cluster manager: {why}")),
+            };
+            let mut live = applications.iter().filter(|app| !app.state.has_ended());
+            live.find(|app| app.tag.is_for(&context.id)).map(describe)
+        };
+        tokio::time::timeout(DESCRIBE_WITHIN, asked).await.ok()?
+    }
+
+    fn launch_waits_for(&self, context: &ContextId) -> Option<String> {
+        let waiting = held(&self.waiting);
+        let mut launches = waiting.iter();
+        launches
+            .rfind(|((id, _), _)| id == context)
+            .map(|(_, what)| what.clone())
+    }
+
+    /// Where a context's driver runs, and this server's Spark for it.
+    pub(super) async fn target(
+        &self,
+        context: &Settings,
+    ) -> Result<(Target, Installation), String> {
+        let (server, environment) = (&self.setup.settings, environment::allowed());
+        let home = context.text("spark.home");
+        let known = held(&self.installations).get(&home).cloned();
+        let spark = match known.filter(|spark| spark.home.is_dir()) {
+            Some(spark) => spark,
+            None => Installation::find(context, &server.python, &environment)
+                .await
+                .map_err(|why| format!("cluster mode needs Spark on the servers too. {why}"))?,
+        };
+        held(&self.installations).insert(home, spark.clone());
+        let master = match server.is_set("spark.master") {
+            true => server.spark_master.as_str(),
+            false => "",
+        };
+        let properties = placed::properties(context, master, &spark, &environment)?;
+        let target = Target {
+            master: properties
+                .get("spark.master")
+                .unwrap_or(&server.spark_master)
+                .clone(),
+            properties,
+            environment,
+            spark_home: spark.home.clone(),
+            spark_version: spark.version.clone(),
+        };
+        Ok((target, spark))
+    }
+
+    async fn cluster_of(&self, context: &Settings) -> Option<Arc<Cluster>> {
+        let (target, _) = self.target(context).await.ok()?;
+        Some(self.clusters.of(&target).ok()?.0)
+    }
+
+    fn default_settings(&self) -> Option<Settings> {
+        cluster_settings(&self.setup.settings.context_defaults.to_string())
+    }
+
+    pub(super) async fn use_default_cluster(&self) {
+        if let Some(defaults) = self.default_settings() {
+            self.cluster_of(&defaults).await;
+        }
+    }
+
+    /// Compiles the JVM part at the server's start, so that it does not count against a launch.
+    pub(super) async fn build_ahead(&self) {
+        let Some(defaults) = self.default_settings() else {
+            return;
+        };
+        let built = async {
+            let (target, spark) = self.target(&defaults).await?;
+            let data_dir = &self.setup.data_dir;
+            let folders = JvmFolders::new(&defaults, data_dir, &spark, &target.environment);
+            let part = folders.prepare(&|step| tracing::info!("{step}")).await;
+            part.map_err(|error| error.to_string())
+        };
+        if let Err(why) = built.await {
+            tracing::warn!("contexts in cluster mode will not start: {why}");
+        }
+    }
+
+    async fn record(&self, context: &ContextId) -> Option<ContextRecord> {
+        let layout = Layout::new(&self.setup.surroundings.borrow().cluster.clone()?);
+        let keys = [layout.context(context), layout.ended(context)];
+        let ReadOutcome::Snapshot(found) = self.setup.metadata.read(Query::keys(keys)).await else {
+            return None;
+        };
+        let (key, stored) = found.records.iter().next()?;
+        let record = decode::<ContextRecord>(key, "a context", stored);
+        Some(record.ok()?.value)
+    }
+
+    /// After the kill of a lost driver, in both deploy modes: the reaper watches its cluster from
+    /// now on. If no attempt follows that would end its executors, they are ended here (rule E14).
+    async fn end_lost_attempt(&self, context: &ContextId) -> Option<()> {
+        let record = self.record(context).await?;
+        let settings = Settings::parse(&record.settings).ok()?;
+        if settings.text("doyen.engine").as_deref() == Some("process") {
+            return None;
+        }
+        let target = match (
+            self.target(&settings).await.ok()?.0,
+            is_cluster_mode(&record.settings),
+        ) {
+            (target, _) if !managers::has_manager(&target.master) => return None,
+            (target, true) => target,
+            (target, false) => target.in_client_mode(),
+        };
+        // What is wrong with the settings is reported when executors are to be ended.
+        let _ = self.clusters.of(&target);
+        let cluster = self.setup.surroundings.borrow().cluster.clone()?;
+        let attempts = Earlier::of_ending(&cluster, &record)?;
+        let warning = end_executors(&target, &attempts, Duration::MAX).await?;
+        tracing::warn!(context = record.name, "{warning}");
+        Some(())
+    }
+
+    /// Asks the context's cluster manager about a driver, after a kill if one is wanted. Returns
+    /// how the driver ended if that is proved.
+    async fn proof(&self, context: &ContextId, driver: Incarnation, kill: bool) -> Option<String> {
+        let record = self.record(context).await?;
+        let cluster = self
+            .cluster_of(&cluster_settings(&record.settings)?)
+            .await?;
+        // A kill that is slow does not hold up the proof.
+        let is_new = |kills: &bool| held(&self.checks).insert((driver, *kills));
+        let kills = [kill, false].into_iter().find(is_new)?;
+        let perform = |request| cluster.perform(request, "its driver did not stop");
+        let mut check = DeathCheck::new(driver, kills);
+        let mut how = None;
+        if let Some(application) = run_task(&mut check, &self.setup.metadata, perform).await {
+            let told = tokio::time::timeout(
+                DIAGNOSTICS_TIMEOUT,
+                cluster.manager.diagnostics(&application),
+            )
+            .await;
+            how = Some(format!(
+                "{}: {}",
+                application.id,
+                told.unwrap_or(application.detail)
+            ));
+        }
+        held(&self.checks).remove(&(driver, kills));
+        how
+    }
+}
+
+/// The settings of a context in cluster mode.
+fn cluster_settings(settings: &str) -> Option<Settings> {
+    is_cluster_mode(settings).then(|| Settings::parse(settings).ok())?
+}
+
+/// Carries out the effects of a server in both deploy modes.
+pub struct ClusterLauncher {
+    pub mode: Arc<ClusterMode>,
+    /// The launcher of this host.
+    pub local: Arc<dyn Launcher>,
+}
+
+impl ClusterLauncher {
+    /// This host answers first, since a worker may share it; the manager is asked if it cannot tell.
+    async fn check(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        let kill = matches!(effect, Effect::Kill { .. });
+        if let Effect::Kill { context, .. } = &effect {
+            let (mode, context) = (Arc::clone(&self.mode), context.clone());
+            tokio::spawn(async move { mode.end_lost_attempt(&context).await });
+        }
+        let (sender, mut local) = mpsc::channel(1);
+        self.local.begin(effect, sender).await;
+        let mode = Arc::clone(&self.mode);
+        tokio::spawn(async move {
+            while let Some(mut report) = local.recv().await {
+                if let EffectReport::Verified {
+                    context,
+                    driver: Some(driver),
+                    verdict: verdict @ Verdict::Unknown,
+                    last_output,
+                } = &mut report
+                    && let Some(how) = mode.proof(context, *driver, kill).await
+                {
+                    (*verdict, *last_output) = (Verdict::Dead, how);
+                }
+                let _ = reports.send(report).await;
+            }
+        });
+    }
+}
+
+#[async_trait]
+impl Launcher for ClusterLauncher {
+    async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        if let Effect::Launch { context, intent } = &effect
+            && let Some(settings) = cluster_settings(&context.settings)
+        {
+            let launch = Launch::new(Arc::clone(&self.mode), context, *intent, settings);
+            tokio::spawn(launch.run(reports));
+        } else if let Effect::Verify {
+            context,
+            owner: None,
+        } = &effect
+            && let Some(cause) = self.mode.launch_waits_for(context)
+        {
+            let context = context.clone();
+            let report = EffectReport::LaunchWaiting { context, cause };
+            tokio::spawn(async move { reports.send(report).await });
+        } else if matches!(effect, Effect::Verify { .. } | Effect::Kill { .. }) {
+            self.check(effect, reports).await;
+        } else {
+            self.local.begin(effect, reports).await;
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! A driver's private copies of binaries, which jobs share: `packages/` in its folder.
+//!
+//! The fetched file is another's: its mode and its name are not ours to change. A copy stays while a job uses it,
+//! and while it is the version of its binary that was asked for last. The name of one that went is not used
+//! again: Spark knows it as long as the context lives.
+
+use super::paths::plain_name;
+use doyen_auth::engine_user::{Access, share};
+use doyen_core::records::job::{ClassPathEntry, JobError};
+use doyen_support::errors::named;
+use doyen_support::hex::hex;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// What an engine wants of its copies of binaries.
+pub(super) struct CopyForm {
+    /// What it calls them.
+    pub(super) what: &'static str,
+    /// The end of the name.
+    pub(super) ending: &'static str,
+    /// Its permissions.
+    pub(super) mode: u32,
+}
+
+/// The copies of one driver.
+pub(super) struct Copies {
+    folder: PathBuf,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    by_path: BTreeMap<PathBuf, Use>,
+    /// How many went: it makes the names of later ones new.
+    gone: u64,
+}
+
+/// Why a copy stays.
+struct Use {
+    content: String,
+    jobs: usize,
+    /// The binaries of which it is the version that was asked for last.
+    last_of: BTreeSet<String>,
+}
+
+/// A copy that stays until this is dropped.
+pub(super) struct UsedCopy {
+    copies: Arc<Copies>,
+    path: PathBuf,
+}
+
+impl Copies {
+    pub(super) fn new(folder: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            folder,
+            known: Mutex::default(),
+        })
+    }
+
+    /// Makes the copy of a fetched binary, for this job or context, unless there is one.
+    pub(super) async fn of(
+        self: &Arc<Self>,
+        fetched: PathBuf,
+        entry: &ClassPathEntry,
+        user: &str,
+        form: &'static CopyForm,
+    ) -> Result<UsedCopy, JobError> {
+        let (copies, entry, user) = (Arc::clone(self), entry.clone(), user.to_owned());
+        let make = move || copies.make(&fetched, &entry, &user, form);
+        let made = tokio::task::spawn_blocking(make).await;
+        made.unwrap_or_else(|e| Err(io::Error::other(e)))
+            .map_err(|e| {
+                let message = format!("{} cannot be prepared: {e}", form.what);
+                JobError::new("doyen.DriverError", message)
+            })
+    }
+
+    /// Those that need not stay any more: the caller sees to it that they go.
+    pub(super) fn unused(&self) -> Vec<PathBuf> {
+        let mut known = self.known();
+        let is_used = |one: &Use| one.jobs > 0 || !one.last_of.is_empty();
+        let (used, unused) = std::mem::take(&mut known.by_path)
+            .into_iter()
+            .partition(|(_, one)| is_used(one));
+        known.by_path = used;
+        let unused: BTreeMap<PathBuf, Use> = unused;
+        known.gone += unused.len() as u64;
+        unused.into_keys().collect()
+    }
+
+    /// Without a hash the content gives the name: else each job would leave a file of its own. `user` names it
+    /// until then.
+    fn make(
+        self: &Arc<Self>,
+        from: &Path,
+        entry: &ClassPathEntry,
+        user: &str,
+        form: &CopyForm,
+    ) -> io::Result<UsedCopy> {
+        if let Some(hash) = &entry.hash {
+            let copy = self.take(&entry.name, plain_name(hash)?, form.ending);
+            private_copy(from, &copy.path, form.mode)?;
+            return Ok(copy);
+        }
+        let own = self.folder.join(plain_name(user)?);
+        private_copy(from, &own, form.mode)?;
+        let copy = self.take(&entry.name, &sha256_of(&own)?, form.ending);
+        fs::rename(&own, &copy.path).map_err(|e| named(&e, "cannot make", &copy.path))?;
+        Ok(copy)
+    }
+
+    /// The place of a copy with this content, which is in use from now on.
+    fn take(self: &Arc<Self>, binary: &str, hash: &str, ending: &str) -> UsedCopy {
+        let mut known = self.known();
+        for one in known.by_path.values_mut() {
+            one.last_of.remove(binary);
+        }
+        let content = format!("{hash}{ending}");
+        let there = known.by_path.iter().find(|(_, one)| one.content == content);
+        let path = there.map(|(path, _)| path.clone()).unwrap_or_else(|| {
+            let name = match known.gone {
+                0 => content.clone(),
+                gone => format!("{hash}-{gone}{ending}"),
+            };
+            self.folder.join(name)
+        });
+        let one = known.by_path.entry(path.clone()).or_insert_with(|| Use {
+            content,
+            jobs: 0,
+            last_of: BTreeSet::new(),
+        });
+        one.jobs += 1;
+        one.last_of.insert(binary.to_owned());
+        drop(known);
+        UsedCopy {
+            copies: Arc::clone(self),
+            path,
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        super::held(&self.known)
+    }
+}
+
+impl UsedCopy {
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Has it stay as long as the engine.
+    pub(super) fn keep(self) -> PathBuf {
+        if let Some(one) = self.copies.known().by_path.get_mut(&self.path) {
+            one.jobs += 1;
+        }
+        self.path.clone()
+    }
+}
+
+impl Drop for UsedCopy {
+    fn drop(&mut self) {
+        if let Some(one) = self.copies.known().by_path.get_mut(&self.path) {
+            one.jobs -= 1;
+        }
+    }
+}
+
+fn private_copy(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    if to.exists() {
+        return Ok(());
+    }
+    let folder = to.parent().unwrap_or(Path::new("."));
+    let mut copy = tempfile::NamedTempFile::new_in(folder)
+        .map_err(|e| named(&e, "cannot write into", folder))?;
+    let mut source = fs::File::open(from).map_err(|e| named(&e, "cannot read", from))?;
+    io::copy(&mut source, copy.as_file_mut()).map_err(|e| named(&e, "cannot write", to))?;
+    copy.as_file()
+        .set_permissions(fs::Permissions::from_mode(mode))?;
+    share(copy.path(), Access::Use)?;
+    // The writing handle is closed before the name appears: else its execution may be refused.
+    copy.into_temp_path()
+        .persist(to)
+        .map_err(|e| named(&e.error, "cannot make", to))
+}
+
+fn sha256_of(path: &Path) -> io::Result<String> {
+    use std::io::BufRead;
+    let mut file = io::BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
+    let mut digest = Sha256::new();
+    loop {
+        let piece = file.fill_buf()?;
+        if piece.is_empty() {
+            break;
+        }
+        digest.update(piece);
+        let length = piece.len();
+        file.consume(length);
+    }
+    Ok(hex(&digest.finalize()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::records::job::BinaryType;
+
+    const FORM: CopyForm = CopyForm {
+        what: "the package",
+        ending: ".zip",
+        mode: 0o600,
+    };
+
+    struct Trial {
+        folder: tempfile::TempDir,
+        copies: Arc<Copies>,
+    }
+
+    impl Trial {
+        fn new() -> Self {
+            let folder = tempfile::tempdir().unwrap();
+            let copies = Copies::new(folder.path().to_owned());
+            Self { folder, copies }
+        }
+
+        /// The copy of a binary of this content, for a job.
+        fn copy(&self, binary: &str, content: &str, hash: Option<&str>, job: &str) -> UsedCopy {
+            let upload = tempfile::NamedTempFile::new().unwrap();
+            fs::write(upload.path(), content).unwrap();
+            let entry = ClassPathEntry {
+                name: binary.into(),
+                binary_type: BinaryType::Wheel,
+                hash: hash.map(str::to_owned),
+            };
+            let copy = self.copies.make(upload.path(), &entry, job, &FORM).unwrap();
+            assert_eq!(fs::read_to_string(copy.path()).unwrap(), content);
+            copy
+        }
+
+        fn drop_unused(&self) -> usize {
+            let unused = self.copies.unused();
+            unused
+                .iter()
+                .for_each(|copy| fs::remove_file(copy).unwrap());
+            fs::read_dir(self.folder.path()).unwrap().count()
+        }
+    }
+
+    #[test]
+    fn binaries_without_a_hash_are_named_by_their_content() {
+        let trial = Trial::new();
+        let first = trial.copy("file:/a.whl", "one", None, "1");
+        let again = trial.copy("file:/a.whl", "one", None, "2");
+        assert_eq!(again.path(), first.path());
+        let changed = trial.copy("file:/a.whl", "two", None, "3");
+        assert_ne!(changed.path(), first.path());
+        let uploaded = trial.copy("a", "one", Some("hash"), "4");
+        assert_eq!(uploaded.path(), trial.folder.path().join("hash.zip"));
+    }
+
+    #[test]
+    fn old_versions_go_once_no_job_uses_them_and_their_names_do_not_come_back() {
+        let trial = Trial::new();
+        let long = trial.copy("jobs", "one", Some("1"), "long");
+        for version in ["2", "3", "4"] {
+            drop(trial.copy("jobs", version, Some(version), version));
+            assert_eq!(
+                trial.drop_unused(),
+                2,
+                "that of the long job, and the last one"
+            );
+        }
+        drop(trial.copy("other", "one", Some("1"), "other"));
+        let name = long.path().to_owned();
+        drop(long);
+        assert_eq!(trial.drop_unused(), 2, "the last version of each");
+        drop(trial.copy("other", "two", Some("2"), "other"));
+        assert_eq!(trial.drop_unused(), 2);
+        let back = trial.copy("jobs", "one", Some("1"), "old");
+        assert_ne!(back.path(), name);
+    }
+
+    #[test]
+    fn what_the_engine_keeps_stays() {
+        let trial = Trial::new();
+        let jar = trial.copy("jar", "one", Some("1"), "context").keep();
+        drop(trial.copy("jar", "two", Some("2"), "job"));
+        assert_eq!(trial.drop_unused(), 2);
+        assert!(jar.exists());
+    }
+}

@@ -1,0 +1,507 @@
+//! The effects of a driver: engine and jobs (rules E4 and J).
+//!
+//! ```text
+//! StartEngine ─> keeper ─> engine child ─> EngineReady ... EngineEnded
+//! StartJob    ─> JobRunning ─> JobFinished | JobFailed | JobKilled
+//!             └> JobRefused | JobFailed | JobKilled
+//! ```
+
+use super::base::EngineBase;
+use super::copies::Copies;
+pub use super::driver_setup::{
+    BinaryFetcher, DriverSetup, EngineDefaults, NotFetched, ResultStore,
+};
+use super::job::{self, JobControl, JobEnd, JobFiles, raised, unless_over};
+use super::keeper_client::Keeper;
+pub use super::keeper_client::KeeperCommand;
+use super::managers::executors::Succession;
+use super::paths::DriverFolder;
+use super::result::keep_result;
+use super::settings::Settings;
+use super::spark::placed::PLACED;
+use super::spark::{ConnectService, SparkEngine, Submitter};
+use super::{application, environment, held, job_defaults, process_engine};
+use async_trait::async_trait;
+use doyen_config::context_settings::restart;
+use doyen_config::context_settings::spare::MISS_SETTING;
+use doyen_core::identity::JobId;
+use doyen_core::input::EffectReport;
+use doyen_core::output::Effect;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::{JobError, JobRecord};
+use doyen_runtime::clock::Clock;
+use doyen_runtime::launcher::Launcher;
+use doyen_stores::logs::status::Inspection;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+/// How long jobs may take to end once their engine is gone.
+const JOBS_END_WITHIN: Duration = Duration::from_secs(8);
+
+/// Carries out the effects of one driver.
+pub struct DriverLauncher {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    setup: Arc<DriverSetup>,
+    folder: DriverFolder,
+    /// Added to the environment of the engine and its jobs.
+    variables: BTreeMap<String, String>,
+    /// Set to stop the engine; closed with this launcher.
+    stop: watch::Sender<bool>,
+    engine: watch::Sender<Option<Arc<Engine>>>,
+    jobs: Mutex<BTreeMap<JobId, watch::Sender<bool>>>,
+    /// Results that wait for the store (J4).
+    spooled: watch::Sender<usize>,
+    /// Keys of the server's file that jobs get, as JSON.
+    job_defaults: OnceLock<Arc<str>>,
+    succession: OnceLock<Succession>,
+    clock: OnceLock<Clock>,
+    /// When the lease expires, by `CLOCK_BOOTTIME` (E7).
+    lease: watch::Sender<Option<u64>>,
+}
+
+struct Engine {
+    base: EngineBase,
+    /// The JVM that runs the jobs; `None` if each is a process.
+    spark: Option<SparkEngine>,
+    /// `Some` if the one job is a call of `spark-submit`.
+    submitter: Option<Submitter>,
+    gone: watch::Sender<Option<JobError>>,
+}
+
+impl DriverLauncher {
+    /// A launcher of this driver. Nothing is started.
+    ///
+    /// # Errors
+    /// The context's id is no file name.
+    pub fn new(setup: DriverSetup) -> io::Result<Self> {
+        Self::with_variables(setup, BTreeMap::new())
+    }
+
+    /// The same, with more variables in the environment of the engine and its jobs.
+    #[doc(hidden)]
+    pub fn with_variables(
+        setup: DriverSetup,
+        variables: BTreeMap<String, String>,
+    ) -> io::Result<Self> {
+        let folder = DriverFolder::new(&setup.data_dir, &setup.context)?;
+        Ok(Self {
+            shared: Arc::new(Shared {
+                setup: Arc::new(setup),
+                folder,
+                variables,
+                stop: watch::Sender::new(false),
+                engine: watch::Sender::new(None),
+                jobs: Mutex::default(),
+                spooled: watch::Sender::new(0),
+                job_defaults: OnceLock::new(),
+                succession: OnceLock::new(),
+                clock: OnceLock::new(),
+                lease: watch::Sender::new(None),
+            }),
+        })
+    }
+
+    /// Drops these named objects, and asks the engine for the others and for the progress of jobs.
+    /// `None` if it ends before it answers.
+    pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
+        let engine = self.shared.engine.borrow().clone();
+        match engine.as_ref().and_then(|engine| engine.spark.as_ref()) {
+            Some(spark) => spark.inspect(drop).await,
+            None => Some(Inspection::default()),
+        }
+    }
+
+    /// Starts Spark Connect's service, unless it runs. `None` if no Spark is there now.
+    pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
+        let engine = self.shared.engine.borrow().clone()?;
+        engine.spark.as_ref()?.start_connect().await
+    }
+
+    /// Has the engine tag its application, and end the executors of earlier attempts (E14).
+    #[doc(hidden)]
+    pub fn set_succession(&self, succession: Succession) {
+        let _ = self.shared.succession.set(succession);
+    }
+
+    /// Lays the configuration of every job over this JSON object.
+    #[doc(hidden)]
+    pub fn set_job_defaults(&self, defaults: Arc<str>) {
+        let _ = self.shared.job_defaults.set(defaults);
+    }
+}
+
+#[async_trait]
+impl Launcher for DriverLauncher {
+    fn set_clock(&self, clock: Clock) {
+        let _ = self.shared.clock.set(clock);
+    }
+
+    async fn begin(&self, effect: Effect, reports: mpsc::Sender<EffectReport>) {
+        let shared = Arc::clone(&self.shared);
+        match effect {
+            Effect::StartEngine { context } => {
+                tokio::spawn(async move { shared.run_engine(*context, reports).await });
+            }
+            Effect::Lease { until } => {
+                // Without the clock the lease counts as expired.
+                let until = shared
+                    .clock
+                    .get()
+                    .map_or(0, |clock| clock.boot_nanos(until));
+                shared.lease.send_replace(Some(until));
+            }
+            Effect::Adopt { context } => {
+                let engine = shared.engine.borrow().clone();
+                if let Some(engine) = engine {
+                    engine.adopt(&context);
+                }
+            }
+            Effect::StopEngine => {
+                shared.stop.send_replace(true);
+            }
+            Effect::StartJob { job } => {
+                let kill = watch::Sender::new(false);
+                let killed = kill.subscribe();
+                held(&shared.jobs).insert(job.id.clone(), kill);
+                tokio::spawn(async move { shared.run_job(*job, killed, reports).await });
+            }
+            Effect::KillJob { job } => {
+                let kill = held(&shared.jobs).get(&job).cloned();
+                if let Some(kill) = kill {
+                    kill.send_replace(true);
+                } else {
+                    // Nothing runs of it: it is over, or was never started.
+                    let rung = "cancelled".to_owned();
+                    let report = EffectReport::JobKilled { job, rung };
+                    tokio::spawn(async move { reports.send(report).await });
+                }
+            }
+            Effect::Launch { .. }
+            | Effect::Verify { .. }
+            | Effect::Kill { .. }
+            | Effect::DeleteObjects { .. } => {
+                tracing::error!("an effect of a server came to a driver: {effect:?}");
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// One engine, from its start to its end.
+    async fn run_engine(&self, context: ContextRecord, reports: mpsc::Sender<EffectReport>) {
+        let (orderly, error) = match self.prepare(context) {
+            Ok(base) => self.run_prepared(base, &reports).await,
+            Err(error) => (false, Some(error)),
+        };
+        // Sockets, shuffle files, copies of binaries and the like; logs stay.
+        for folder in [self.folder.temporary(), self.folder.packages()] {
+            let _ = std::fs::remove_dir_all(folder);
+        }
+        let _ = reports
+            .send(EffectReport::EngineEnded { orderly, error })
+            .await;
+    }
+
+    fn prepare(&self, context: ContextRecord) -> Result<EngineBase, JobError> {
+        let refuse = |message: String| JobError::new("doyen.EngineFailed", message);
+        let settings = Settings::parse(&context.settings).map_err(refuse)?;
+        let setup = Arc::clone(&self.setup);
+        let mut environment = self.variables.clone();
+        environment.extend(environment::of_attempt(&setup.context, setup.incarnation));
+        let temporary = self.folder.temporary().to_string_lossy().into_owned();
+        environment.insert("TMPDIR".into(), temporary);
+        let started = job::make_folders(&self.folder)
+            .and_then(|()| Keeper::start(&setup.keeper, &setup.lock, &environment));
+        let keeper = started.map_err(|e| refuse(format!("the engine cannot be started: {e}")))?;
+        Ok(EngineBase {
+            copies: Copies::new(self.folder.packages()),
+            folder: self.folder.clone(),
+            succession: self.succession.get().copied(),
+            adopted: OnceLock::new(),
+            setup,
+            context,
+            settings,
+            environment,
+            keeper,
+        })
+    }
+
+    async fn run_prepared(
+        &self,
+        base: EngineBase,
+        reports: &mpsc::Sender<EffectReport>,
+    ) -> (bool, Option<JobError>) {
+        let keeper = Arc::clone(&base.keeper);
+        keeper.follow_lease(self.lease.subscribe()).await;
+        let mut stop = self.stop.subscribe();
+        let spark = tokio::select! {
+            biased;
+            () = raised(&mut stop) => {
+                keeper.end().await;
+                return (true, None);
+            }
+            spark = start_spark(&base) => spark,
+        };
+        let (spark, submitter) = match spark {
+            Ok(started) => started,
+            Err(error) => {
+                keeper.end().await;
+                return (false, Some(error));
+            }
+        };
+        let ready = EffectReport::EngineReady {
+            application_id: spark
+                .as_ref()
+                .and_then(|spark| spark.application_id.clone()),
+            url: spark.as_ref().and_then(|spark| spark.url.clone()),
+        };
+        let engine = Arc::new(Engine {
+            base,
+            spark,
+            submitter,
+            gone: watch::Sender::new(None),
+        });
+        self.engine.send_replace(Some(Arc::clone(&engine)));
+        let _ = reports.send(ready).await;
+        let error = tokio::select! {
+            biased;
+            () = raised(&mut stop) => None,
+            error = engine.ended() => Some(error),
+        };
+        self.end_jobs(&engine, error.as_ref()).await;
+        if let (None, Some(spark)) = (&error, &engine.spark) {
+            spark.stop().await;
+        }
+        self.engine.send_replace(None);
+        keeper.end().await;
+        (error.is_none(), error)
+    }
+
+    /// Jobs of an engine that is stopped are killed; those of one that died fail with it.
+    async fn end_jobs(&self, engine: &Engine, error: Option<&JobError>) {
+        match error {
+            Some(error) => {
+                engine.gone.send_replace(Some(error.clone()));
+            }
+            None => {
+                for kill in held(&self.jobs).values() {
+                    kill.send_replace(true);
+                }
+            }
+        }
+        let all_over = async {
+            while !held(&self.jobs).is_empty() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        if timeout(JOBS_END_WITHIN, all_over).await.is_err() {
+            tracing::error!("jobs did not end with their engine in time");
+        }
+    }
+
+    async fn run_job(
+        &self,
+        job: JobRecord,
+        kill: watch::Receiver<bool>,
+        reports: mpsc::Sender<EffectReport>,
+    ) {
+        let id = job.id.clone();
+        let report = match self.engine_for_job(kill.clone()).await {
+            Ok(engine) => {
+                let gone = engine.gone.subscribe();
+                let control = JobControl { kill, gone };
+                self.run_on(&engine, &job, control, &reports).await
+            }
+            Err(end) => report_of(&job, end),
+        };
+        held(&self.jobs).remove(&id);
+        let _ = reports.send(report).await;
+    }
+
+    /// Waits until the engine is there and no result waits for the store (J4).
+    async fn engine_for_job(&self, mut kill: watch::Receiver<bool>) -> Result<Arc<Engine>, JobEnd> {
+        let mut spooled = self.spooled.subscribe();
+        tokio::select! {
+            biased;
+            () = raised(&mut kill) => return Err(JobEnd::Killed("cancelled")),
+            _ = spooled.wait_for(|count| *count == 0) => {}
+        }
+        self.engine.borrow().clone().ok_or_else(|| {
+            JobEnd::failed(
+                "doyen.EngineEnded",
+                "the engine of the context is not there".into(),
+                String::new(),
+            )
+        })
+    }
+
+    async fn run_on(
+        &self,
+        engine: &Engine,
+        job: &JobRecord,
+        mut control: JobControl,
+        reports: &mpsc::Sender<EffectReport>,
+    ) -> EffectReport {
+        let base = &engine.base;
+        let made = unless_over(&control, async {
+            let made = JobFiles::make(&base.folder, job, &*base.setup.binaries).await;
+            let failed = |e| JobEnd::io("the job cannot be prepared", &e);
+            let files = made.map_err(failed)?;
+            if let Some(defaults) = self.job_defaults.get() {
+                let merged = job_defaults::apply(Arc::clone(defaults), files.config.clone());
+                merged.await.map_err(failed)?;
+            }
+            Ok(files)
+        });
+        let files = match made.await {
+            Ok(files) => files,
+            Err(end) => return report_of(job, end),
+        };
+        let running = async || {
+            let job = job.id.clone();
+            let _ = reports.send(EffectReport::JobRunning { job }).await;
+        };
+        let end = match (&engine.spark, &engine.submitter) {
+            (_, Some(submitter)) => {
+                submitter
+                    .run(base, job, &files, control.clone(), running)
+                    .await
+            }
+            // An executable's argument may begin like an application's class.
+            (None, None)
+                if application::is_application(job) && application::Spec::is_in(&files.config) =>
+            {
+                JobEnd::loading_failed(
+                    "an application needs Spark, and this context has doyen.engine=process",
+                )
+            }
+            (None, None) => process_engine::run(base, job, &files, control.clone(), running).await,
+            (Some(spark), None) => spark.run(base, job, &files, control.clone(), running).await,
+        };
+        let report = match end {
+            JobEnd::Returned => self.finish(job, &files, &mut control).await,
+            other => report_of(job, other),
+        };
+        engine.drop_unused_copies();
+        files.remove();
+        report
+    }
+
+    async fn finish(
+        &self,
+        job: &JobRecord,
+        files: &JobFiles,
+        control: &mut JobControl,
+    ) -> EffectReport {
+        let results = &*self.setup.results;
+        match keep_result(&job.id, &files.result, results, &self.spooled, control).await {
+            Ok(Some(result)) => EffectReport::JobFinished {
+                job: job.id.clone(),
+                result,
+            },
+            Ok(None) => report_of(job, JobEnd::Killed("cancelled")),
+            Err(why) => {
+                let message = format!("the job returned, but {why}");
+                report_of(
+                    job,
+                    JobEnd::failed("doyen.ResultRefused", message, String::new()),
+                )
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// A spare has got its owner.
+    fn adopt(&self, context: &ContextRecord) {
+        let (spare, name) = (&self.base.context.name, &context.name);
+        tracing::info!("the warm spare {spare} is now the context {name}");
+        // A server has just made these settings.
+        let settings = Settings::parse(&context.settings).unwrap_or_default();
+        if let Some(spark) = &self.spark {
+            spark.adopt(context, &settings);
+        }
+        let _ = self.base.adopted.set(settings);
+    }
+
+    fn drop_unused_copies(&self) {
+        for copy in self.base.copies.unused() {
+            match &self.spark {
+                None => {
+                    let _ = std::fs::remove_file(copy);
+                }
+                Some(spark) => spark.retire(&copy),
+            }
+        }
+    }
+
+    /// Returns when the engine died, with why.
+    async fn ended(&self) -> JobError {
+        let keeper_gone = async {
+            self.base.keeper.wait_gone().await;
+            JobError::new("doyen.EngineEnded", "the keeper of the driver died")
+        };
+        match &self.spark {
+            None => keeper_gone.await,
+            Some(spark) => tokio::select! {
+                biased;
+                error = spark.ended() => error,
+                error = keeper_gone => error,
+            },
+        }
+    }
+}
+
+async fn start_spark(
+    base: &EngineBase,
+) -> Result<(Option<SparkEngine>, Option<Submitter>), JobError> {
+    if let Some(warning) = restart::damage(&base.context.settings) {
+        tracing::warn!("{warning}");
+    }
+    if let Some(reason) = base
+        .settings
+        .text(MISS_SETTING)
+        .filter(|_| base.context.attempt() == 1)
+    {
+        tracing::info!("{reason}");
+    }
+    match base.settings.text("doyen.engine").as_deref() {
+        Some("process") => Ok((None, None)),
+        Some(application::ENGINE) if std::env::var_os(PLACED).is_none() => {
+            Ok((None, Some(Submitter::start(base).await?)))
+        }
+        None | Some("spark" | application::ENGINE) => {
+            Ok((Some(SparkEngine::start(base).await?), None))
+        }
+        Some(other) => {
+            let message = format!(
+                "the context's setting doyen.engine is `{other}`; it may be spark or process"
+            );
+            Err(JobError::new("doyen.EngineFailed", message))
+        }
+    }
+}
+
+fn report_of(job: &JobRecord, end: JobEnd) -> EffectReport {
+    let job = job.id.clone();
+    match end {
+        JobEnd::Refused(refusal) => EffectReport::JobRefused { job, refusal },
+        JobEnd::Failed(error) => EffectReport::JobFailed { job, error },
+        JobEnd::Killed(rung) => EffectReport::JobKilled {
+            job,
+            rung: rung.into(),
+        },
+        // Returned is answered by `finish`, which knows the result.
+        JobEnd::Returned => EffectReport::JobFailed {
+            job,
+            error: JobError::new("doyen.DriverError", "a result was not kept"),
+        },
+    }
+}

@@ -1,0 +1,408 @@
+//! What all engines share about jobs: their files, and their child under control.
+
+use super::driver_setup::{BinaryFetcher, NotFetched};
+use super::keeper::protocol::{Exit, Rung};
+use super::keeper_client::{ChildEvent, ChildHandle};
+use super::paths::{DriverFolder, make_private, plain_name};
+use doyen_auth::engine_user;
+use doyen_auth::engine_user::{Access, share};
+use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
+use doyen_support::errors::named;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// How many jobs' logs one driver keeps; each is at most 8 MiB.
+const LOGS_MAX: usize = 32;
+/// How long a cancelled job may take to end.
+const CANCEL_WITHIN: Duration = Duration::from_secs(3);
+/// How long a terminated job may take to end.
+const TERMINATE_WITHIN: Duration = Duration::from_secs(2);
+/// How a job ended, its result still on this host.
+#[derive(Debug)]
+pub(super) enum JobEnd {
+    /// It returned JSON, which lies in its result file.
+    Returned,
+    /// It was refused before it ran.
+    Refused(JobRefusal),
+    /// It failed.
+    Failed(JobError),
+    /// It was killed, by this rung.
+    Killed(&'static str),
+}
+
+impl JobEnd {
+    pub(super) fn loading_failed(message: impl Into<String>) -> Self {
+        let error = JobError::new("doyen.LoadingFailed", message);
+        Self::Refused(JobRefusal::LoadingFailed { error })
+    }
+
+    pub(super) fn failed(class: &str, message: String, last_output: String) -> Self {
+        Self::Failed(JobError {
+            message,
+            error_class: class.into(),
+            stack: last_output,
+        })
+    }
+
+    /// The engine ended while the job ran; `own` is the job's last output.
+    pub(super) fn with_engine(why: &JobError, own: &str) -> Self {
+        let message = format!(
+            "the engine of the context ended while the job ran: {}",
+            why.message
+        );
+        let output = format!("{}\n{own}", why.stack);
+        Self::failed("doyen.EngineEnded", message, output.trim().to_owned())
+    }
+
+    pub(super) fn io(what: &str, e: &io::Error) -> Self {
+        driver_error(what, e).into()
+    }
+}
+
+impl From<JobError> for JobEnd {
+    fn from(error: JobError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+fn driver_error(what: &str, e: &io::Error) -> JobError {
+    JobError::new("doyen.DriverError", format!("{what}: {e}"))
+}
+
+impl From<NotFetched> for JobEnd {
+    fn from(why: NotFetched) -> Self {
+        match why {
+            NotFetched::Refused(error) => Self::Refused(JobRefusal::LoadingFailed { error }),
+            NotFetched::Failed(error) => Self::Failed(error),
+        }
+    }
+}
+
+/// Where a job's files lie.
+#[derive(Clone, Debug)]
+pub(super) struct JobFiles {
+    /// Its configuration.
+    pub(super) config: PathBuf,
+    /// Its result.
+    pub(super) result: PathBuf,
+    /// Its output.
+    pub(super) log: PathBuf,
+}
+
+impl JobFiles {
+    /// Names the files of a job, writes its configuration, and drops the oldest jobs' logs.
+    pub(super) async fn make(
+        folder: &DriverFolder,
+        job: &JobRecord,
+        binaries: &dyn BinaryFetcher,
+    ) -> io::Result<Self> {
+        let jobs = folder.jobs();
+        let name = plain_name(job.id.as_str())?;
+        prune_logs(&jobs);
+        let files = Self {
+            config: jobs.join(format!("{name}.config")),
+            result: jobs.join(format!("{name}.result")),
+            log: jobs.join(format!("{name}.log")),
+        };
+        match &job.config {
+            Payload::Inline(text) => write_private(&files.config, text.as_bytes())?,
+            Payload::Object(name) => fs::rename(binaries.object(name).await?, &files.config)?,
+        }
+        if engine_user::current().is_some() {
+            // The engine's account cannot create files in this folder.
+            write_private(&files.result, b"")?;
+            share(&files.result, Access::Use)?;
+            share(&files.config, Access::Use)?;
+        }
+        Ok(files)
+    }
+
+    /// Removes what is not needed after the job; its log stays.
+    pub(super) fn remove(&self) {
+        let _ = fs::remove_file(&self.config);
+        let _ = fs::remove_file(&self.result);
+    }
+}
+
+/// Makes the folders of a driver.
+pub(super) fn make_folders(folder: &DriverFolder) -> io::Result<()> {
+    folder.make()?;
+    // What an earlier attempt left of half-written things is of no use.
+    let _ = fs::remove_dir_all(folder.temporary());
+    for inner in [
+        folder.jobs(),
+        folder.packages(),
+        folder.work(),
+        folder.temporary(),
+    ] {
+        make_private(&inner)?;
+    }
+    match engine_user::current() {
+        Some(_) => share_folders(folder),
+        None => Ok(()),
+    }
+}
+
+/// Opens to the engine's account what it needs of them.
+fn share_folders(folder: &DriverFolder) -> io::Result<()> {
+    let (temporary, warehouses) = (folder.temporary(), folder.warehouses());
+    // It is made first, so that no job can put a link in its place.
+    make_private(&folder.data_files())?;
+    make_private(&warehouses)?;
+    let parents = [folder.path().parent(), temporary.parent()];
+    let own = [folder.path().to_owned(), folder.jobs(), folder.data_files()];
+    for path in own
+        .iter()
+        .map(PathBuf::as_path)
+        .chain(parents.into_iter().flatten())
+    {
+        share(path, Access::Traverse)?;
+    }
+    let writable = [
+        folder.packages(),
+        folder.work(),
+        folder.temporary(),
+        warehouses,
+    ];
+    writable
+        .iter()
+        .try_for_each(|path| share(path, Access::Create))
+}
+
+pub(super) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    use std::io::Write;
+    use std::os::unix::fs::OpenOptionsExt;
+    fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .and_then(|mut file| file.write_all(bytes))
+        .map_err(|e| named(&e, "cannot write", path))
+}
+
+fn prune_logs(jobs: &Path) {
+    let Ok(entries) = fs::read_dir(jobs) else {
+        return;
+    };
+    let mut logs: Vec<PathBuf> = entries
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.extension().is_some_and(|end| end == "log"))
+        // A job that runs has its configuration beside it.
+        .filter(|path| !path.with_extension("config").exists())
+        .collect();
+    // Ids of jobs sort by time.
+    logs.sort();
+    let over = logs.len().saturating_sub(LOGS_MAX.saturating_sub(1));
+    for log in logs.into_iter().take(over) {
+        for end in ["", ".tail-a", ".tail-b"] {
+            let mut path = log.clone().into_os_string();
+            path.push(end);
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+/// What may end a job from outside.
+#[derive(Clone)]
+pub(super) struct JobControl {
+    /// A kill was asked for.
+    pub(super) kill: watch::Receiver<bool>,
+    /// The engine ended, and why.
+    pub(super) gone: watch::Receiver<Option<JobError>>,
+}
+
+/// Returns once the flag is up; never when it cannot be raised any more.
+pub(super) async fn raised(flag: &mut watch::Receiver<bool>) {
+    if flag.wait_for(|flag| *flag).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Does something for a job that has no process yet, unless it is killed or its engine ends first.
+pub(super) async fn unless_over<T>(
+    control: &JobControl,
+    work: impl Future<Output = Result<T, JobEnd>>,
+) -> Result<T, JobEnd> {
+    let JobControl { mut kill, mut gone } = control.clone();
+    tokio::select! {
+        biased;
+        () = raised(&mut kill) => Err(JobEnd::Killed("cancelled")),
+        why = why_gone(&mut gone) => {
+            let message = format!(
+                "the engine of the context ended before the job ran: {}",
+                why.message
+            );
+            Err(JobEnd::failed("doyen.EngineEnded", message, why.stack))
+        }
+        done = work => done,
+    }
+}
+
+/// Returns once the engine has ended, with why.
+pub(super) async fn why_gone(gone: &mut watch::Receiver<Option<JobError>>) -> JobError {
+    match gone.wait_for(Option::is_some).await {
+        Ok(why) => why.clone().unwrap_or_default(),
+        Err(_) => JobError::new("doyen.EngineEnded", "it was dropped"),
+    }
+}
+
+/// The process of a job.
+pub(super) trait JobProcess {
+    /// `None` if nothing more can be known of it.
+    async fn next(&mut self) -> Option<ChildEvent>;
+
+    async fn signal(&self, rung: Rung);
+
+    /// Cancels what it runs in Spark; whether there was anything.
+    async fn cancel(&self) -> bool {
+        false
+    }
+}
+
+impl JobProcess for ChildHandle {
+    async fn next(&mut self) -> Option<ChildEvent> {
+        Self::next(self).await
+    }
+
+    async fn signal(&self, rung: Rung) {
+        Self::signal(self, rung).await;
+    }
+}
+
+/// A job's process, followed until it ends, however.
+pub(super) struct JobChild<P> {
+    pub(super) handle: P,
+    pub(super) control: JobControl,
+}
+
+/// What a job's process did.
+pub(super) enum Step {
+    Started,
+    Line(String),
+    NotStarted(String),
+    Exited(Exit),
+    Ended(JobEnd),
+}
+
+impl<P: JobProcess> JobChild<P> {
+    pub(super) async fn step(&mut self) -> Step {
+        tokio::select! {
+            biased;
+            () = raised(&mut self.control.kill) => Step::Ended(JobEnd::Killed(self.kill().await)),
+            why = why_gone(&mut self.control.gone) => Step::Ended(self.end_with_engine(why).await),
+            event = self.handle.next() => match event {
+                Some(ChildEvent::Started) => Step::Started,
+                Some(ChildEvent::Line(line)) => Step::Line(line),
+                Some(ChildEvent::Failed(reason)) => Step::NotStarted(reason),
+                Some(ChildEvent::Exited(exit)) => Step::Exited(exit),
+                None => Step::Ended(JobEnd::failed(
+                    "doyen.EngineEnded",
+                    "the keeper of the driver died while the job ran".into(),
+                    String::new(),
+                )),
+            },
+        }
+    }
+
+    /// Follows a process whose start makes its job run, and whose exit decides the job's end.
+    pub(super) async fn run_to_exit(
+        &mut self,
+        running: impl AsyncFnOnce(),
+        end_of: impl FnOnce(Exit) -> JobEnd,
+    ) -> JobEnd {
+        let mut running = Some(running);
+        loop {
+            match self.step().await {
+                Step::Started => {
+                    if let Some(running) = running.take() {
+                        running().await;
+                    }
+                }
+                Step::Line(_) => {}
+                Step::NotStarted(reason) => return JobEnd::loading_failed(reason),
+                Step::Exited(exit) => return end_of(exit),
+                Step::Ended(end) => return end,
+            }
+        }
+    }
+
+    /// The rungs of a kill, from the mildest that may work; says which one did.
+    async fn kill(&mut self) -> &'static str {
+        if self.handle.cancel().await && timeout(CANCEL_WITHIN, self.exited()).await.is_ok() {
+            return "cancelled";
+        }
+        self.handle.signal(Rung::Terminate).await;
+        if timeout(TERMINATE_WITHIN, self.exited()).await.is_ok() {
+            return "terminated";
+        }
+        self.handle.signal(Rung::Kill).await;
+        self.exited().await;
+        "killed"
+    }
+
+    async fn end_with_engine(&mut self, why: JobError) -> JobEnd {
+        self.handle.signal(Rung::Kill).await;
+        let exit = timeout(TERMINATE_WITHIN, self.exited()).await;
+        JobEnd::with_engine(&why, &exit.unwrap_or_default().last_output)
+    }
+
+    async fn exited(&mut self) -> Exit {
+        exited(&mut self.handle).await
+    }
+}
+
+/// Waits for the end of a process. If it could not be started, its output says why.
+pub(super) async fn exited(process: &mut impl JobProcess) -> Exit {
+    loop {
+        match process.next().await {
+            Some(ChildEvent::Exited(exit)) => return exit,
+            Some(ChildEvent::Failed(last_output)) => {
+                return Exit {
+                    last_output,
+                    ..Exit::default()
+                };
+            }
+            None => return Exit::default(),
+            Some(ChildEvent::Started | ChildEvent::Line(_)) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_newest_logs_are_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        for job in 100..140 {
+            fs::write(folder.path().join(format!("{job}.log")), "").unwrap();
+            fs::write(folder.path().join(format!("{job}.log.tail-a")), "").unwrap();
+        }
+        prune_logs(folder.path());
+        assert!(!folder.path().join("108.log.tail-a").exists());
+        assert!(folder.path().join("139.log").exists());
+        let left = fs::read_dir(folder.path()).unwrap().count();
+        assert_eq!(left, 2 * (LOGS_MAX - 1));
+    }
+
+    #[test]
+    fn the_log_of_a_job_that_runs_is_kept_however_many_came_after_it() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["100.config", "100.log", "101.log"] {
+            fs::write(folder.path().join(name), "").unwrap();
+        }
+        for job in 102..140 {
+            fs::write(folder.path().join(format!("{job}.log")), "").unwrap();
+        }
+        prune_logs(folder.path());
+        assert!(folder.path().join("100.log").exists());
+        assert!(!folder.path().join("101.log").exists());
+    }
+}

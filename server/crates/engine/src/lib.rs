@@ -1,0 +1,53 @@
+//! What runs outside the cluster: driver processes, their keepers, the engines of contexts.
+//!
+//! ```text
+//! doyen server ── launches (detached) ──> doyen driver ── pipe ──> doyen keeper
+//!                                          owns the lock            a subreaper; holds the lock
+//!                                                                   ├── Spark's JVM
+//!                                                                   └── processes of jobs
+//! ```
+//!
+//! [`launcher::ServerLauncher`] carries out the effects of a server (`Launch`, `Verify`, `Kill`),
+//! [`driver_launcher::DriverLauncher`] those of a driver. No decision about contexts or jobs is
+//! made here.
+//!
+//! This crate is a part of the `doyen` program, not a library for users: its items may change in any
+//! release.
+
+#![allow(missing_docs, reason = "items are public only for the crates above")]
+
+pub mod application;
+pub mod attempt;
+mod base;
+pub mod cluster;
+pub mod container;
+mod copies;
+pub mod driver_launcher;
+mod driver_setup;
+pub mod environment;
+pub mod files;
+mod java_options;
+mod job;
+mod job_defaults;
+pub mod keeper;
+mod keeper_client;
+pub mod launcher;
+pub mod leftovers;
+pub mod lock;
+pub mod managers;
+pub mod observed;
+pub mod paths;
+mod process_engine;
+pub mod process_table;
+mod result;
+pub mod settings;
+pub mod shutdown;
+pub mod spark;
+pub mod variables;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Locks a mutex. A task that panicked with it leaves nothing half-changed here.
+fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

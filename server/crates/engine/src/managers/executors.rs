@@ -1,0 +1,89 @@
+//! Ends the executors of a context's earlier attempts (rule E14), as [`Clearance`] decides.
+//!
+//! Before a restart this is done by whoever starts Spark: in cluster mode the launching server,
+//! since the old executors may hold the cores that the new driver needs, and in client mode the
+//! new driver.
+
+use super::manager::{Manager, Tag, Target};
+use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
+use doyen_core::time::Time;
+use futures_util::{StreamExt, stream};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+const POLL_EVERY: Duration = Duration::from_millis(300);
+/// How long a request that is under way at the limit may still take.
+const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const KILLS_AT_ONCE: usize = 16;
+
+/// What a driver needs to tag its application and to succeed earlier attempts.
+#[derive(Clone, Copy, Debug)]
+pub struct Succession {
+    pub tag: Tag,
+    /// `context-init-timeout`.
+    pub start_timeout: Duration,
+}
+
+/// Returns a warning if executors may still run. A local master is asked nothing.
+pub(crate) async fn end_executors(
+    target: &Target,
+    earlier: &Earlier,
+    start_timeout: Duration,
+) -> Option<String> {
+    if !super::has_manager(&target.master) {
+        return None;
+    }
+    let ended = match super::of(target) {
+        Ok(manager) => kill_and_confirm(&*manager, earlier, Clearance::limit(start_timeout)).await,
+        Err(why) => Err(why),
+    };
+    ended.err().map(|why| unconfirmed(&why))
+}
+
+/// The warning for a context whose earlier executors were not seen to end.
+pub(crate) fn unconfirmed(why: &str) -> String {
+    format!("executors of an earlier attempt may still run: {why}")
+}
+
+async fn kill_and_confirm(
+    manager: &dyn Manager,
+    earlier: &Earlier,
+    limit: Duration,
+) -> Result<(), String> {
+    let (began, cluster) = (Instant::now(), manager.name());
+    let last_answer = began + limit + LAST_ANSWER_WITHIN;
+    let deadline = Time::default().after(limit);
+    let mut clearance = Clearance::new(earlier.clone(), deadline, manager.kill_settles_in());
+    let mut listed = Err(format!("{cluster} did not answer"));
+    let mut refusal = None;
+    loop {
+        // Only the limit interrupts a request, and then the last list is the best reason.
+        if let Ok(answer) = timeout_at(last_answer, manager.executors(earlier)).await {
+            listed = answer;
+        }
+        let now = Time::default().after(began.elapsed());
+        let due = match clearance.next(now, listed.as_deref().map_err(String::as_str)) {
+            Step::Start => return Ok(()),
+            Step::StartUnconfirmed(why) => {
+                return Err(refusal.map_or(why.clone(), |refusal| format!("{why}; {refusal}")));
+            }
+            Step::Kill(due) => due,
+            _ => Vec::new(),
+        };
+        let mut kills = stream::iter(due)
+            .map(|executors| async move { (manager.kill_executors(&executors).await, executors) })
+            .buffer_unordered(KILLS_AT_ONCE);
+        while let Ok(Some((outcome, executors))) = timeout_at(last_answer, kills.next()).await {
+            let application = executors.id;
+            match outcome {
+                Ok(()) => tracing::info!(
+                    application,
+                    cluster,
+                    "killed an earlier attempt's executors"
+                ),
+                Err(why) => refusal = Some(why),
+            }
+        }
+        sleep(POLL_EVERY).await;
+    }
+}

@@ -1,0 +1,33 @@
+//! The cluster managers, chosen by `spark.master`.
+
+pub mod executors;
+mod kubernetes;
+pub(super) mod manager;
+pub(super) mod spark_submit;
+mod standalone;
+mod yarn;
+
+use manager::{Manager, Target};
+use std::sync::Arc;
+
+/// Whether executors of this master are processes of their own, which a manager can kill.
+pub(super) fn has_manager(master: &str) -> bool {
+    master == "yarn" || master.starts_with("spark://") || master.starts_with("k8s://")
+}
+
+/// The manager of a target. Nothing is contacted.
+pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
+    match target.master.as_str() {
+        master if master.starts_with("spark://") => {
+            Ok(Arc::new(standalone::Standalone::new(target)?))
+        }
+        "yarn" => Ok(Arc::new(yarn::Yarn::new(target)?)),
+        master if master.starts_with("k8s://") => {
+            Ok(Arc::new(kubernetes::Kubernetes::new(target)?))
+        }
+        master => Err(format!(
+            "spark.master is {master}, which has no cluster mode: set another master, or \
+             spark.submit.deployMode=client"
+        )),
+    }
+}

@@ -1,0 +1,86 @@
+//! The executors of earlier attempts (rule E14). On YARN an application includes its executors.
+
+use super::{Yarn, report};
+use crate::managers::manager::{Application, Manager, State};
+use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
+
+impl Yarn {
+    pub(super) async fn executors_of(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {
+        let listed = self.applications().await;
+        let ids = listed.iter().flatten().map(|app| app.id.as_str());
+        let Some(mut missing) = earlier.missing_from(ids) else {
+            return Ok(of_earlier(listed?, earlier));
+        };
+        // A list may be denied or filtered where a kill by id still works.
+        if !self.has_ended(&missing.id).await {
+            missing.state = ExecutorState::Running;
+        }
+        if let Err(why) = &listed {
+            missing.detail.clone_from(why);
+        }
+        let mut executors = of_earlier(listed.unwrap_or_default(), earlier);
+        executors.push(missing);
+        Ok(executors)
+    }
+
+    /// Whether the ResourceManager has ended or forgotten it, so that another kill would not help.
+    async fn has_ended(&self, id: &str) -> bool {
+        let answer = self.get(&format!("apps/{id}")).await;
+        answer.is_ok_and(|answer| {
+            let state = answer.body["app"]["state"].as_str();
+            answer.body.is_null() || state.is_some_and(report::is_terminal)
+        })
+    }
+}
+
+/// An exit can be confirmed only for a short time. So of the applications that have ended, only the
+/// latest counts as lost: the attempt after each of the others has checked that one.
+fn of_earlier(mut applications: Vec<Application>, earlier: &Earlier) -> Vec<Executors> {
+    applications.retain(|app| earlier.includes(&app.id, Some(app.tag)));
+    // `application_<cluster>_<number>`, whose number has at least four digits.
+    let ids = applications.iter().map(|app| &app.id);
+    let latest = ids.max_by_key(|id| (id.len(), *id)).cloned();
+    let executors = |app: Application| {
+        let state = match app.state {
+            State::Lost if latest.as_ref() == Some(&app.id) => ExecutorState::Lost,
+            State::Lost => return None,
+            State::Exited => ExecutorState::Gone,
+            _ => ExecutorState::Running,
+        };
+        Some(Executors::new(app.id, Some(app.tag), state, app.detail))
+    };
+    applications.into_iter().filter_map(executors).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_application_that_ended_before_the_last_attempt_causes_no_warning() {
+        let tag = |intent: u32| format!("doyen_1_2_{intent}_4").parse().unwrap();
+        let application = |intent, state| {
+            Application::new(
+                format!("application_7_000{intent}"),
+                tag(intent),
+                state,
+                String::new(),
+            )
+        };
+        let listed = vec![
+            application(1, State::Lost),
+            application(2, State::Running),
+            application(3, State::Lost),
+            application(4, State::Waiting),
+        ];
+        let found = of_earlier(listed, &Earlier::new(tag(4), None));
+        let found: Vec<_> = found.iter().map(|it| (&it.id[14..], it.state)).collect();
+        assert_eq!(
+            found,
+            [
+                ("0002", ExecutorState::Running),
+                ("0003", ExecutorState::Lost)
+            ]
+        );
+    }
+}

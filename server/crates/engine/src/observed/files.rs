@@ -1,0 +1,185 @@
+//! Follows the log files of a driver while other processes write them.
+
+use crate::keeper::log::{lost_end, open_at};
+use crate::paths::DriverFolder;
+use doyen_stores::logs::log::{SEGMENT_BYTES, note};
+use std::fs::{self, File};
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+/// A longer line of one file may be split by the lines of another.
+const LINE_BYTES_MAX: usize = 16 * 1024;
+
+/// Output that arrives over time.
+pub(super) trait Source: Send + 'static {
+    /// The next bytes; none if there are none now. `is_over`: nothing more will be written.
+    fn read(&mut self, is_over: bool) -> Vec<u8>;
+}
+
+/// The output of a job or an engine, of which the disk holds the beginning and the end.
+pub(super) struct ChildOutput {
+    path: PathBuf,
+    offset: u64,
+    /// All of it has been read.
+    is_done: bool,
+}
+
+impl ChildOutput {
+    /// Must be made before the child starts. Removes what an earlier attempt left.
+    pub(super) fn new(path: PathBuf) -> Self {
+        let _ = fs::remove_file(&path);
+        Self {
+            path,
+            offset: 0,
+            is_done: false,
+        }
+    }
+
+    /// What follows the last byte on the disk.
+    fn end(&mut self, is_over: bool) -> Vec<u8> {
+        if !is_over || std::mem::replace(&mut self.is_done, true) {
+            return Vec::new();
+        }
+        lost_end(&self.path).unwrap_or_default()
+    }
+}
+
+impl Source for ChildOutput {
+    fn read(&mut self, is_over: bool) -> Vec<u8> {
+        let Some((start, file)) = open_at(&self.path, self.offset) else {
+            // The disk keeps only the newest jobs' logs, and a store may be unavailable for long.
+            let is_deleted = self.offset > 0 && !self.is_done && !self.path.exists();
+            self.is_done |= is_deleted;
+            let text = "the rest may be missing: its file was deleted before it could be stored";
+            return if is_deleted {
+                note(text)
+            } else {
+                self.end(is_over)
+            };
+        };
+        let output = read_some(file);
+        if output.is_empty() {
+            return self.end(is_over);
+        }
+        let skipped = start - self.offset;
+        self.offset = start + output.len() as u64;
+        if skipped == 0 {
+            return output;
+        }
+        let why = "they were written faster than they could be stored";
+        [note(&format!("{skipped} bytes are missing: {why}")), output].concat()
+    }
+}
+
+/// The log of the driver and its keeper, which is renamed when it is full.
+struct DriverOutput {
+    path: PathBuf,
+    file: Option<File>,
+}
+
+impl Source for DriverOutput {
+    fn read(&mut self, _is_over: bool) -> Vec<u8> {
+        let inode = |found: fs::Metadata| found.ino();
+        let named = fs::metadata(&self.path).map(inode).ok();
+        if let Some(file) = &self.file {
+            let output = read_some(file);
+            if !output.is_empty() || file.metadata().map(inode).ok() == named {
+                return output;
+            }
+        }
+        self.file = File::open(&self.path).ok();
+        self.file.as_ref().map(read_some).unwrap_or_default()
+    }
+}
+
+/// The log of a context: the lines of its driver, its engine and its Python fork server.
+pub(super) struct ContextOutput {
+    /// Each with the beginning of its next line.
+    sources: Vec<(Box<dyn Source>, Vec<u8>)>,
+}
+
+impl ContextOutput {
+    /// Where the driver runs, and its lines from now on. An earlier attempt has stored those before.
+    pub(super) fn new(folder: &DriverFolder) -> Self {
+        let path = folder.driver_log();
+        let mut file = File::open(&path).ok();
+        if let Some(file) = &mut file {
+            let _ = file.seek(SeekFrom::End(0));
+        }
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let (host, pid) = (host.trim(), std::process::id());
+        let first = format!("[doyen: the driver is process {pid} on host {host}]\n");
+        Self {
+            sources: vec![(Box::new(DriverOutput { path, file }), first.into_bytes())],
+        }
+    }
+
+    pub(super) fn add(&mut self, source: ChildOutput) {
+        self.sources.push((Box::new(source), Vec::new()));
+    }
+}
+
+impl Source for ContextOutput {
+    fn read(&mut self, is_over: bool) -> Vec<u8> {
+        let mut output = Vec::new();
+        for (source, unfinished) in &mut self.sources {
+            unfinished.extend(source.read(is_over));
+            let last_line = unfinished.iter().rposition(|byte| *byte == b'\n');
+            let whole = match is_over || unfinished.len() > LINE_BYTES_MAX && last_line.is_none() {
+                true => unfinished.len(),
+                false => last_line.map_or(0, |end| end + 1),
+            };
+            output.extend(unfinished.drain(..whole));
+        }
+        output
+    }
+}
+
+fn read_some(file: impl Read) -> Vec<u8> {
+    let mut output = Vec::new();
+    let _ = file.take(SEGMENT_BYTES as u64).read_to_end(&mut output);
+    output
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keeper::log::BoundedLog;
+
+    fn drain(source: &mut impl Source) -> Vec<u8> {
+        let reads = std::iter::repeat_with(|| source.read(false));
+        reads
+            .take_while(|read| !read.is_empty())
+            .flatten()
+            .collect()
+    }
+
+    #[test]
+    fn output_is_followed_through_all_files_and_a_gap_is_named() {
+        const MIB: usize = 1 << 20;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("job.log");
+        let mut source = ChildOutput::new(path.clone());
+        assert!(drain(&mut source).is_empty());
+        let mut log = BoundedLog::create(&path).unwrap();
+        for letter in *b"abcd" {
+            let output = vec![letter; 2 * MIB + MIB / 2];
+            log.write(&output);
+            assert!(drain(&mut source) == output, "{}", char::from(letter));
+        }
+        log.write(&vec![b'e'; 7 * MIB]);
+        let read = drain(&mut source);
+        let (note, kept) = read.split_at(read.len() - 3 * MIB);
+        assert!(kept.iter().all(|byte| *byte == b'e'));
+        let note = String::from_utf8_lossy(note);
+        assert!(
+            note.starts_with("\n[doyen: 4194304 bytes are missing"),
+            "{note}"
+        );
+        fs::remove_file(&path).unwrap();
+        fs::remove_file(path.with_extension("log.tail-a")).unwrap();
+        let note = String::from_utf8(drain(&mut source)).unwrap();
+        assert!(note.contains("its file was deleted"), "{note}");
+    }
+}

@@ -1,0 +1,244 @@
+//! A driver's launcher that also publishes logs, progress and named objects ([`doyen_stores::logs`]).
+//!
+//! The report of a job's end is held back until its log and objects are stored, so a client that
+//! sees the end finds both. A slow store delays the report by [`HOLD_MAX`] at most, and that of an
+//! application by [`OUTPUT_HOLD_MAX`] more.
+
+mod files;
+mod publisher;
+pub mod relay;
+mod shipper;
+
+use super::application::is_application;
+use super::driver_launcher::DriverLauncher;
+use super::held;
+use super::paths::{DriverFolder, plain_name};
+use async_trait::async_trait;
+use doyen_core::identity::{ContextId, JobId};
+use doyen_core::input::EffectReport;
+use doyen_core::output::Effect;
+use doyen_core::records::context::{ContextRecord, IntentNumber};
+use doyen_runtime::clock::Clock;
+use doyen_runtime::launcher::Launcher;
+use doyen_stores::logs::SharedStores;
+use doyen_stores::logs::log_writer::LogWriter;
+use files::{ChildOutput, ContextOutput, Source};
+use publisher::Publisher;
+use relay::Relay;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+const HOLD_MAX: Duration = Duration::from_secs(2);
+/// An application's output is its result, and the driver of its own context ends with the report.
+const OUTPUT_HOLD_MAX: Duration = Duration::from_secs(60);
+/// How often the JVM is asked for progress and objects.
+const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
+/// A job has two reports at most, and an engine too.
+const REPORTS_MAX: usize = 4;
+
+type Reports = mpsc::Sender<EffectReport>;
+
+/// Where a driver publishes, and as whom.
+pub struct Publication {
+    pub stores: SharedStores,
+    pub folder: DriverFolder,
+    pub context: ContextId,
+    pub attempt: IntentNumber,
+    /// How much of each log is kept; 0 for nothing.
+    pub log_bytes_max: u64,
+    /// `None` if the Spark Connect gateway is off.
+    pub relay: Option<Relay>,
+}
+
+#[derive(Clone)]
+pub struct ObservedLauncher(Arc<Shared>);
+
+struct Shared {
+    launcher: Arc<DriverLauncher>,
+    publication: Publication,
+    publisher: Publisher,
+    /// Until the engine starts: only the driver that owns the context writes its log.
+    context_output: Mutex<Option<ContextOutput>>,
+    context_log: Mutex<Option<Shipping>>,
+    /// The way of each job's reports, until its last one has been passed on.
+    jobs: watch::Sender<BTreeMap<JobId, Reports>>,
+    /// Applications, until a kill or the engine's end makes their report urgent.
+    unhurried: watch::Sender<BTreeSet<JobId>>,
+    /// Each task that ships a log holds a receiver.
+    shippers: watch::Sender<()>,
+}
+
+/// A log that is being shipped.
+struct Shipping {
+    over: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl ObservedLauncher {
+    pub fn new(launcher: DriverLauncher, publication: Publication) -> Self {
+        let launcher = Arc::new(launcher);
+        let (stores, context) = (publication.stores.clone(), publication.context.clone());
+        Self(Arc::new(Shared {
+            publisher: Publisher::new(Arc::clone(&launcher), stores, context, publication.attempt),
+            context_output: Mutex::new(Some(ContextOutput::new(&publication.folder))),
+            context_log: Mutex::default(),
+            jobs: watch::Sender::default(),
+            unhurried: watch::Sender::default(),
+            shippers: watch::Sender::default(),
+            launcher,
+            publication,
+        }))
+    }
+
+    /// Stores the end of the logs, within a limit. The driver calls it last.
+    pub async fn finish(&self) {
+        held(&self.0.context_log).take();
+        let _ = timeout(HOLD_MAX, self.0.shippers.closed()).await;
+    }
+}
+
+#[async_trait]
+impl Launcher for ObservedLauncher {
+    fn set_clock(&self, clock: Clock) {
+        self.0.launcher.set_clock(clock);
+    }
+
+    async fn begin(&self, effect: Effect, reports: Reports) {
+        self.0.unhurried.send_if_modified(|jobs| match &effect {
+            Effect::StartJob { job } => is_application(job) && jobs.insert(job.id.clone()),
+            Effect::KillJob { job } => jobs.remove(job),
+            Effect::StopEngine => !std::mem::take(jobs).is_empty(),
+            _ => false,
+        });
+        let reports = match &effect {
+            Effect::StartEngine { context } => {
+                self.0.start_relay(context, reports.clone());
+                self.0.observe_engine(reports)
+            }
+            Effect::StartJob { job } => self.0.observe_job(job.id.clone(), reports),
+            // The answer to a late kill must not overtake the end that is held back.
+            Effect::KillJob { job } => self.0.jobs.borrow().get(job).cloned().unwrap_or(reports),
+            _ => reports,
+        };
+        self.0.launcher.begin(effect, reports).await;
+    }
+}
+
+impl Shared {
+    fn start_relay(self: &Arc<Self>, context: &ContextRecord, reports: Reports) {
+        let (this, is_suitable) = (Arc::clone(self), relay::unsuitable(context).is_none());
+        tokio::spawn(async move {
+            if let Some(relay) = this.publication.relay.as_ref().filter(|_| is_suitable) {
+                relay.run(&this.launcher, &this.publication, reports).await;
+            }
+        });
+    }
+
+    fn observe_engine(self: &Arc<Self>, reports: Reports) -> Reports {
+        let Publication {
+            folder, context, ..
+        } = &self.publication;
+        if let Some(mut output) = held(&self.context_output).take() {
+            output.add(ChildOutput::new(folder.engine_log()));
+            output.add(ChildOutput::new(folder.path().join("python.log")));
+            *held(&self.context_log) = self.ship(context.as_str(), output);
+        }
+        let this = Arc::clone(self);
+        let publishing = tokio::spawn(async move {
+            loop {
+                if let Err(reason) = this.publisher.publish().await {
+                    tracing::debug!(reason, "cannot store progress and named objects");
+                }
+                sleep(INSPECT_INTERVAL).await;
+            }
+        });
+        let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
+        tokio::spawn(async move {
+            while let Some(report) = received.recv().await {
+                if matches!(report, EffectReport::EngineEnded { .. }) {
+                    this.unhurried.send_modify(BTreeSet::clear);
+                    let mut jobs = this.jobs.subscribe();
+                    let reported = async { drop(jobs.wait_for(BTreeMap::is_empty).await) };
+                    // With the engine gone, this deletes the records of progress and objects.
+                    let published = timeout(HOLD_MAX, this.publisher.publish());
+                    let _ = tokio::join!(timeout(HOLD_MAX * 2, reported), published);
+                    publishing.abort();
+                }
+                let _ = reports.send(report).await;
+            }
+        });
+        sender
+    }
+
+    fn observe_job(self: &Arc<Self>, job: JobId, reports: Reports) -> Reports {
+        let mut log = plain_name(job.as_str()).ok().and_then(|name| {
+            let path = self.publication.folder.jobs().join(format!("{name}.log"));
+            self.ship(name, ChildOutput::new(path))
+        });
+        let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
+        (self.jobs).send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
+        tokio::spawn(async move {
+            let mut has_ended = false;
+            while let Some(report) = received.recv().await {
+                let is_end = !has_ended && !matches!(report, EffectReport::JobRunning { .. });
+                if is_end {
+                    let objects = timeout(HOLD_MAX, this.publisher.after_job());
+                    let _ = tokio::join!(this.hold_for_log(&job, log.take()), objects);
+                }
+                let _ = reports.send(report).await;
+                if is_end {
+                    has_ended = true;
+                    this.jobs.send_modify(|jobs| drop(jobs.remove(&job)));
+                }
+            }
+        });
+        sender
+    }
+
+    /// Returns when the log is stored, or the report of the job's end can wait no longer.
+    async fn hold_for_log(&self, job: &JobId, log: Option<Shipping>) {
+        let mut unhurried = self.unhurried.subscribe();
+        let waited = async {
+            sleep(HOLD_MAX).await;
+            let urgent = async { drop(unhurried.wait_for(|jobs| !jobs.contains(job)).await) };
+            let _ = timeout(OUTPUT_HOLD_MAX, urgent).await;
+        };
+        tokio::select! {
+            biased;
+            () = close(log) => {}
+            () = waited => {}
+        }
+        self.unhurried.send_if_modified(|jobs| jobs.remove(job));
+    }
+
+    fn ship(&self, owner: &str, source: impl Source) -> Option<Shipping> {
+        let Publication {
+            stores,
+            attempt,
+            log_bytes_max,
+            ..
+        } = &self.publication;
+        if *log_bytes_max == 0 {
+            return None;
+        }
+        let writer = LogWriter::new(stores.clone(), owner.to_owned(), *attempt, *log_bytes_max);
+        let ((over, is_over), running) = (oneshot::channel(), self.shippers.subscribe());
+        let task = tokio::spawn(async move {
+            shipper::ship(writer, source, is_over).await;
+            drop(running);
+        });
+        Some(Shipping { over, task })
+    }
+}
+
+/// The task goes on if this is cancelled.
+async fn close(log: Option<Shipping>) {
+    if let Some(Shipping { over, task }) = log {
+        drop(over);
+        let _ = task.await;
+    }
+}

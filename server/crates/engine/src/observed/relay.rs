@@ -1,0 +1,234 @@
+//! A driver's port for Spark Connect. It relays the [tunnels](doyen_support::net::tunnel) of servers to the
+//! JVM, which listens on loopback only.
+//!
+//! A server keeps a tunnel for as long as its client is connected, so tunnels count as clients.
+
+use super::{Publication, Reports};
+use crate::driver_launcher::DriverLauncher;
+use crate::settings::Settings;
+use doyen_core::identity::{Address, Incarnation};
+use doyen_core::input::EffectReport;
+use doyen_core::records::cluster::ClusterRecord;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::layout::cluster_key;
+use doyen_runtime::transport::Encryption;
+use doyen_stores::logs::StoreResult;
+use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
+use doyen_support::net::host::is_loopback;
+use doyen_support::net::tunnel::{self, HANDSHAKE_TIMEOUT, Offer, Tunnel, TunnelKey};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// Peers that have not proved the key yet; more wait in the kernel's queue.
+const HANDSHAKES_MAX: usize = 64;
+/// Each takes two file descriptors.
+const TUNNELS_MAX: usize = 256;
+const BUFFER_BYTES: usize = 128 * 1024;
+/// The pause after a failed accept or write to the store.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// How a driver accepts servers.
+pub struct Relay {
+    pub driver: Incarnation,
+    /// The cluster ports of servers, beginning with the one that launched this driver.
+    pub servers: Vec<Address>,
+    pub ports: RangeInclusive<u16>,
+    pub tls: Option<Arc<dyn Encryption>>,
+}
+
+/// Why this context has no Spark Connect service, if that follows from its record.
+pub fn unsuitable(context: &ContextRecord) -> Option<&'static str> {
+    let settings = Settings::parse(&context.settings).ok()?;
+    let engine = settings.text("doyen.engine");
+    if engine.is_some_and(|engine| engine != "spark") {
+        return Some("it runs no Spark of its own: its doyen.engine is not spark");
+    }
+    context
+        .adhoc
+        .then_some("it is ad hoc and ends with its job")
+}
+
+impl Relay {
+    /// Publishes the port, and serves it until the driver exits.
+    pub(super) async fn run(
+        &self,
+        launcher: &Arc<DriverLauncher>,
+        publication: &Publication,
+        reports: Reports,
+    ) {
+        let listener = self.listen().await;
+        let address = match &listener {
+            Ok(listener) => listener.local_addr().map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        match &address {
+            Ok(address) => tracing::info!(%address, "listening for Spark Connect gateways"),
+            Err(error) => tracing::warn!(error, "cannot listen for Spark Connect gateways"),
+        }
+        let record = EndpointRecord {
+            attempt: publication.attempt,
+            driver: self.driver,
+            address,
+            has_tls: self.tls.is_some(),
+        };
+        let key = loop {
+            match publish(publication, &record).await {
+                Ok(key) => break Arc::new(key),
+                Err(reason) => tracing::debug!(reason, "cannot store the Spark Connect port yet"),
+            }
+            sleep(PAUSE).await;
+        };
+        if let Ok(listener) = listener {
+            self.serve(listener, &key, launcher, reports).await;
+        }
+    }
+
+    async fn listen(&self) -> io::Result<TcpListener> {
+        let ip = self.own_address().await?;
+        let mut error = io::Error::from(io::ErrorKind::AddrInUse);
+        for port in self.ports.clone() {
+            match TcpListener::bind((ip, port)).await {
+                Ok(listener) => return Ok(listener),
+                Err(refusal) => error = refusal,
+            }
+        }
+        Err(io::Error::other(format!(
+            "no port of doyen.connect.driver-ports is free on {ip}: {error}"
+        )))
+    }
+
+    /// The address from which this host reaches the servers: loopback if they are on loopback.
+    async fn own_address(&self) -> io::Result<IpAddr> {
+        for server in &self.servers {
+            if is_loopback(server.host()) {
+                return Ok(server.host().parse().unwrap_or(Ipv4Addr::LOCALHOST.into()));
+            }
+            let found = tokio::net::lookup_host((server.host(), server.port())).await;
+            if let Some(own) = found.into_iter().flatten().find_map(source_towards) {
+                return Ok(own);
+            }
+        }
+        Err(io::Error::other("this host has no route to any server"))
+    }
+
+    async fn serve(
+        &self,
+        listener: TcpListener,
+        key: &Arc<TunnelKey>,
+        launcher: &Arc<DriverLauncher>,
+        reports: Reports,
+    ) {
+        let (mut handshakes, mut tunnels) = (JoinSet::new(), JoinSet::new());
+        let mut has_clients = false;
+        loop {
+            tokio::select! {
+                biased;
+                Some(_) = tunnels.join_next() => {}
+                Some(shaken) = handshakes.join_next() => {
+                    if let Ok(Some(tunnel)) = shaken {
+                        let has_room = tunnels.len() < TUNNELS_MAX;
+                        tunnels.spawn(relay(tunnel, has_room.then(|| Arc::clone(launcher))));
+                    }
+                }
+                accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => {
+                    match accepted {
+                        Ok((stream, peer)) => {
+                            let (key, tls) = (Arc::clone(key), self.tls.clone());
+                            handshakes.spawn(handshake(stream, peer, key, tls));
+                        }
+                        Err(_) => sleep(PAUSE).await,
+                    }
+                }
+            }
+            if has_clients == tunnels.is_empty() {
+                has_clients = !has_clients;
+                let _ = reports
+                    .send(EffectReport::ClientsChanged { has_clients })
+                    .await;
+            }
+        }
+    }
+}
+
+/// Connecting a UDP socket only asks the routing table; nothing is sent.
+fn source_towards(server: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = match server {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(server).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Stores the record, unless a later attempt has stored its own. Returns this driver's key.
+async fn publish(publication: &Publication, record: &EndpointRecord) -> StoreResult<TunnelKey> {
+    let Publication {
+        stores, context, ..
+    } = publication;
+    let cluster = stores.read::<ClusterRecord>(&cluster_key()).await?;
+    let secret = cluster.ok_or("the store has no cluster")?.value.secret;
+    let key = endpoint_key(&stores.layout, context);
+    let stored = stores.read::<EndpointRecord>(&key).await?;
+    if (stored.as_ref()).is_none_or(|stored| stored.value.attempt <= record.attempt) {
+        let version = stored.map(|stored| stored.version);
+        stores.write(&key, version, Some(record)).await?;
+    }
+    Ok(TunnelKey::derive(&secret, context, record.driver))
+}
+
+async fn handshake(
+    stream: TcpStream,
+    peer: SocketAddr,
+    key: Arc<TunnelKey>,
+    tls: Option<Arc<dyn Encryption>>,
+) -> Option<Tunnel> {
+    let accepted = timeout(
+        HANDSHAKE_TIMEOUT,
+        tunnel::accept(stream, &key, tls.as_ref()),
+    );
+    let accepted = accepted.await.unwrap_or_else(|late| Err(late.into()));
+    accepted
+        .inspect_err(|error| tracing::debug!(%error, %peer, "refused a Spark Connect peer"))
+        .ok()
+}
+
+/// Serves a tunnel until either side closes it. Without a launcher there is no room for it.
+async fn relay(mut tunnel: Tunnel, launcher: Option<Arc<DriverLauncher>>) -> io::Result<()> {
+    let started = match launcher {
+        // If the JVM is gone, the server tries again and finds out why.
+        Some(launcher) => (launcher.start_connect().await).ok_or(io::ErrorKind::NotConnected)?,
+        None => Err(format!("it has {TUNNELS_MAX} connections already")),
+    };
+    let service = match started {
+        Ok(service) => service,
+        Err(why) => return tunnel::send(&mut tunnel, &Err::<Offer, _>(why)).await,
+    };
+    let mut jvm = TcpStream::connect((Ipv4Addr::LOCALHOST, service.port)).await?;
+    jvm.set_nodelay(true)?;
+    tunnel::send(&mut tunnel, &Ok::<_, String>(service.offer)).await?;
+    let ((from_server, to_server), (from_jvm, to_jvm)) = (tokio::io::split(tunnel), jvm.split());
+    tokio::select! {
+        biased;
+        ended = copy(from_server, to_jvm) => ended,
+        ended = copy(from_jvm, to_server) => ended,
+    }
+}
+
+/// `tokio::io::copy` with a buffer that suits large results.
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+    while from.read_buf(&mut buffer).await? > 0 {
+        to.write_all(&buffer).await?;
+        to.flush().await?;
+        buffer.clear();
+    }
+    Ok(())
+}

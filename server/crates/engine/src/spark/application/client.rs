@@ -1,0 +1,264 @@
+//! An application in a context of its own, in client mode: the real `spark-submit`.
+//!
+//! Its settings go into a private file, so that no command line shows a secret. The Java agent
+//! `doyen.host.Agent` does what the host of an ordinary context does beside running jobs.
+
+use super::outcome;
+use super::own::{Launch, OwnContext};
+use crate::base::EngineBase;
+use crate::environment::UI_ADDRESS;
+use crate::java_options::{java_property, kerberos_option, quoted};
+use crate::job::{JobChild, JobControl, JobEnd, JobFiles};
+use crate::keeper::protocol::ChildSpec;
+use crate::managers::spark_submit::{is_padded, properties_text};
+use crate::spark::conf::SparkConf;
+use crate::spark::python::Python;
+use crate::spark::secrets::{check_in_client_mode, is_late};
+use crate::spark::site_files::SiteDefaults;
+use crate::spark::submit::{
+    DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
+};
+use crate::spark::{failed, installed};
+use doyen_auth::engine_user::{Access, share};
+use doyen_core::records::job::{JobError, JobRecord};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::io::{self, Cursor, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use zip::write::SimpleFileOptions;
+use zip::{CompressionMethod, ZipWriter};
+
+/// The link to the JVM part, beside the agent's jar.
+const HOST_LINK: &str = "doyen-host.jar";
+
+type Properties = BTreeMap<String, String>;
+
+/// An engine that has started nothing yet. No `Debug`: it holds secrets.
+pub(crate) struct Submitter {
+    own: OwnContext,
+    host_jar: PathBuf,
+    /// Doyen's defaults, then `spark-defaults.conf`, then the context's settings.
+    properties: Properties,
+    environment: Properties,
+    /// The JVM's options for class data sharing.
+    archive_options: String,
+}
+
+impl Submitter {
+    /// Finds Spark and settles the settings.
+    pub(crate) async fn start(base: &EngineBase) -> Result<Self, JobError> {
+        let python = Python::of(base).map_err(failed)?;
+        let (spark, part) = installed(base, &python).await?;
+        let mut conf = SparkConf::of(&base.settings, &base.setup.defaults.spark_master);
+        conf.add_site_files(&spark.home, &base.environment);
+        let submission = Submission {
+            base,
+            spark: &spark,
+            part: &part,
+            conf: &conf,
+            python: &python,
+        };
+        let mut properties = properties(&submission).map_err(failed)?;
+        append(
+            &mut properties,
+            "spark.jars",
+            &submission.class_path().await?,
+        );
+        let mut environment = python.environment_of_jvm(&base.environment);
+        environment.insert("SPARK_HOME".into(), text_of(&spark.home));
+        let (interpreter, is_chosen) = python.interpreter();
+        if is_chosen {
+            let chosen = properties.entry("spark.pyspark.python".into());
+            chosen.or_insert_with(|| interpreter.clone());
+        }
+        environment.insert("PYSPARK_PYTHON".into(), interpreter);
+        let is_on_yarn = properties
+            .get("spark.master")
+            .is_some_and(|it| it == "yarn");
+        // YARN would pass the class path on to other hosts.
+        let sharing = submission.sharing();
+        let sharing = sharing.filter(|it| it.class_path.is_none() || !is_on_yarn);
+        if let Some(class_path) = sharing.as_ref().and_then(|it| it.class_path.clone()) {
+            properties.insert(DRIVER_CLASS_PATH.into(), class_path);
+        }
+        if is_on_yarn {
+            // YARN's proxy must reach the UI.
+            environment.remove(UI_ADDRESS);
+        }
+        Ok(Self {
+            own: OwnContext::new(base, &spark, &conf, &python),
+            host_jar: part.jar,
+            properties,
+            environment,
+            archive_options: sharing.map(|it| it.java_options()).unwrap_or_default(),
+        })
+    }
+
+    pub(crate) async fn run(
+        &self,
+        base: &EngineBase,
+        job: &JobRecord,
+        files: &JobFiles,
+        control: JobControl,
+        running: impl AsyncFnOnce(),
+    ) -> JobEnd {
+        let submit = async |launch: Launch<'_>| {
+            let spec = match self.child(base, files, &launch) {
+                Ok(spec) => spec,
+                Err(error) => return JobEnd::io("the application cannot be prepared", &error),
+            };
+            let mut child = JobChild {
+                handle: base.keeper.child(spec).await,
+                control: control.clone(),
+            };
+            let end_of = |exit| outcome::of_exit(exit, files);
+            child.run_to_exit(running, end_of).await
+        };
+        self.own.run(base, job, files, &control, submit).await
+    }
+
+    fn child(
+        &self,
+        base: &EngineBase,
+        files: &JobFiles,
+        launch: &Launch<'_>,
+    ) -> io::Result<ChildSpec> {
+        let (folder, located) = (base.folder.temporary(), launch.located);
+        let mut properties = self.properties.clone();
+        append(&mut properties, "spark.jars", &located.jars);
+        append(&mut properties, "spark.submit.pyFiles", &located.py_files);
+        append(&mut properties, "spark.files", &located.files);
+        append(&mut properties, "spark.archives", &located.archives);
+        // The file would lose their spaces. Secrets go to the agent, and the rest to `--conf`.
+        let (padded, properties): (Properties, Properties) =
+            (properties.into_iter()).partition(|(_, value)| is_padded(value));
+        let (hidden, shown): (Properties, Properties) = (padded
+            .into_iter()
+            .filter(|(key, _)| key.starts_with("spark.")))
+        .partition(|(key, value)| is_late(key, value));
+        let file = folder.join("application.properties");
+        write_for_engine(&file, properties_text(&properties).as_bytes())?;
+        let mut arguments = vec!["--properties-file".to_owned(), text_of(&file)];
+        for (key, value) in shown {
+            arguments.extend(["--conf".to_owned(), format!("{key}={value}")]);
+        }
+        let proxy_user = self
+            .properties
+            .get("spark.proxy.user")
+            .filter(|u| !u.is_empty());
+        for (option, value) in [
+            ("--proxy-user", proxy_user),
+            ("--class", launch.spec.class.as_ref()),
+        ] {
+            arguments.extend(value.map(|value| format!("{option}={value}")));
+        }
+        arguments.push(located.file.clone());
+        arguments.extend(launch.spec.args.iter().cloned());
+        let mut environment = self.environment.clone();
+        let options = [
+            java_property("java.io.tmpdir", &folder),
+            JAVA_OPTIONS.to_owned(),
+            self.archive_options.clone(),
+            kerberos_option(&environment).unwrap_or_default(),
+            self.agent(&folder, launch.report, &hidden)?,
+        ];
+        environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
+        let program = self.own.spark.home.join("bin/spark-submit");
+        Ok(ChildSpec {
+            environment,
+            log: files.log.clone(),
+            ..engine_child(base, program, arguments)
+        })
+    }
+
+    /// Writes the agent's files, and returns the options that load it. An agent needs a manifest,
+    /// which the jar of the JVM part lacks.
+    fn agent(&self, folder: &Path, report: &Path, settings: &Properties) -> io::Result<String> {
+        let mut jar = ZipWriter::new(Cursor::new(Vec::new()));
+        let stored = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
+        jar.start_file("META-INF/MANIFEST.MF", stored)?;
+        let lines = "Manifest-Version: 1.0\nPremain-Class: doyen.host.Agent";
+        writeln!(jar, "{lines}\nClass-Path: {HOST_LINK}\n")?;
+        let (agent, task) = (folder.join("agent.jar"), folder.join("agent.json"));
+        write_for_engine(&agent, &jar.finish()?.into_inner())?;
+        std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
+        let text = json!({"report": report, "warnings": self.own.warnings, "settings": settings});
+        write_for_engine(&task, text.to_string().as_bytes())?;
+        let option = quoted(&format!("-javaagent:{}", agent.display()));
+        let property = java_property("doyen.agent", &task);
+        Ok(format!("{option} {property}"))
+    }
+}
+
+/// With `--properties-file`, Spark does not read `spark-defaults.conf`.
+fn properties(submission: &Submission<'_>) -> Result<Properties, String> {
+    const MODE: &str = "spark.submit.deployMode";
+    let Submission { base, conf, .. } = submission;
+    if let Some(mode) = conf.get(MODE).filter(|mode| *mode != "client") {
+        return Err(format!(
+            "the setting {MODE} is {mode}: expected client or cluster"
+        ));
+    }
+    let mut properties = submission.defaults();
+    properties.extend(SiteDefaults::read(&submission.spark.home, &base.environment)?.properties);
+    let explicit = conf.explicit.iter();
+    properties.extend(explicit.map(|(key, explicit)| (key.clone(), explicit.value.clone())));
+    properties.insert(MODE.into(), "client".into());
+    let master = properties.entry("spark.master".into());
+    let master = master.or_insert_with(|| DEFAULT_MASTER.into()).clone();
+    for (key, explicit) in &conf.explicit {
+        check_in_client_mode(key, &explicit.value, &master)?;
+    }
+    // By these a server finds the executors of a driver that is lost (rule E14).
+    match base.succession.map(|succession| succession.tag.to_string()) {
+        Some(tag) if master == "yarn" => {
+            append(
+                &mut properties,
+                "spark.yarn.tags",
+                &["doyen".to_owned(), tag],
+            );
+        }
+        Some(tag) if master.starts_with("k8s://") => {
+            properties.insert(
+                "spark.kubernetes.executor.label.doyen-executor-of".into(),
+                tag,
+            );
+        }
+        _ => {}
+    }
+    if master == "local" || master.starts_with("local[") {
+        // Nothing listens beyond loopback unless configured.
+        for key in ["spark.driver.host", "spark.driver.bindAddress"] {
+            properties
+                .entry(key.into())
+                .or_insert_with(|| "127.0.0.1".into());
+        }
+    }
+    Ok(properties)
+}
+
+/// Adds to a list, where an option of `spark-submit` would replace the site's entries.
+fn append(properties: &mut Properties, key: &str, more: &[String]) {
+    if !more.is_empty() {
+        let known = properties.get(key).filter(|known| !known.is_empty());
+        let all: Vec<&str> = known.into_iter().chain(more).map(String::as_str).collect();
+        let all = all.join(",");
+        properties.insert(key.to_owned(), all);
+    }
+}
+
+fn write_for_engine(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut options = std::fs::File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(bytes)?;
+    share(path, Access::Use)
+}
+
+fn text_of(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}

@@ -1,0 +1,193 @@
+//! From an application's exit code to the end of its job, with the cause of a failure.
+
+use crate::application::failure;
+use crate::job::{JobEnd, JobFiles};
+use crate::keeper::log::{LAST_BYTES, newest_of};
+use crate::keeper::protocol::Exit;
+use crate::paths::tail_of;
+use doyen_core::records::job::JobError;
+use doyen_support::text::cut;
+use serde::Deserialize;
+
+/// How much of the log is searched. Spark's shutdown follows a trace, which may have 100 KiB itself.
+const SEARCHED_BYTES: u64 = 512 * 1024;
+const RESULT_BYTES_MAX: u64 = 256 * 1024;
+const CAUSE_CHARACTERS_MAX: usize = 1_000;
+const STACK_CHARACTERS_MAX: usize = 4_000;
+const TRACEBACK: &str = "Traceback (most recent call last):";
+const UNCAUGHT: &str = "Exception in thread \"main\" ";
+/// The JVM follows it with two general lines that begin with `Error: `.
+const BAD_HEAP: &str = "Invalid maximum heap size: ";
+const OUT_OF_MEMORY: &str = "Terminating due to java.lang.OutOfMemoryError";
+
+/// What the JVM or a Python process leaves in the result file.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Outcome {
+    exit_code: i32,
+    /// The exception that ended it.
+    error: Option<JobError>,
+}
+
+/// Of `spark-submit`.
+pub(super) fn of_exit(exit: Exit, files: &JobFiles) -> JobEnd {
+    match exit.code {
+        Some(code) => of_code(code, files),
+        // As a shell has it.
+        None => {
+            let (code, cause) = (
+                128 + exit.signal.unwrap_or(0),
+                format!("it {}", exit.in_words()),
+            );
+            failure(code, Some(&cause), exit.last_output).into()
+        }
+    }
+}
+
+/// Of an application that has returned to its host.
+pub(super) fn of_result(files: &JobFiles) -> JobEnd {
+    match serde_json::from_str(&tail_of(&files.result, RESULT_BYTES_MAX)) {
+        Ok(Outcome {
+            exit_code,
+            error: None,
+        }) => of_code(exit_code, files),
+        Ok(Outcome {
+            exit_code,
+            error: Some(error),
+        }) => {
+            let cause = with_python_remedy(format!("{}: {}", error.error_class, error.message));
+            failure(
+                exit_code,
+                Some(&cut(&cause, CAUSE_CHARACTERS_MAX)),
+                error.stack,
+            )
+            .into()
+        }
+        Err(error) => {
+            let message = format!("the application's exit code is not known: {error}");
+            JobError::new("doyen.DriverError", message).into()
+        }
+    }
+}
+
+fn of_code(code: i32, files: &JobFiles) -> JobEnd {
+    if code == 0 {
+        return match std::fs::write(&files.result, r#"{"exitCode":0}"#) {
+            Ok(()) => JobEnd::Returned,
+            Err(error) => JobEnd::io("the application has succeeded, but has no result", &error),
+        };
+    }
+    let log = newest_of(&files.log);
+    let output = tail_of(&log, SEARCHED_BYTES);
+    JobEnd::Failed(match cause(code, &output) {
+        Some((cause, stack)) => {
+            let cause = cut(&cause, CAUSE_CHARACTERS_MAX);
+            failure(code, Some(&cause), cut(stack, STACK_CHARACTERS_MAX))
+        }
+        None => failure(code, None, tail_of(&log, LAST_BYTES as u64)),
+    })
+}
+
+/// The cause in a line, and the output from there on. Only the codes of Java, Python and `spark-submit`
+/// have one: an application that chooses its code may have printed and survived any trace.
+fn cause(code: i32, output: &str) -> Option<(String, &str)> {
+    let from_last = |start: &str| {
+        let is_line = |at: &usize| *at == 0 || output[..*at].ends_with('\n');
+        let at = output
+            .rmatch_indices(start)
+            .map(|(at, _)| at)
+            .find(is_line)?;
+        Some(&output[at..])
+    };
+    let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
+    match code {
+        1 => {
+            let java = from_last(UNCAUGHT).map(|stack| (with_remedy(stack), stack));
+            let python = from_last(TRACEBACK).and_then(|stack| Some((raised(stack)?, stack)));
+            let last = java
+                .into_iter()
+                .chain(python)
+                .min_by_key(|(_, stack)| stack.len());
+            let other = [
+                BAD_HEAP,
+                "SyntaxError: ",
+                "IndentationError: ",
+                "Error: ",
+                "Invalid ",
+            ];
+            let other = || other.into_iter().find_map(from_last);
+            last.or_else(|| other().map(|stack| (first_line(stack), stack)))
+        }
+        3 => from_last(OUT_OF_MEMORY).map(|stack| {
+            let remedy = "raise the driver's memory, or collect less to the driver";
+            (format!("{}: {remedy}", first_line(stack)), stack)
+        }),
+        101 => from_last("Error: Failed to load ").map(|stack| {
+            let remedy = "Check the class's name, and that the jar fits this Spark's Scala";
+            (format!("{} {remedy}", first_line(stack)), stack)
+        }),
+        _ => None,
+    }
+}
+
+/// The exception of a JVM's main thread.
+fn with_remedy(stack: &str) -> String {
+    let line = stack.lines().next().unwrap_or_default();
+    let line = line.strip_prefix(UNCAUGHT).unwrap_or(line);
+    let method = line.strip_prefix("java.lang.NoSuchMethodException: ");
+    match method.and_then(|method| method.strip_suffix(".main([Ljava.lang.String;)")) {
+        Some(class) => format!(
+            "{class} has no method main(String[]): name another class, or submit it as a job"
+        ),
+        None => line.to_owned(),
+    }
+}
+
+/// The exception at the end of a Python traceback, with the JVM's if it only wraps that.
+fn raised(traceback: &str) -> Option<String> {
+    let mut lines = traceback
+        .lines()
+        .skip(1)
+        .skip_while(|line| line.starts_with(' '));
+    let line = lines.next()?;
+    let of_jvm = lines.next().filter(|next| next.starts_with(": "));
+    Some(with_python_remedy(format!(
+        "{line}{}",
+        of_jvm.unwrap_or_default()
+    )))
+}
+
+/// Under `spark-submit` a script finds the modules and files beside it. They are not uploaded.
+fn with_python_remedy(exception: String) -> String {
+    let remedy = match exception.split_once(": ") {
+        Some(("ModuleNotFoundError", _)) => "--py-files",
+        Some(("FileNotFoundError", _)) => "--files",
+        _ => return exception,
+    };
+    format!("{exception}. If it lies beside the script, send it with {remedy}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_is_the_last_trace_unless_the_application_chose_its_code() {
+        let survived = format!("{TRACEBACK}\n  File \"a.py\"\nKeyError: 'old'\n");
+        let python =
+            format!("{survived}{TRACEBACK}\n  File \"a.py\"\nValueError: new\nINFO stop\n");
+        let java = format!("{survived}{UNCAUGHT}java.io.IOException: full\n\tat A.main\n");
+        let quoted = format!("it said {UNCAUGHT}x\n");
+        let heap = format!("{BAD_HEAP}-Xmxlots\nError: A fatal exception has occurred.\n");
+        for (code, output, expected) in [
+            (1, &heap, Some("Invalid maximum heap size: -Xmxlots")),
+            (1, &python, Some("ValueError: new")),
+            (1, &java, Some("java.io.IOException: full")),
+            (3, &survived, None),
+            (1, &quoted, None),
+        ] {
+            let found = cause(code, output).map(|(cause, _)| cause);
+            assert_eq!(found.as_deref(), expected, "{output}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! What both deploy modes share of a context in which one application starts Spark itself.
+
+use super::files::{Located, spec_of};
+use crate::application::{SparkApplication, Spec, is_application};
+use crate::base::EngineBase;
+use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
+use crate::paths::tail_of;
+use crate::spark::conf::SparkConf;
+use crate::spark::installation::Installation;
+use crate::spark::python::Python;
+use crate::spark::store_report;
+use doyen_auth::engine_user::{Access, share};
+use doyen_config::spark_settings::masked;
+use doyen_core::records::job::JobRecord;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+const REPORT_BYTES_MAX: u64 = 1024 * 1024;
+
+/// A context for one application.
+pub(in crate::spark) struct OwnContext {
+    pub(super) spark: Installation,
+    /// The interpreter, and whether a setting names it.
+    pub(super) python: (String, bool),
+    /// For the job's log.
+    pub(super) warnings: Vec<String>,
+    is_taken: AtomicBool,
+}
+
+/// An application whose files are there.
+pub(super) struct Launch<'a> {
+    pub(super) spec: &'a Spec,
+    pub(super) located: &'a Located,
+    /// Where `doyen.host.SparkWatch` writes a [`Report`].
+    pub(super) report: &'a Path,
+}
+
+/// The first SparkContext of the application.
+#[derive(Deserialize)]
+struct Report {
+    #[serde(flatten)]
+    application: SparkApplication,
+    conf: Value,
+}
+
+impl OwnContext {
+    pub(in crate::spark) fn new(
+        base: &EngineBase,
+        spark: &Installation,
+        conf: &SparkConf,
+        python: &Python,
+    ) -> Self {
+        let of_server = base.settings.texts(doyen_config::spark_settings::WARNINGS);
+        Self {
+            spark: spark.clone(),
+            python: python.interpreter(),
+            warnings: [of_server, spark.warnings(), conf.warnings.clone()].concat(),
+            is_taken: AtomicBool::new(false),
+        }
+    }
+
+    /// Fetches the application's files, has `launch` run it, and publishes its Spark's id meanwhile.
+    pub(super) async fn run(
+        &self,
+        base: &EngineBase,
+        job: &JobRecord,
+        files: &JobFiles,
+        control: &JobControl,
+        launch: impl AsyncFnOnce(Launch<'_>) -> JobEnd,
+    ) -> JobEnd {
+        if !is_application(job) || self.is_taken.swap(true, Ordering::Relaxed) {
+            let text = "this context belongs to one application, and runs no other job";
+            return JobEnd::loading_failed(text);
+        }
+        let report = files.result.with_extension("spark");
+        let prepared = unless_over(control, async {
+            let spec = spec_of(files)?;
+            let located = Located::of(base, job, &spec).await?;
+            let made = std::fs::write(&report, "").and_then(|()| share(&report, Access::Use));
+            made.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
+            Ok((spec, located))
+        });
+        let (spec, located) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(end) => return end,
+        };
+        let mut application = pin!(launch(Launch {
+            spec: &spec,
+            located: &located,
+            report: &report,
+        }));
+        let published = async {
+            while !self.publish(base, &report).await {
+                tokio::time::sleep(REPORT_INTERVAL).await;
+            }
+        };
+        let end = tokio::select! {
+            biased;
+            () = published => application.await,
+            end = &mut application => {
+                self.publish(base, &report).await;
+                end
+            }
+        };
+        let _ = std::fs::remove_file(&report);
+        end
+    }
+
+    /// False until the application has a SparkContext.
+    async fn publish(&self, base: &EngineBase, file: &Path) -> bool {
+        let Ok(report) = serde_json::from_str::<Report>(&tail_of(file, REPORT_BYTES_MAX)) else {
+            return false;
+        };
+        let mut stored = json!(report.application);
+        stored["sparkVersion"] = json!(self.spark.version);
+        stored["scalaVersion"] = json!(self.spark.scala);
+        stored["sparkConf"] = masked("", &report.conf);
+        store_report(base, stored).await;
+        true
+    }
+}

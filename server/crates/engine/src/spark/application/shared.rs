@@ -1,0 +1,138 @@
+//! An application in a shared context: a job like any other, whose code is a `main` or a script.
+
+use super::files::{copy, spec_of, stored};
+use crate::application::{Resource, Spec};
+use crate::base::EngineBase;
+use crate::copies::{CopyForm, UsedCopy};
+use crate::files::url::Downloader;
+use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
+use crate::result::RESULT_BYTES_MAX;
+use crate::spark::{JAR, PACKAGE, SparkEngine, jvm_job};
+use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobRefusal};
+use serde_json::{Value, json};
+
+pub(super) async fn run(
+    engine: &SparkEngine,
+    base: &EngineBase,
+    job: &JobRecord,
+    files: &JobFiles,
+    control: JobControl,
+    running: impl AsyncFnOnce(),
+) -> JobEnd {
+    let mut copies = Copies {
+        base,
+        job,
+        used: Vec::new(),
+    };
+    let prepared = unless_over(&control, async {
+        let spec = spec_of(files)?;
+        Ok((copies.task(&spec, files).await?, spec.is_python()))
+    });
+    let (task, is_python) = match prepared.await {
+        Ok(prepared) => prepared,
+        Err(end) => return end,
+    };
+    match &engine.python {
+        _ if !is_python => jvm_job::run(&engine.host, &job.id, task, files, control, running).await,
+        Some(python) => python.run(&job.id, task, files, control, running).await,
+        None => JobEnd::Refused(JobRefusal::WrongType),
+    }
+}
+
+/// The copies of one application's files, which stay until this is dropped.
+struct Copies<'a> {
+    base: &'a EngineBase,
+    job: &'a JobRecord,
+    used: Vec<UsedCopy>,
+}
+
+impl Copies<'_> {
+    async fn task(&mut self, spec: &Spec, files: &JobFiles) -> Result<Value, JobEnd> {
+        let (mut script, mut jars) = (Value::Null, Vec::new());
+        if spec.is_python() {
+            script = self.code(&spec.file, &PACKAGE).await?;
+        } else {
+            let mut jar = self.code(&spec.file, &JAR).await?;
+            // A jar replaces the one of its name, and `app.jar` is the name of many applications.
+            // Another build of the same application is still known by its classes.
+            if let Some(hash) = stored(self.job, &spec.file)?.and_then(|entry| entry.hash.as_ref())
+            {
+                jar["name"] = format!("{} ({hash:.8})", spec.file.name).into();
+            }
+            jars.push(jar);
+        }
+        for jar in &spec.jars {
+            jars.push(self.code(jar, &JAR).await?);
+        }
+        let mut packages = Vec::new();
+        for package in &spec.py_files {
+            packages.push(self.code(package, &PACKAGE).await?);
+        }
+        Ok(json!({
+            "command": "run",
+            "application": true,
+            "job": self.job.id,
+            "attempt": self.job.attempt().unwrap_or(1).to_string(),
+            "main_class": spec.class.as_ref().unwrap_or(&spec.file.name),
+            "class": spec.class,
+            "script": script,
+            "args": spec.args,
+            "conf": spec.conf,
+            "jars": jars,
+            "packages": packages,
+            "files": self.data(&spec.files).await?,
+            "archives": self.data(&spec.archives).await?,
+            "work": self.base.folder.work(),
+            "result": files.result,
+            "result_bytes_max": RESULT_BYTES_MAX,
+        }))
+    }
+
+    /// A jar, script or package, which the driver fetches.
+    async fn code(
+        &mut self,
+        resource: &Resource,
+        form: &'static CopyForm,
+    ) -> Result<Value, JobEnd> {
+        let entry = match stored(self.job, resource)? {
+            Some(entry) => entry.clone(),
+            None => by_uri(&resource.from)?,
+        };
+        let copy = copy(self.base, self.job, &entry, form).await?;
+        let described = json!({"name": resource.name, "path": copy.path()});
+        self.used.push(copy);
+        Ok(described)
+    }
+
+    /// Files or archives. Spark itself fetches those with a URI.
+    async fn data(&mut self, resources: &[Resource]) -> Result<Vec<Value>, JobEnd> {
+        let mut all = Vec::new();
+        for resource in resources {
+            let mut described = match stored(self.job, resource)? {
+                Some(_) => self.code(resource, &PACKAGE).await?,
+                None => json!({"name": resource.name, "uri": resource.from}),
+            };
+            described["alias"] = json!(resource.alias);
+            all.push(described);
+        }
+        Ok(all)
+    }
+}
+
+fn by_uri(uri: &str) -> Result<ClassPathEntry, JobEnd> {
+    let name = match uri.split_once(':') {
+        Some(("local" | "file", path)) => format!("file:{path}"),
+        _ if Downloader::takes(uri) => uri.to_owned(),
+        _ => {
+            return Err(JobEnd::loading_failed(format!(
+                "a shared context loads code from file:, local:, http:, https: and hdfs: only, not \
+                 from {uri}: upload it, or run the application in a context of its own"
+            )));
+        }
+    };
+    Ok(ClassPathEntry {
+        name,
+        binary_type: BinaryType::Uri,
+        hash: None,
+    })
+}

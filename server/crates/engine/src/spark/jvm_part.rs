@@ -1,0 +1,458 @@
+//! The JVM part of the engine: its Scala sources, carried in this program, and their build.
+//!
+//! Spark ships the Scala compiler, so the build needs nothing else, except for two libraries that
+//! the job API has in its signatures. Packages carry those, or [`JvmFolders::install`] fetches them.
+//! Without them the host alone is built, which runs Python jobs.
+
+use super::connect;
+use super::installation::Installation;
+use crate::settings::Settings;
+use doyen_support::errors::named;
+use doyen_support::hex::hex;
+use doyen_support::net::download::{download, without_login};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use tokio::process::Command;
+
+/// Where libraries are fetched from; `DOYEN_MAVEN_CENTRAL` names a mirror.
+const CENTRAL: &str = "https://repo1.maven.org/maven2";
+/// DStreams are part of the job API; the other two have no successor in Spark 3.5.
+const SILENCED: &str = "-Wconf:msg=DStream is deprecated:s,msg=JavaConverters:s,msg=Remapper:s";
+
+macro_rules! sources {
+    ($($path:literal),* $(,)?) => {
+        &[$(($path, include_str!(concat!("../../../../drivers/jvm/", $path)))),*]
+    };
+}
+
+/// A file's path below `drivers/jvm`, and its text.
+type Source = (&'static str, &'static str);
+
+/// Those in `host` need no library.
+const SOURCES: &[Source] = sources![
+    "api/Api.scala",
+    "api/ContextFactory.scala",
+    "api/Factories.scala",
+    "api/FactorySupport.scala",
+    "api/JavaApi.scala",
+    "api/Loading.scala",
+    "api/NamedObjects.scala",
+    "api/PythonFactory.scala",
+    "api/SparkJob.scala",
+    "api/Util.scala",
+    "host/Agent.scala",
+    "host/Application.scala",
+    "host/ArrowPieces.scala",
+    "host/Bootstrap.scala",
+    "host/Caches.scala",
+    "host/CatalogPlugins.scala",
+    "host/CellClasses.scala",
+    "host/CellJson.scala",
+    "host/CellOutput.scala",
+    "host/CellValues.scala",
+    "host/Channel.scala",
+    "host/ClassCheck.scala",
+    "host/ClassPaths.scala",
+    "host/Conflicts.scala",
+    "host/ConnectInternals.scala",
+    "host/ConnectService.scala",
+    "host/ContextFiles.scala",
+    "host/Errors.scala",
+    "host/GlobalPool.scala",
+    "host/GuardedListener.scala",
+    "host/Guest.scala",
+    "host/HostPlugin.scala",
+    "host/Inspection.scala",
+    "host/Internals.scala",
+    "host/JarSet.scala",
+    "host/JobJars.scala",
+    "host/JobLogging.scala",
+    "host/JobOutput.scala",
+    "host/Jobs.scala",
+    "host/JvmJobs.scala",
+    "host/LeftFiles.scala",
+    "host/Lookups.scala",
+    "host/Main.scala",
+    "host/MainMethod.scala",
+    "host/NamedStore.scala",
+    "host/OwnedCache.scala",
+    "host/Ownership.scala",
+    "host/PlacedMain.scala",
+    "host/PythonJobs.scala",
+    "host/QueryFailed.scala",
+    "host/QueryRows.scala",
+    "host/Redirects.scala",
+    "host/References.scala",
+    "host/Registries.scala",
+    "host/Results.scala",
+    "host/ScalaInterpreter.scala",
+    "host/Services.scala",
+    "host/SessionInternals.scala",
+    "host/Sessions.scala",
+    "host/SharedMain.scala",
+    "host/SharedSparkContext.scala",
+    "host/SparkSettings.scala",
+    "host/SqlParameters.scala",
+    "host/SqlQuery.scala",
+    "host/SqlScript.scala",
+    "host/Statements.scala",
+    "host/SubmitInternals.scala",
+    "host/ThreadInternals.scala",
+    "host/Training.scala",
+    "jobs/FactoryCheck.scala",
+    "jobs/JobApplication.scala",
+    "jobs/JobClasses.scala",
+    "jobs/SharedObjects.scala",
+    "jobs/UniversalFactory.scala",
+];
+
+/// A jar of Maven Central. The job API's have the versions that spark-jobserver's jobs were compiled against.
+struct Library<'a> {
+    path: &'a str,
+    sha256: &'static str,
+}
+
+const CONFIG: Library<'static> = Library {
+    path: "com/typesafe/config/1.4.1/config-1.4.1.jar",
+    sha256: "4c0aa7e223c75c8840c41fc183d4cd3118140a1ee503e3e08ce66ed2794c948f",
+};
+const SCALACTIC_2_12: Library<'static> = Library {
+    path: "org/scalactic/scalactic_2.12/3.1.4/scalactic_2.12-3.1.4.jar",
+    sha256: "b1df40d13f0e077659ecd0cd78be02791b9c0659c2ab0c352e6528306084fbc8",
+};
+const SCALACTIC_2_13: Library<'static> = Library {
+    path: "org/scalactic/scalactic_2.13/3.1.4/scalactic_2.13-3.1.4.jar",
+    sha256: "be6859e48ecaa7ad00bd3520d958909830ad6c30fdd69f9811f19f67d9315e83",
+};
+
+/// The JVM part, built for one Spark.
+#[derive(Clone, Debug)]
+pub struct JvmPart {
+    pub jar: PathBuf,
+    /// Those of the job API; empty if the jar holds the host alone.
+    pub libraries: Vec<PathBuf>,
+    /// Spark Connect's service, which Spark 3.5 lacks, if it is installed.
+    pub(crate) connect_jar: Option<PathBuf>,
+    /// The folders that were searched, which also hold class data archives.
+    pub(crate) folders: Vec<PathBuf>,
+}
+
+/// Where built jars are looked for. New ones go into the first folder.
+pub struct JvmFolders<'a> {
+    folders: Vec<PathBuf>,
+    spark: &'a Installation,
+    environment: &'a BTreeMap<String, String>,
+}
+
+impl<'a> JvmFolders<'a> {
+    /// The setting `doyen.jvm-dir`; else `jvm` in this data folder, in the user's default one, and in
+    /// the package.
+    pub fn new(
+        settings: &Settings,
+        data_dir: &Path,
+        spark: &'a Installation,
+        environment: &'a BTreeMap<String, String>,
+    ) -> Self {
+        let folders = match settings.text("doyen.jvm-dir") {
+            Some(folder) => vec![PathBuf::from(folder)],
+            None => {
+                let user = directories::ProjectDirs::from("", "", "doyen");
+                let user = user.map(|folders| folders.data_dir().join("jvm"));
+                let own = std::iter::once(data_dir.join("jvm"));
+                own.chain(user).chain(packaged_folder()).collect()
+            }
+        };
+        Self {
+            folders,
+            spark,
+            environment,
+        }
+    }
+
+    /// Fetches the libraries and builds everything, unless that is done.
+    ///
+    /// # Errors
+    /// A library cannot be fetched, or the build fails.
+    pub async fn install(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+        for library in self.libraries() {
+            if self.existing(library.name()).is_none() {
+                progress(&format!("fetching {}", library.name()));
+                library.fetch(self.first()).await?;
+            }
+        }
+        self.prepare(progress).await
+    }
+
+    /// Fetches the jar of Spark Connect's service, if this Spark needs it and it is not here.
+    ///
+    /// # Errors
+    /// It cannot be fetched.
+    pub async fn install_connect(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<()> {
+        let missing = connect::pinned_jar(self.spark).filter(|_| self.connect_jar().is_none());
+        let Some((path, sha256)) = missing else {
+            return Ok(());
+        };
+        let library = Library {
+            path: &path,
+            sha256,
+        };
+        progress(&format!("fetching {}", library.name()));
+        library.fetch(self.first()).await
+    }
+
+    /// Builds as much as the libraries that are here allow, unless that is done. Needs no network.
+    ///
+    /// # Errors
+    /// The build fails.
+    pub(crate) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+        let (name, sources, libraries) = self.plan();
+        if let Some(jar) = self.existing(&name) {
+            return Ok(self.part(jar, libraries));
+        }
+        let _lock = self.lock().await?;
+        let jar = self.first().join(name);
+        if !jar.is_file() {
+            let Installation { scala, version, .. } = self.spark;
+            progress(&format!(
+                "compiling for Spark {version} and Scala {scala}, which takes some 20 s"
+            ));
+            self.compile(&sources, &libraries, &jar).await?;
+        }
+        Ok(self.part(jar, libraries))
+    }
+
+    /// What [`Self::prepare`] would return, if it has nothing to build.
+    pub(super) fn built(&self) -> Option<JvmPart> {
+        let (name, _, libraries) = self.plan();
+        Some(self.part(self.existing(&name)?, libraries))
+    }
+
+    /// All folders, in the order in which they are searched.
+    pub fn all(&self) -> &[PathBuf] {
+        &self.folders
+    }
+
+    /// The jar's name, its sources, and the libraries that are here.
+    fn plan(&self) -> (String, Vec<&'static Source>, Vec<PathBuf>) {
+        let found = self
+            .libraries()
+            .map(|library| self.existing(library.name()));
+        let libraries: Vec<PathBuf> = found.into_iter().collect::<Option<_>>().unwrap_or_default();
+        let is_wanted = |path: &str| !libraries.is_empty() || path.starts_with("host/");
+        let sources: Vec<_> = SOURCES.iter().filter(|(path, _)| is_wanted(path)).collect();
+        let mut hash = Sha256::new();
+        for (path, text) in &sources {
+            hash.update([*path, "\0", *text, "\0"].concat());
+        }
+        let Installation { scala, version, .. } = self.spark;
+        let part = if libraries.is_empty() { "host" } else { "jvm" };
+        let digest = hex(&hash.finalize()[..6]);
+        let name = format!("doyen-{part}_{scala}-{version}-{digest}.jar");
+        (name, sources, libraries)
+    }
+
+    /// Whether [`Self::install`] has fetched the libraries; a driver builds the rest itself.
+    pub fn has_libraries(&self) -> bool {
+        let is_here = |library: &Library<'_>| self.existing(library.name()).is_some();
+        self.libraries().iter().all(is_here)
+    }
+
+    /// The folder that new files go into.
+    pub(crate) fn first(&self) -> &Path {
+        self.folders
+            .first()
+            .map_or(Path::new("."), PathBuf::as_path)
+    }
+
+    fn libraries(&self) -> [Library<'static>; 2] {
+        match self.spark.scala.as_str() {
+            "2.12" => [CONFIG, SCALACTIC_2_12],
+            _ => [CONFIG, SCALACTIC_2_13],
+        }
+    }
+
+    fn part(&self, jar: PathBuf, libraries: Vec<PathBuf>) -> JvmPart {
+        let connect_jar = self.connect_jar();
+        JvmPart {
+            jar,
+            libraries,
+            connect_jar,
+            folders: self.folders.clone(),
+        }
+    }
+
+    /// The jar of exactly this version, which an operator may have put here; else the pinned one.
+    fn connect_jar(&self) -> Option<PathBuf> {
+        let (path, sha256) = connect::pinned_jar(self.spark)?;
+        let pinned = Library {
+            path: &path,
+            sha256,
+        };
+        let exact = self.existing(&connect::jar_name(&self.spark.version));
+        exact.or_else(|| self.existing(pinned.name()))
+    }
+
+    fn existing(&self, name: &str) -> Option<PathBuf> {
+        let mut files = self.folders.iter().map(|folder| folder.join(name));
+        files.find(|file| file.is_file())
+    }
+
+    /// Contexts that start together build once.
+    async fn lock(&self) -> io::Result<File> {
+        let path = created(self.first())?.join(".lock");
+        let file = File::create(&path).map_err(|e| named(&e, "cannot write", &path))?;
+        tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await?
+    }
+
+    async fn compile(
+        &self,
+        sources: &[&(&str, &str)],
+        libraries: &[PathBuf],
+        jar: &Path,
+    ) -> io::Result<()> {
+        let scratch = scratch_in(self.first())?;
+        let hadoop = self.spark.provided_jars(self.environment).await;
+        let libraries = [libraries, hadoop.as_deref().unwrap_or_default()].concat();
+        let mut scalac = self.java(&libraries, "scala.tools.nsc.Main")?;
+        scalac.args(["-usejavacp", "-encoding", "UTF-8", "-d", "built.jar"]);
+        scalac.args(["-deprecation", "-feature", "-unchecked", SILENCED]);
+        // A later Spark may deprecate what these sources use, and still run them.
+        if self.spark.is_tested() {
+            scalac.arg("-Xfatal-warnings");
+        }
+        for (path, text) in sources {
+            let name = path.rsplit('/').next().unwrap_or(path);
+            fs::write(scratch.path().join(name), text)?;
+            scalac.arg(name);
+        }
+        run(scalac.current_dir(scratch.path())).await.map_err(|e| {
+            let version = &self.spark.version;
+            let why = hadoop
+                .err()
+                .map_or_else(|| e.to_string(), |it| it.to_string());
+            io::Error::other(format!(
+                "it does not compile against Spark {version}: {why}"
+            ))
+        })?;
+        fs::rename(scratch.path().join("built.jar"), jar)
+    }
+
+    /// A short-lived JVM with Spark's jars on its class path.
+    fn java(&self, libraries: &[PathBuf], class: &str) -> io::Result<Command> {
+        let spark = self.spark.home.join("jars/*");
+        let entries = std::iter::once(&spark).chain(libraries);
+        let entries: Vec<PathBuf> = entries.map(std::path::absolute).collect::<Result<_, _>>()?;
+        let class_path: OsString = std::env::join_paths(entries).map_err(io::Error::other)?;
+        let mut java = Command::new(&self.spark.java);
+        java.env_clear().envs(self.environment);
+        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xss4m"]);
+        java.arg("-cp").arg(class_path).arg(class);
+        Ok(java)
+    }
+}
+
+impl Library<'_> {
+    fn name(&self) -> &str {
+        self.path.rsplit('/').next().unwrap_or(self.path)
+    }
+
+    /// Downloads the jar into `folder`, unless its checksum is wrong.
+    async fn fetch(&self, folder: &Path) -> io::Result<()> {
+        let central = std::env::var("DOYEN_MAVEN_CENTRAL").unwrap_or_else(|_| CENTRAL.to_owned());
+        let scheme = if central.contains(":/") {
+            ""
+        } else {
+            "http://"
+        };
+        let url = format!("{scheme}{}/{}", central.trim_end_matches('/'), self.path);
+        let url = url::Url::parse(&url).map_err(|error| {
+            io::Error::other(format!("DOYEN_MAVEN_CENTRAL is not a URL: {error}"))
+        })?;
+        let shown = without_login(&url);
+        let remedy = format!(
+            "Name a mirror of Maven Central with DOYEN_MAVEN_CENTRAL, or put the file into {}",
+            folder.display()
+        );
+        let refuse =
+            |why: String| io::Error::other(format!("cannot fetch {shown}: {why}. {remedy}"));
+        let bytes = download(&url).await.map_err(refuse)?;
+        let found = hex(&Sha256::digest(&bytes));
+        if found != self.sha256 {
+            let expected = self.sha256;
+            return Err(refuse(format!("its SHA-256 is {found}, not {expected}")));
+        }
+        let scratch = scratch_in(folder)?;
+        let partial = scratch.path().join(self.name());
+        fs::write(&partial, bytes)?;
+        fs::rename(partial, folder.join(self.name()))
+    }
+}
+
+/// Fetches the libraries of every Scala version that this folder lacks. Needs no Spark.
+///
+/// # Errors
+/// A library cannot be fetched or written.
+pub async fn fetch_libraries(folder: &Path, progress: &(dyn Fn(&str) + Sync)) -> io::Result<()> {
+    for library in [CONFIG, SCALACTIC_2_12, SCALACTIC_2_13] {
+        if !folder.join(library.name()).is_file() {
+            progress(&format!("fetching {}", library.name()));
+            library.fetch(folder).await?;
+        }
+    }
+    Ok(())
+}
+
+/// `PREFIX/share/doyen/jvm` for the program `PREFIX/bin/doyen`.
+fn packaged_folder() -> Option<PathBuf> {
+    let program = std::env::current_exe().ok()?;
+    Some(program.parent()?.parent()?.join("share/doyen/jvm"))
+}
+
+fn created(folder: &Path) -> io::Result<&Path> {
+    fs::create_dir_all(folder).map_err(|e| named(&e, "cannot make the folder", folder))?;
+    Ok(folder)
+}
+
+fn scratch_in(folder: &Path) -> io::Result<tempfile::TempDir> {
+    let made = tempfile::Builder::new()
+        .prefix(".build-")
+        .tempdir_in(created(folder)?);
+    made.map_err(|e| named(&e, "cannot write into", folder))
+}
+
+/// Runs a command to its end. An error contains all that it printed.
+async fn run(command: &mut Command) -> io::Result<()> {
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = output.await?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let printed = [output.stderr, output.stdout].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    Err(io::Error::other(printed.trim().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_source_file_is_carried() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../drivers/jvm");
+        let mut on_disk = Vec::new();
+        for folder in ["api", "host", "jobs"] {
+            for entry in fs::read_dir(root.join(folder)).unwrap() {
+                on_disk.push(format!("{folder}/{}", entry.unwrap().file_name().display()));
+            }
+        }
+        on_disk.sort();
+        let mut carried: Vec<&str> = SOURCES.iter().map(|(path, _)| *path).collect();
+        carried.sort_unstable();
+        assert_eq!(carried, on_disk);
+    }
+}

@@ -1,0 +1,158 @@
+//! The engine `spark` in cluster mode, where a cluster manager has placed the JVM: the settings
+//! that it is submitted with, and how its driver attaches to it.
+
+use super::conf::SparkConf;
+use super::connect::is_connect_jar;
+use super::installation::Installation;
+use super::jvm_part::JvmPart;
+use super::secrets::EXECUTOR_VARIABLE;
+use super::site_files::SiteDefaults;
+use super::submit::{JAVA_OPTIONS, engine_child};
+use crate::base::EngineBase;
+use crate::keeper::protocol::ChildSpec;
+use crate::settings::Settings;
+use doyen_core::records::job::JobError;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The variable that names a driver's [`Placed`] file.
+pub(crate) const PLACED: &str = "DOYEN_PLACED";
+const DRIVER_OPTIONS: &str = "spark.driver.extraJavaOptions";
+
+type Properties = BTreeMap<String, String>;
+
+/// What a sidecar tells its driver about the JVM beside it. No `Debug`: it holds secrets.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Placed {
+    /// The sidecar's socket.
+    pub(crate) socket: PathBuf,
+    /// Has PySpark below `python`.
+    pub(crate) spark_home: PathBuf,
+    pub(crate) spark_version: String,
+    pub(crate) scala: String,
+    /// The libraries of the job API and of Spark Connect, as far as the server has them.
+    pub(crate) libraries: Vec<PathBuf>,
+    /// Spark's settings that the cluster manager did not get.
+    pub(crate) withheld: Properties,
+    /// The variables that executors' pods take from the launch's Secret.
+    pub(crate) executor_variables: Vec<String>,
+    /// The JVM's variables that the context's settings name. Python jobs get them too.
+    pub(crate) variables: Properties,
+    /// What the server found in the settings.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Placed {
+    /// `None` in client mode.
+    pub(super) fn of_this_driver() -> Result<Option<Self>, String> {
+        let Some(file) = std::env::var_os(PLACED) else {
+            return Ok(None);
+        };
+        let read = || -> std::io::Result<Self> {
+            let bytes = std::fs::read(&file)?;
+            std::fs::remove_file(&file)?;
+            Ok(serde_json::from_slice(&bytes)?)
+        };
+        let placed = read().map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        Ok(Some(placed))
+    }
+
+    /// The running JVM needs neither a Java nor a jar from its driver.
+    pub(super) fn installed(&self) -> (Installation, JvmPart) {
+        let spark = Installation {
+            home: self.spark_home.clone(),
+            version: self.spark_version.clone(),
+            scala: self.scala.clone(),
+            java: PathBuf::new(),
+            java_version: None,
+        };
+        let (mut connect, libraries): (Vec<_>, _) =
+            (self.libraries.iter().cloned()).partition(|jar| is_connect_jar(jar));
+        let part = JvmPart {
+            jar: PathBuf::new(),
+            libraries,
+            connect_jar: connect.pop(),
+            folders: Vec::new(),
+        };
+        (spark, part)
+    }
+
+    /// The keeper's child that stands for the JVM: each ends with the other (rule M2), and the
+    /// JVM's output is its output.
+    pub(super) fn stand_in(&self, base: &EngineBase, address: &Path) -> ChildSpec {
+        let text = |path: &Path| path.to_string_lossy().into_owned();
+        let arguments = vec!["stand-in".into(), text(&self.socket), text(address)];
+        engine_child(base, base.setup.keeper.program.clone(), arguments)
+    }
+
+    /// Adapts the first message to a JVM that has its master already.
+    pub(super) fn complete(&self, start: &mut Value) {
+        start["default_master"] = Value::Null;
+        if let Some(late) = start["late_conf"].as_object_mut() {
+            for name in &self.executor_variables {
+                late.remove(&format!("{EXECUTOR_VARIABLE}{name}"));
+            }
+        }
+        for (key, value) in &self.withheld {
+            start["late_conf"][key] = value.as_str().into();
+        }
+    }
+}
+
+/// The exit code of the stand-in says nothing about the JVM's.
+pub(super) fn without_exit_code(error: JobError) -> JobError {
+    let how = "was killed or ran out of memory; its cluster manager has its last output";
+    JobError {
+        message: error.message.replace("ended with exit code 0", how),
+        ..error
+    }
+}
+
+/// The context's Spark settings over `spark-defaults.conf`, as `spark-submit` would merge them.
+/// `master` is that of the server's file, if it names one.
+pub(crate) fn properties(
+    settings: &Settings,
+    master: &str,
+    spark: &Installation,
+    environment: &BTreeMap<String, String>,
+) -> Result<Properties, String> {
+    let mut properties = SiteDefaults::read(&spark.home, environment)?.properties;
+    let explicit = SparkConf::of(settings, master).explicit.into_iter();
+    properties.extend(explicit.map(|(key, explicit)| (key, explicit.value)));
+    // Doyen restarts drivers itself.
+    properties.insert("spark.driver.supervise".to_owned(), "false".to_owned());
+    let site_options = properties.remove("spark.driver.defaultJavaOptions");
+    let options = [site_options, properties.remove(DRIVER_OPTIONS)];
+    let options = options.into_iter().flatten();
+    let options: Vec<String> = [JAVA_OPTIONS.to_owned()]
+        .into_iter()
+        .chain(options)
+        .collect();
+    properties.insert(DRIVER_OPTIONS.to_owned(), options.join(" "));
+    Ok(properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variable_of_the_launchs_secret_does_not_reach_the_jvm_as_a_setting() {
+        let placed = Placed {
+            socket: PathBuf::new(),
+            spark_home: PathBuf::new(),
+            spark_version: String::new(),
+            scala: String::new(),
+            libraries: Vec::new(),
+            withheld: [("spark.token".to_owned(), "t".to_owned())].into(),
+            executor_variables: vec!["PASSWORD".to_owned()],
+            variables: Properties::new(),
+            warnings: Vec::new(),
+        };
+        let mut start = serde_json::json!({"late_conf": {"spark.executorEnv.PASSWORD": "p"}});
+        placed.complete(&mut start);
+        assert_eq!(start["late_conf"], serde_json::json!({"spark.token": "t"}));
+    }
+}

@@ -1,0 +1,209 @@
+//! The driver's side of `sparkjobserver.forkserver`, which has imported PySpark and forks.
+
+use super::interpreter::Python;
+use crate::base::EngineBase;
+use crate::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit, LOCK_FD};
+use crate::keeper_client::{ChildEvent, ChildHandle, Keeper};
+use crate::paths::DriverFolder;
+use crate::spark::installation::Installation;
+use crate::spark::{context_config, failed};
+use doyen_core::records::job::JobError;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+/// What fork servers and their processes are started with.
+pub(super) struct Launch {
+    pub(super) keeper: Arc<Keeper>,
+    pub(super) folder: DriverFolder,
+    /// The context's settings, as JSON.
+    pub(super) settings: String,
+    python: String,
+    environment: BTreeMap<String, String>,
+    spark: Installation,
+}
+
+/// A running fork server.
+pub(super) struct ForkServer {
+    requests: mpsc::Sender<Request>,
+    /// What goes into the log of every job.
+    pub(super) warning: Option<String>,
+}
+
+/// A process that the fork server has made. It leads a process group of its own.
+pub(super) struct Forked {
+    pub(super) pid: i32,
+    /// Closed without a value if the fork server dies, which kills the process.
+    pub(super) exit: oneshot::Receiver<Exit>,
+}
+
+struct Request {
+    process: u64,
+    line: String,
+    answer: oneshot::Sender<Result<Forked, String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+enum Event {
+    Ready {
+        warning: Option<String>,
+    },
+    Failed {
+        message: String,
+    },
+    Forked {
+        pid: i32,
+    },
+    NotForked {
+        message: String,
+    },
+    Exited {
+        process: u64,
+        code: Option<i32>,
+        signal: Option<i32>,
+    },
+}
+
+impl Launch {
+    pub(super) fn new(base: &EngineBase, python: Python, spark: &Installation) -> Self {
+        let mut environment = python.environment_of_jobs(&base.environment);
+        let home = spark.home.to_string_lossy().into_owned();
+        environment.insert("SPARK_HOME".into(), home);
+        Self {
+            keeper: Arc::clone(&base.keeper),
+            folder: base.folder.clone(),
+            settings: context_config::of(&base.context, &base.settings),
+            python: python.driver,
+            environment,
+            spark: spark.clone(),
+        }
+    }
+
+    fn child(&self, number: u64) -> ChildSpec {
+        let start = json!({
+            "spark_home": self.spark.home,
+            "spark_version": self.spark.version,
+            "lock_fd": LOCK_FD,
+        });
+        ChildSpec {
+            child: format!("fork-server-{number}"),
+            program: self.python.clone().into(),
+            arguments: vec!["-m".into(), "sparkjobserver.forkserver".into()],
+            environment: self.environment.clone(),
+            directory: self.folder.work(),
+            input: ChildInput::Open(format!("{start}\n")),
+            output: ChildOutput::Both,
+            log: self.folder.path().join("python.log"),
+            answer: AnswerChannel::Lines,
+            shares_lock: true,
+        }
+    }
+}
+
+impl ForkServer {
+    /// Returns when PySpark is imported.
+    pub(super) async fn start(number: u64, launch: &Launch) -> Result<Self, JobError> {
+        let mut child = launch.keeper.child(launch.child(number)).await;
+        let (python, version) = (&launch.python, &launch.spark.version);
+        let (why, stack) = loop {
+            match child.next().await {
+                Some(ChildEvent::Started) => {}
+                Some(ChildEvent::Line(line)) => match serde_json::from_str(&line) {
+                    Ok(Event::Ready { warning }) => {
+                        let (requests, queue) = mpsc::channel(1);
+                        tokio::spawn(serve(child, queue));
+                        return Ok(Self { requests, warning });
+                    }
+                    Ok(Event::Failed { message }) => {
+                        let why = format!("{python} cannot import PySpark {version}: {message}");
+                        break (why, String::new());
+                    }
+                    _ => {}
+                },
+                Some(ChildEvent::Failed(reason)) => break (reason, String::new()),
+                Some(ChildEvent::Exited(exit)) => {
+                    break (format!("{python} {}", exit.in_words()), exit.last_output);
+                }
+                None => return Err(failed("the keeper of the driver died".into())),
+            }
+        };
+        let message = format!(
+            "Python jobs cannot run: {why}. Install a Python that Spark {version} supports, or \
+             name one by the setting python.executable."
+        );
+        Err(JobError {
+            stack,
+            ..failed(message)
+        })
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        !self.requests.is_closed()
+    }
+
+    /// `request` is what `sparkjobserver.job.main` gets.
+    pub(super) async fn fork(&self, process: u64, request: &Value) -> Result<Forked, String> {
+        let (answer, answered) = oneshot::channel();
+        let request = Request {
+            process,
+            line: format!("{request}\n"),
+            answer,
+        };
+        let _ = self.requests.send(request).await;
+        let gone = |_| Err("the fork server has died".to_owned());
+        answered.await.unwrap_or_else(gone)
+    }
+}
+
+/// One request at a time: the keeper drops input that a child does not read.
+async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
+    let mut asked: Option<Request> = None;
+    let mut exits: BTreeMap<u64, oneshot::Sender<Exit>> = BTreeMap::new();
+    loop {
+        let line = tokio::select! {
+            biased;
+            event = child.next() => match event {
+                Some(ChildEvent::Line(line)) => line,
+                _ => return,
+            },
+            Some(mut request) = queue.recv(), if asked.is_none() => {
+                child.write(std::mem::take(&mut request.line)).await;
+                asked = Some(request);
+                continue;
+            }
+        };
+        match (serde_json::from_str(&line), asked.take()) {
+            (Ok(Event::Forked { pid }), Some(request)) => {
+                let (report, exit) = oneshot::channel();
+                exits.insert(request.process, report);
+                let _ = request.answer.send(Ok(Forked { pid, exit }));
+            }
+            (Ok(Event::NotForked { message }), Some(request)) => {
+                let _ = request.answer.send(Err(message));
+            }
+            (event, request) => {
+                asked = request;
+                if let Ok(Event::Exited {
+                    process,
+                    code,
+                    signal,
+                }) = event
+                    && let Some(report) = exits.remove(&process)
+                {
+                    let _ = report.send(Exit {
+                        code,
+                        signal,
+                        ..Exit::default()
+                    });
+                    child
+                        .keeper()
+                        .kill_orphans(super::process::mark(process))
+                        .await;
+                }
+            }
+        }
+    }
+}

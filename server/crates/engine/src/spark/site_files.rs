@@ -1,0 +1,179 @@
+//! Spark's own configuration files, `spark-defaults.conf` and `spark-env.sh`, as editors save them.
+//!
+//! Spark reads the first as plain UTF-8, and drops in silence every line that is something else.
+
+use doyen_support::encoding::{self, Encoding, UNDECODABLE};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const DEFAULTS: &str = "spark-defaults.conf";
+
+type Properties = BTreeMap<String, String>;
+
+/// The content of `spark-defaults.conf`.
+#[derive(Default)]
+pub(super) struct SiteDefaults {
+    pub(super) properties: Properties,
+    /// Those that Spark does not find when it reads the file itself.
+    pub(super) missed_by_spark: Properties,
+    /// The first line with a setting that is not valid in the file's encoding.
+    undecodable_line: Option<usize>,
+    is_utf16: bool,
+}
+
+impl SiteDefaults {
+    pub(super) fn read(spark_home: &Path, environment: &Properties) -> Result<Self, String> {
+        let file = folder(spark_home, environment).join(DEFAULTS);
+        match std::fs::read(&file) {
+            Ok(bytes) => Ok(Self::parse(&bytes)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+        }
+    }
+
+    fn parse(bytes: &[u8]) -> Self {
+        let text = encoding::text(bytes);
+        let lines = encoding::trimmed_lines(&text);
+        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
+        let properties = parse_defaults(&text.replace(UNDECODABLE, "\u{fffd}"));
+        let plain = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
+        let of_spark = parse_defaults(&plain.replace('\r', "\n"));
+        let mut missed_by_spark = properties.clone();
+        missed_by_spark.retain(|key, value| of_spark.get(key) != Some(&*value));
+        let is_damaged = |line: &str| line.contains(UNDECODABLE) && !line.starts_with(['#', '!']);
+        Self {
+            properties,
+            missed_by_spark,
+            undecodable_line: text.lines().position(is_damaged).map(|index| index + 1),
+            is_utf16: Encoding::of_file(bytes) != Encoding::Utf8,
+        }
+    }
+}
+
+/// What is wrong with the encoding of the two files.
+pub fn warnings(spark_home: &Path, environment: &Properties) -> Vec<String> {
+    let folder = folder(spark_home, environment);
+    let mut found = Vec::new();
+    // Spark reports a file that cannot be read.
+    let site = SiteDefaults::read(spark_home, environment).unwrap_or_default();
+    let file = folder.join(DEFAULTS).display().to_string();
+    if !site.missed_by_spark.is_empty() {
+        let form = if site.is_utf16 {
+            "is in UTF-16"
+        } else {
+            "has a byte order mark"
+        };
+        found.push(format!(
+            "{file} {form}: Doyen reads it, but Spark's own commands miss settings in it"
+        ));
+    }
+    if let Some(line) = site.undecodable_line {
+        found.push(format!(
+            "{file}:{line} is not valid UTF-8 (is it Latin-1?), so Spark gets other characters"
+        ));
+    }
+    let file = folder.join("spark-env.sh");
+    let script = std::fs::read(&file).unwrap_or_default();
+    let form = if Encoding::of_file(&script) != Encoding::Utf8 {
+        Some("is in UTF-16")
+    } else if script.starts_with("\u{feff}".as_bytes()) {
+        Some("has a byte order mark")
+    } else {
+        let has_crlf = script.windows(2).any(|pair| pair == b"\r\n");
+        has_crlf.then_some("has Windows line ends (CRLF)")
+    };
+    found.extend(form.map(|form| format!("{} {form}, which the shell misreads", file.display())));
+    found
+}
+
+/// Spark's `conf` folder.
+pub(super) fn folder(spark_home: &Path, environment: &Properties) -> PathBuf {
+    let named = environment.get("SPARK_CONF_DIR").map(PathBuf::from);
+    named.unwrap_or_else(|| spark_home.join("conf"))
+}
+
+/// Java's properties format, as far as Spark's settings use it.
+pub fn parse_defaults(text: &str) -> Properties {
+    let mut properties = Properties::new();
+    let mut lines = text.lines().map(str::trim);
+    while let Some(first) = lines.next() {
+        if first.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = first.to_owned();
+        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
+            line.pop();
+            line.push_str(lines.next().unwrap_or_default());
+        }
+        let end = line.find(['=', ':', ' ', '\t']).unwrap_or(line.len());
+        let (key, rest) = line.split_at(end);
+        let rest = rest.trim_start();
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
+        if key.starts_with("spark.") {
+            properties.insert(key.to_owned(), unescape(value));
+        }
+    }
+    properties
+}
+
+fn unescape(text: &str) -> String {
+    let mut plain = String::new();
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        if character != '\\' {
+            plain.push(character);
+            continue;
+        }
+        plain.extend(match characters.next() {
+            Some('n') => Some('\n'),
+            Some('r') => Some('\r'),
+            Some('t') => Some('\t'),
+            Some('u') => {
+                let digits: String = characters.by_ref().take(4).collect();
+                u32::from_str_radix(&digits, 16)
+                    .ok()
+                    .and_then(char::from_u32)
+            }
+            other => other,
+        });
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sparks_defaults_are_read_as_people_save_them() {
+        let text = "\u{feff}spark.a 1\r\n# spark.b 2\r\nspark.c = x \\\r\n  y\r\nother=3\r\n\
+                    spark.d:spark\\://h:1\r\n";
+        let found: Vec<_> = SiteDefaults::parse(text.as_bytes())
+            .properties
+            .into_iter()
+            .collect();
+        let expected = [
+            ("spark.a", "1"),
+            ("spark.c", "x y"),
+            ("spark.d", "spark://h:1"),
+        ];
+        assert_eq!(found, expected.map(|(k, v)| (k.to_owned(), v.to_owned())));
+    }
+
+    #[test]
+    fn what_spark_misses_of_its_defaults_is_known() {
+        let text = "spark.a 1\r\nspark.b 2\r\n";
+        let marked = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, missed, line) in [
+            (text.as_bytes(), &[][..], None),
+            (marked.as_bytes(), &["spark.a"], None),
+            (&utf16, &["spark.a", "spark.b"], None),
+            (b"# B\xfcro\nspark.a B\xfcro\n", &[], Some(2)),
+        ] {
+            let site = SiteDefaults::parse(bytes);
+            assert_eq!(site.missed_by_spark.keys().collect::<Vec<_>>(), missed);
+            assert_eq!(site.undecodable_line, line);
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! Statements: jobs that run in the interpreters of a session, and so share variables.
+//!
+//! A session begins with its first statement. Its result is Livy's `output`, so code that fails is
+//! a job that finishes. A job fails only if the session is lost, and so does every later one.
+
+use super::host::Host;
+use super::jvm_job;
+use super::python::{PythonJobs, PythonSession};
+use crate::base::EngineBase;
+use crate::held;
+use crate::job::{JobControl, JobEnd, JobFiles, raised, unless_over, why_gone};
+use crate::result::RESULT_BYTES_MAX;
+use doyen_core::identity::Incarnation;
+use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
+use doyen_core::records::livy::SESSION_LOST;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// The `main_class` of a statement's job.
+pub const MAIN_CLASS: &str = "doyen:statement";
+/// The rows of an SQL statement, unless it asks for another number.
+const ROWS_DEFAULT: u32 = 1000;
+pub const ROWS_MAX: u32 = 1_000_000;
+
+/// How much of what a statement prints is in its output. Clients fetch rows by printing them.
+const PRINTED_MAX: usize = 8 * 1024 * 1024;
+/// The sessions of one context. Each may have a process and a compiler.
+const SESSIONS_MAX: usize = 100;
+/// How many ended sessions a driver remembers, so that a late statement does not begin one again.
+const ENDED_MAX: usize = 10_000;
+/// A longer text ends the JVM of an earlier release's driver.
+const OLD_DRIVER_BYTES_MAX: usize = 20_000_000;
+const ID_BYTES_MAX: usize = 200;
+
+/// The configuration of a statement's job.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Statement {
+    /// Names the session among those of the job's user.
+    pub session: String,
+    /// The driver with which the session began. Without it, the context's first one.
+    #[serde(default)]
+    pub driver: Option<Incarnation>,
+    /// Whether the session shares its context with other work.
+    #[serde(default)]
+    pub attached: bool,
+    #[serde(flatten)]
+    pub action: Action,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum Action {
+    #[serde(alias = "RUN")]
+    Run {
+        kind: Kind,
+        code: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rows: Option<u32>,
+        /// Whether the output has Livy's form where Doyen's own differs.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        exact: bool,
+    },
+    /// Lists the names that continue the end of the code.
+    #[serde(alias = "COMPLETE")]
+    Complete { kind: Kind, code: String },
+    /// Ends the session's work, and frees its interpreters.
+    Close,
+}
+
+/// A statement's language, by Livy's names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Spark,
+    PySpark,
+    Sql,
+}
+
+impl Statement {
+    /// If it is too long for the drivers of earlier releases, its `action` is in capitals, so that
+    /// they refuse it.
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        const KEY: &str = r#""action":""#;
+        let mut json = serde_json::to_string(self)?;
+        if json.len() > OLD_DRIVER_BYTES_MAX
+            && let Some(rest) = json.find(KEY).and_then(|at| json.get_mut(at + KEY.len()..))
+            && let Some(action) = rest.find('"').and_then(|end| rest.get_mut(..end))
+        {
+            action.make_ascii_uppercase();
+        }
+        Ok(json)
+    }
+}
+
+impl Kind {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Spark => "spark",
+            Self::PySpark => "pyspark",
+            Self::Sql => "sql",
+        }
+    }
+}
+
+/// The sessions of one attempt of a context.
+pub(super) struct Sessions {
+    driver: Incarnation,
+    is_first_driver: bool,
+    host: Arc<Host>,
+    python: Arc<PythonJobs>,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    /// By user and id.
+    sessions: BTreeMap<(String, String), Arc<Session>>,
+    count: u64,
+}
+
+struct Session {
+    /// Names it in the JVM.
+    number: u64,
+    /// Held while a statement runs.
+    python: tokio::sync::Mutex<Option<PythonSession>>,
+    /// Why it has ended.
+    ended: watch::Sender<Option<JobError>>,
+}
+
+impl Sessions {
+    pub(super) fn new(base: &EngineBase, host: Arc<Host>, python: Arc<PythonJobs>) -> Self {
+        Self {
+            driver: base.setup.incarnation,
+            is_first_driver: base.context.attempt() == 1,
+            host,
+            python,
+            table: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn run(
+        &self,
+        job: &JobRecord,
+        files: &JobFiles,
+        control: JobControl,
+        running: impl AsyncFnOnce(),
+    ) -> JobEnd {
+        let statement = match read(files) {
+            Ok(statement) => statement,
+            Err(why) => return invalid(format!("the statement is invalid: {why}")),
+        };
+        let is_close = matches!(statement.action, Action::Close);
+        // This also keeps a restart from running a statement again.
+        let is_ours = (statement.driver).map_or(self.is_first_driver, |id| id == self.driver);
+        if !is_ours && !is_close {
+            running().await;
+            return lost(&JobError::new("", "its context was restarted"));
+        }
+        let key = (job.user.clone(), statement.session.clone());
+        let Some(session) = held(&self.table).find_or_add(key, is_close) else {
+            return invalid(format!(
+                "the context has {SESSIONS_MAX} sessions: delete one, or use another context"
+            ));
+        };
+        running().await;
+        let Some((kind, task)) = task_of(job, files, &statement, session.number) else {
+            self.end(&session, JobError::new("", "it was closed"));
+            return JobEnd::Returned;
+        };
+        self.run_in(&session, kind, task, job, files, control).await
+    }
+
+    async fn run_in(
+        &self,
+        session: &Arc<Session>,
+        kind: Kind,
+        task: Value,
+        job: &JobRecord,
+        files: &JobFiles,
+        mut control: JobControl,
+    ) -> JobEnd {
+        let turn = async { Ok(session.python.lock().await) };
+        let mut python = match unless_over(&control, turn).await {
+            Ok(python) => python,
+            Err(end) => return end,
+        };
+        let mut ended = session.ended.subscribe();
+        if let Some(why) = &*ended.borrow() {
+            return lost(why);
+        }
+        if kind != Kind::PySpark {
+            return jvm_job::run(&self.host, &job.id, task, files, control, async || ()).await;
+        }
+        let interpreter = match python.take() {
+            Some(interpreter) => interpreter,
+            None => match self.start_python(&mut control).await {
+                Ok(interpreter) => interpreter,
+                Err(end) => return end,
+            },
+        };
+        let outcome = tokio::select! {
+            biased;
+            why = why_gone(&mut control.gone) => return JobEnd::with_engine(&why, ""),
+            why = why_gone(&mut ended) => Err(why),
+            outcome = interpreter.run(&job.id, &task, files, control.kill) => outcome,
+        };
+        let command = json!({"command": "end-statement", "job": job.id});
+        self.host.send(command);
+        match outcome {
+            Ok((interpreter, end)) => {
+                *python = Some(interpreter);
+                end
+            }
+            Err(why) => {
+                let end = lost(&why);
+                tracing::warn!(job = %job.id, "a session has lost its variables: {}", why.message);
+                self.end(session, why);
+                end
+            }
+        }
+    }
+
+    /// A Python that does not start leaves the session's other languages usable.
+    async fn start_python(&self, control: &mut JobControl) -> Result<PythonSession, JobEnd> {
+        tokio::select! {
+            biased;
+            () = raised(&mut control.kill) => Err(JobEnd::Killed("cancelled")),
+            started = self.python.session() => Ok(started?),
+        }
+    }
+
+    fn end(&self, session: &Arc<Session>, why: JobError) {
+        if session.has_ended() {
+            return;
+        }
+        session.ended.send_replace(Some(why));
+        let (session, host) = (Arc::clone(session), Arc::clone(&self.host));
+        let close = json!({"command": "close-session", "session": session.number});
+        host.send(close.clone());
+        tokio::spawn(async move {
+            session.python.lock().await.take();
+            // For a statement that was just about to begin.
+            host.send(close);
+        });
+    }
+}
+
+impl Session {
+    fn has_ended(&self) -> bool {
+        self.ended.borrow().is_some()
+    }
+}
+
+impl Table {
+    /// `None` if there is no room for a session that is to stay.
+    fn find_or_add(&mut self, key: (String, String), is_close: bool) -> Option<Arc<Session>> {
+        if let Some(session) = self.sessions.get(&key) {
+            return Some(Arc::clone(session));
+        }
+        let live = self.sessions.values().filter(|s| !s.has_ended()).count();
+        if live >= SESSIONS_MAX && !is_close {
+            return None;
+        }
+        self.count += 1;
+        let oldest = self.count.saturating_sub(ENDED_MAX as u64);
+        (self.sessions).retain(|_, session| session.number > oldest || !session.has_ended());
+        let session = Arc::new(Session {
+            number: self.count,
+            python: tokio::sync::Mutex::default(),
+            ended: watch::Sender::new(None),
+        });
+        self.sessions.insert(key, Arc::clone(&session));
+        Some(session)
+    }
+}
+
+fn read(files: &JobFiles) -> Result<Statement, String> {
+    let text = std::fs::read(&files.config).map_err(|error| error.to_string())?;
+    let statement: Statement = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+    if !(1..=ID_BYTES_MAX).contains(&statement.session.len()) {
+        return Err(format!("`session` must have 1 to {ID_BYTES_MAX} bytes"));
+    }
+    match statement.action {
+        Action::Run { rows, .. } if rows.is_some_and(|rows| rows > ROWS_MAX) => {
+            Err(format!("`rows` must be at most {ROWS_MAX}"))
+        }
+        _ => Ok(statement),
+    }
+}
+
+/// The command for an interpreter; `None` if the statement needs none.
+fn task_of(
+    job: &JobRecord,
+    files: &JobFiles,
+    statement: &Statement,
+    session: u64,
+) -> Option<(Kind, Value)> {
+    let (action, kind, code, rows) = match &statement.action {
+        Action::Run {
+            kind, code, rows, ..
+        } => ("run", *kind, code, *rows),
+        Action::Complete { kind, code } => ("complete", *kind, code, None),
+        Action::Close => return None,
+    };
+    let task = json!({
+        "command": "statement",
+        "job": job.id,
+        "session": session,
+        "attached": statement.attached,
+        "action": action,
+        "kind": kind,
+        "code": code,
+        "rows_max": rows.unwrap_or(ROWS_DEFAULT),
+        "exact": matches!(statement.action, Action::Run { exact: true, .. }),
+        "printed_max": PRINTED_MAX,
+        "result": files.result,
+        "result_bytes_max": RESULT_BYTES_MAX,
+    });
+    Some((kind, task))
+}
+
+fn invalid(message: String) -> JobEnd {
+    let error = JobError::new("doyen.InvalidStatement", message);
+    JobEnd::Refused(JobRefusal::ValidationFailed { error })
+}
+
+fn lost(why: &JobError) -> JobEnd {
+    let message = format!(
+        "the session has lost its variables: {}. Create a new session.",
+        why.message
+    );
+    JobEnd::failed(SESSION_LOST, message, why.stack.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_statement_that_would_end_an_old_driver_has_a_new_action() {
+        for (bytes, action) in [(1, "run"), (OLD_DRIVER_BYTES_MAX + 1, "RUN")] {
+            let code = "x".repeat(bytes);
+            let config = json!({"session": "s", "action": "run", "kind": "sql", "code": code});
+            let json = Statement::deserialize(config).unwrap().to_json().unwrap();
+            let written: Value = serde_json::from_str(&json).unwrap();
+            assert_eq!(written["action"], action);
+            let read = Statement::deserialize(written).unwrap().action;
+            assert!(matches!(read, Action::Run { code: read, .. } if read == code));
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Before Spark starts again, the executors of earlier attempts are ended (rule E14).
+
+use super::installation::Installation;
+use super::placed;
+use crate::base::EngineBase;
+use crate::managers::executors::{end_executors, unconfirmed};
+use crate::managers::manager::Target;
+use doyen_core::jobs::application::executors::Earlier;
+
+const PROVIDER: &str = "spark.master-provider";
+
+/// For client mode; in cluster mode the launching server does it. Returns a warning if some may
+/// still run.
+pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<String> {
+    let succession = base.succession?;
+    let earlier = Earlier::before(succession.tag, &base.context)?;
+    let (settings, environment) = (&base.settings, &base.environment);
+    let master = &base.setup.defaults.spark_master;
+    let properties = match placed::properties(settings, master, spark, environment) {
+        Ok(properties) => properties,
+        Err(why) => return Some(unconfirmed(&why)),
+    };
+    let target = Target {
+        master: properties.get("spark.master").cloned().unwrap_or_default(),
+        properties,
+        environment: environment.clone(),
+        spark_home: spark.home.clone(),
+        spark_version: spark.version.clone(),
+    };
+    let warning = end_executors(&target.in_client_mode(), &earlier, succession.start_timeout).await;
+    let provider = settings.text(PROVIDER);
+    let is_own = |name: &String| !name.is_empty() && !name.ends_with(".DefaultSparkMasterProvider");
+    let elsewhere = |_| {
+        unconfirmed(&format!(
+            "only spark.master was searched, not that of {PROVIDER}"
+        ))
+    };
+    warning.or_else(|| provider.filter(is_own).map(elsewhere))
+}

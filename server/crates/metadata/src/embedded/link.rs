@@ -1,0 +1,430 @@
+//! A client's way to the store process: dials it, starts it when it is dead, kills it when it hangs.
+
+use super::folder::StoreFolder;
+use super::frame::{ANSWER_BYTES_MAX, Answer, PROTOCOL, take};
+use super::log::last_line;
+use super::process::{ProcessMark, is_runnable, waits_for_disk};
+use bytes::BytesMut;
+use doyen_support::retry::{Retry, RetryPolicy};
+use doyen_support::rotated::append;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, timeout};
+
+/// A store that answered nothing for so long is killed.
+pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
+/// A store process that does not open its socket for so long is killed; recovery takes milliseconds.
+const START_MAX: Duration = Duration::from_secs(10);
+/// Pause between looks for the socket of a store that starts.
+const LOOK_AGAIN: Duration = Duration::from_millis(4);
+/// Clients that saw one store die wait a random part of this, so that few of them start one.
+const HERD: Duration = Duration::from_millis(8);
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A store that only lacks processor time is not killed for so long: another would lack it too, and
+/// all clients would have to connect again.
+const STARVED_MAX: Duration = Duration::from_secs(60);
+/// A store that was not seen starved for so long has recovered in between.
+const STARVED_GAP: Duration = Duration::from_secs(15);
+/// A host may have a thousand drivers. If each looked for a missing store as often as a server does,
+/// no store would get the processor time to start. Each pause is a random part of these.
+const DRIVER_LOOKS: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(64), Duration::from_secs(2));
+/// A driver leaves the start of a store to the servers for so long.
+const DRIVER_STARTS_AFTER: Duration = Duration::from_millis(500);
+/// After the store process failed to start.
+const RESTART: RetryPolicy = RetryPolicy::backoff(PAUSE_MIN, PAUSE_MAX);
+
+/// An open connection on which the store has spoken.
+pub(super) struct Link {
+    pub(super) stream: UnixStream,
+    pub(super) store_id: String,
+    pub(super) process: ProcessMark,
+    pub(super) watches_parts: bool,
+    /// What came behind the greeting.
+    pub(super) received: BytesMut,
+}
+
+/// One try to reach the store.
+pub(super) enum Dialled {
+    /// Reached.
+    Link(Box<Link>),
+    /// Not yet; look again after this time.
+    Later(Duration),
+}
+
+/// Reaches the store of one folder again and again.
+pub(super) struct Dialler {
+    folder: StoreFolder,
+    program: PathBuf,
+    /// A store process that this client started and whose socket is awaited.
+    started: Option<Started>,
+    /// Another live store process without a socket, and since when.
+    silent: Option<(ProcessMark, Instant)>,
+    /// The next look at a dead socket starts a store; see [`HERD`].
+    is_second_look: bool,
+    restarts: Retry,
+    starved: Option<Starved>,
+    is_driver: bool,
+    /// Of a driver: since when it has looked for the store in vain, and its next pauses.
+    outage: Option<(Instant, Retry)>,
+    /// Why the store is out of reach, for the reasons of outcomes.
+    pub(super) reason: String,
+}
+
+/// A store that was silent but runnable, from the first time that it was seen so to the last.
+struct Starved {
+    process: ProcessMark,
+    since: Instant,
+    seen: Instant,
+}
+
+struct Started {
+    child: Child,
+    since: Instant,
+}
+
+impl Dialler {
+    pub(super) fn new(folder: StoreFolder, program: PathBuf, is_driver: bool) -> Self {
+        Self {
+            folder,
+            program,
+            started: None,
+            silent: None,
+            is_second_look: false,
+            restarts: RESTART.start(),
+            starved: None,
+            is_driver,
+            outage: None,
+            reason: "not connected to the embedded store yet".to_owned(),
+        }
+    }
+
+    /// Tries once; takes at most [`HUNG_AFTER`].
+    pub(super) async fn dial(&mut self) -> Dialled {
+        match self.dial_once().await {
+            Dialled::Later(pause) if self.is_driver => {
+                let begin = || (Instant::now(), DRIVER_LOOKS.start());
+                let (_, looks) = self.outage.get_or_insert_with(begin);
+                Dialled::Later(pause.max(looks.next_pause().mul_f64(random_part())))
+            }
+            dialled => dialled,
+        }
+    }
+
+    async fn dial_once(&mut self) -> Dialled {
+        // Read before the dial: only who was there then can be the one that does not answer.
+        let process = ProcessMark::read(&self.folder.lock());
+        let stream = UnixStream::connect(self.folder.short("socket")).await;
+        let e = match stream {
+            Ok(stream) => return self.greet(stream, process).await,
+            Err(e) => e,
+        };
+        match e.kind() {
+            ErrorKind::NotFound | ErrorKind::ConnectionRefused => self.start(process).await,
+            // It died between taking the connection and being asked how that went.
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Dialled::Later(LOOK_AGAIN),
+            // Its queue of connections is full: it is stopped, or very busy.
+            ErrorKind::WouldBlock => self.wait_for(process, HUNG_AFTER),
+            _ => self.later(format!("connecting to its socket failed: {e}"), PAUSE_MAX),
+        }
+    }
+
+    /// Kills a store that hangs, if the lock file still names it.
+    pub(super) fn kill(&mut self, process: &ProcessMark, why: &str) {
+        if ProcessMark::read(&self.folder.lock()).as_ref() != Some(process) {
+            return;
+        }
+        if waits_for_disk(process.pid) {
+            tracing::warn!(
+                pid = process.pid,
+                "the embedded store waits for its disk: {why}"
+            );
+            self.reason = format!("process {} of the store waits for its disk", process.pid);
+            return;
+        }
+        if self.spares(process) {
+            return;
+        }
+        let killed = process.kill();
+        tracing::warn!(
+            pid = process.pid,
+            ?killed,
+            "killing the embedded store: {why}"
+        );
+        self.reason = format!("process {} of the store was killed: {why}", process.pid);
+    }
+
+    /// Whether a silent store gets more time, because it only lacks processor time.
+    pub(super) fn spares(&mut self, process: &ProcessMark) -> bool {
+        let (pid, now) = (process.pid, Instant::now());
+        if !is_runnable(pid) {
+            return false;
+        }
+        let goes_on = |known: &Starved| known.process == *process && now - known.seen < STARVED_GAP;
+        let known = self.starved.take().filter(goes_on);
+        if known.is_none() {
+            tracing::warn!(pid, "the embedded store is overloaded, and silent for 2 s");
+        }
+        let since = known.map_or(now, |known| known.since);
+        self.starved = Some(Starved {
+            process: process.clone(),
+            since,
+            seen: now,
+        });
+        self.reason = format!("process {pid} of the store is overloaded");
+        now - since < STARVED_MAX
+    }
+
+    async fn greet(&mut self, stream: UnixStream, process: Option<ProcessMark>) -> Dialled {
+        match timeout(HUNG_AFTER, hello(stream)).await {
+            Err(_) => {
+                tracing::warn!("the embedded store sent no handshake for {HUNG_AFTER:?}");
+                if let Some(process) = process {
+                    self.kill(&process, "it sent no handshake for 2 s");
+                }
+                self.later("it sent no handshake".to_owned(), LOOK_AGAIN)
+            }
+            // It ended while it was dialled; nothing was sent.
+            Ok(Ok(None)) => self.later("it ended".to_owned(), LOOK_AGAIN),
+            Ok(Err(reason)) => self.later(reason, PAUSE_MAX),
+            Ok(Ok(Some(link))) => {
+                self.silent = None;
+                self.is_second_look = false;
+                self.outage = None;
+                self.restarts = RESTART.start();
+                if let Some(mut started) = self.started.take() {
+                    // Only so that it leaves no zombie: it outlives this process.
+                    tokio::spawn(async move { started.child.wait().await });
+                }
+                Dialled::Link(Box::new(link))
+            }
+        }
+    }
+
+    /// The socket is dead: waits for who is about to open it, or starts a store.
+    async fn start(&mut self, process: Option<ProcessMark>) -> Dialled {
+        self.folder.follow();
+        if let Some(started) = &mut self.started {
+            return match started.child.try_wait() {
+                Ok(None)
+                    if started.since.elapsed() < START_MAX
+                        || started.child.id().is_some_and(waits_for_disk)
+                        || (started.since.elapsed() < STARVED_MAX
+                            && started.child.id().is_some_and(is_runnable)) =>
+                {
+                    Dialled::Later(LOOK_AGAIN)
+                }
+                Ok(None) => {
+                    let _ = started.child.start_kill();
+                    let _ = started.child.wait().await;
+                    self.failed(format!("it did not open its socket within {START_MAX:?}"))
+                }
+                Ok(Some(status)) if status.success() => {
+                    // Another one has the lock, or it ended unused.
+                    self.started = None;
+                    Dialled::Later(LOOK_AGAIN)
+                }
+                Ok(Some(status)) => {
+                    let said = last_line(&self.folder.log()).unwrap_or_default();
+                    self.failed(format!("`doyen store` ended with {status}: {said}"))
+                }
+                Err(e) => self.failed(format!("`doyen store` cannot be waited for: {e}")),
+            };
+        }
+        if process.as_ref().is_some_and(ProcessMark::is_alive) {
+            return self.wait_for(process, START_MAX);
+        }
+        self.silent = None;
+        let has_waited = |(since, _): &(Instant, Retry)| since.elapsed() >= DRIVER_STARTS_AFTER;
+        if self.is_driver && !self.outage.as_ref().is_some_and(has_waited) {
+            return Dialled::Later(LOOK_AGAIN);
+        }
+        if !std::mem::replace(&mut self.is_second_look, true) {
+            return Dialled::Later(HERD.mul_f64(random_part()));
+        }
+        match self.spawn() {
+            Ok(child) => {
+                let since = Instant::now();
+                self.started = Some(Started { child, since });
+                Dialled::Later(LOOK_AGAIN)
+            }
+            Err(e) => self.failed(format!(
+                "`{}` cannot be started: {e}",
+                self.program.display()
+            )),
+        }
+    }
+
+    /// Waits for a living store that cannot be dialled, for so long.
+    fn wait_for(&mut self, process: Option<ProcessMark>, at_most: Duration) -> Dialled {
+        let Some(process) = process else {
+            return self.later("its queue of connections is full".to_owned(), PAUSE_MIN);
+        };
+        match &self.silent {
+            Some((same, since)) if *same == process => {
+                if since.elapsed() > at_most {
+                    self.silent = None;
+                    self.kill(&process, "it accepted no connection");
+                }
+            }
+            Some(_) | None => self.silent = Some((process, Instant::now())),
+        }
+        Dialled::Later(LOOK_AGAIN)
+    }
+
+    fn failed(&mut self, reason: String) -> Dialled {
+        self.started = None;
+        tracing::warn!("the embedded store does not start: {reason}");
+        let pause = self.restarts.next_pause();
+        self.later(reason, pause)
+    }
+
+    fn later(&mut self, reason: String, pause: Duration) -> Dialled {
+        if pause >= PAUSE_MAX {
+            tracing::warn!("reconnecting to the embedded store in {pause:?}: {reason}");
+        }
+        self.reason = reason;
+        Dialled::Later(pause)
+    }
+
+    /// Starts a detached store process: it makes a session of its own and outlives this process.
+    fn spawn(&self) -> std::io::Result<Child> {
+        let path = self.folder.path();
+        let data_dir = path.parent().unwrap_or(path);
+        let mut command = Command::new(&self.program);
+        command
+            .arg("store")
+            .arg("--data-dir")
+            .arg(data_dir)
+            // It needs nothing of this process's environment, which may hold secrets.
+            .env_clear()
+            .current_dir("/")
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(append(&self.folder.log()).map_or_else(|_| Stdio::null(), Stdio::from));
+        if let Some(trace) = std::env::var_os("RUST_BACKTRACE") {
+            command.env("RUST_BACKTRACE", trace);
+        }
+        command.spawn()
+    }
+}
+
+/// The store's first frame; `None` when it closed the connection, the reason when it refuses.
+pub(super) async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String> {
+    let mut received = BytesMut::new();
+    let answer = loop {
+        match take(&mut received, ANSWER_BYTES_MAX) {
+            Ok(Some(answer)) => break answer,
+            Ok(None) => {}
+            Err(e) => return Err(e.to_string()),
+        }
+        match stream.read_buf(&mut received).await {
+            Ok(0) | Err(_) => return Ok(None),
+            Ok(_) => {}
+        }
+    };
+    match answer {
+        Answer::Hello {
+            protocol: PROTOCOL,
+            store_id,
+            process,
+            watches_parts,
+        } => Ok(Some(Link {
+            stream,
+            store_id,
+            process,
+            watches_parts,
+            received,
+        })),
+        Answer::Hello { protocol, .. } => Err(format!(
+            "the running `doyen store` speaks protocol {protocol}, this release {PROTOCOL}: \
+             stop the processes of the other release"
+        )),
+        Answer::Refused { reason } => Err(reason),
+        other => Err(format!("expected the store's handshake, got {other:?}")),
+    }
+}
+
+/// A random number from 0 to 1; without randomness the clients come at once, which is harmless.
+fn random_part() -> f64 {
+    let mut byte = [0];
+    let _ = getrandom::fill(&mut byte);
+    f64::from(byte[0]) / 255.0
+}
+
+/// Waits before the next try.
+pub(super) async fn pause(duration: Duration) {
+    sleep(duration).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dialler(data_dir: &std::path::Path, is_driver: bool) -> Dialler {
+        Dialler::new(
+            StoreFolder::open(data_dir).unwrap(),
+            "true".into(),
+            is_driver,
+        )
+    }
+
+    /// The pauses of so many looks for a store that never comes.
+    async fn pauses(mut dialler: Dialler, looks: usize) -> Duration {
+        let mut total = Duration::ZERO;
+        for _ in 0..looks {
+            let Dialled::Later(pause) = dialler.dial().await else {
+                panic!("there is no store");
+            };
+            total += pause;
+        }
+        total
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_driver_looks_for_a_missing_store_less_often_than_a_server_and_starts_one_later() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(pauses(dialler(folder.path(), false), 100).await < Duration::from_secs(1));
+        assert!(pauses(dialler(folder.path(), true), 100).await > Duration::from_secs(50));
+        let mut driver = dialler(folder.path(), true);
+        for wait in [Duration::ZERO, DRIVER_STARTS_AFTER] {
+            tokio::time::advance(wait).await;
+            driver.dial().await;
+            driver.dial().await;
+            assert_eq!(driver.started.is_some(), !wait.is_zero());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_store_that_is_runnable_is_killed_only_after_a_long_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut dialler = dialler(folder.path(), false);
+        let mut spins = std::process::Command::new("sh");
+        let mut spins = spins.args(["-c", "while :; do :; done"]).spawn().unwrap();
+        let mark = ProcessMark::of(spins.id()).unwrap();
+        mark.write(&mut dialler.folder.open_lock().unwrap())
+            .unwrap();
+        // Once it has used processor time, it is past its start and never sleeps.
+        let process = procfs::process::Process::new(spins.id().cast_signed()).unwrap();
+        while process.stat().unwrap().utime < 2 {
+            std::thread::yield_now();
+        }
+        let mut spared = Vec::new();
+        // One silence, a recovery, and then a silence that lasts.
+        for seconds in [0, 100, 10, 10, 10, 10, 10, 10] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            dialler.kill(&mark, "it is silent");
+            spared.push(dialler.reason.contains("overloaded"));
+        }
+        spins.kill().unwrap();
+        spins.wait().unwrap();
+        assert_eq!(spared, [true, true, true, true, true, true, true, false]);
+        assert!(dialler.reason.contains("was killed"), "{}", dialler.reason);
+    }
+}

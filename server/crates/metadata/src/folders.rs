@@ -1,0 +1,61 @@
+//! Lists which folders exist. A query can only read folders whose names it knows.
+
+use super::postgres::{PlainConnection, PostgresOptions};
+use super::zookeeper::ZooKeeperStore;
+use super::{embedded, postgres};
+use async_trait::async_trait;
+use doyen_core::store::key::Key;
+use std::path::PathBuf;
+use tokio::sync::Mutex;
+
+#[async_trait]
+pub trait FolderList: Send + Sync {
+    /// Has every subfolder of `folder` that had a record when this was called, and maybe more.
+    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String>;
+}
+
+/// The embedded store in this data directory.
+pub struct EmbeddedFolders(pub PathBuf);
+
+#[async_trait]
+impl FolderList for EmbeddedFolders {
+    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+        let (data_dir, folder) = (self.0.clone(), folder.clone());
+        let list = move || embedded::listing::folders(&data_dir, &folder);
+        let listed = tokio::task::spawn_blocking(list).await;
+        listed.map_err(|error| error.to_string())?
+    }
+}
+
+/// One more connection, which is opened at the first use.
+pub struct PostgresFolders(PostgresOptions, Mutex<Option<PlainConnection>>);
+
+impl PostgresFolders {
+    pub fn new(options: PostgresOptions) -> Self {
+        Self(options, Mutex::default())
+    }
+}
+
+#[async_trait]
+impl FolderList for PostgresFolders {
+    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+        let mut kept = self.1.lock().await;
+        // After an error or a timeout it is closed, since the primary may have changed.
+        let connection = match kept.take() {
+            Some(connection) => connection,
+            None => PlainConnection::open(&self.0)
+                .await
+                .map_err(|error| error.to_string())?,
+        };
+        let listed = postgres::listing::folders_through(&connection, folder).await;
+        *kept = listed.is_ok().then_some(connection);
+        listed.map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl FolderList for ZooKeeperStore {
+    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+        self.child_folders(folder).await
+    }
+}

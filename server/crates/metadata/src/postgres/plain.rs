@@ -1,0 +1,49 @@
+//! A connection to the primary for others than the metadata store: binaries, and `doyen import`.
+
+use super::PostgresOptions;
+use super::connect::{Connection, SETTINGS, explain};
+use std::io::{self, ErrorKind};
+use tokio::sync::broadcast;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Error};
+
+/// Closes when it is dropped.
+pub struct PlainConnection(Connection);
+
+impl PlainConnection {
+    /// Connects as the metadata store does, but creates nothing and listens to nothing.
+    pub async fn open(options: &PostgresOptions) -> io::Result<Self> {
+        let connected = options.connect(&broadcast::channel(1).0).await;
+        let connection = Self(connected.map_err(|reason| {
+            io::Error::new(
+                ErrorKind::ConnectionRefused,
+                format!("PostgreSQL at {reason}"),
+            )
+        })?);
+        let set = connection.client().batch_execute(SETTINGS).await;
+        set.map_err(|error| connection.failure(&error))?;
+        Ok(connection)
+    }
+
+    /// The client of this connection.
+    pub const fn client(&self) -> &Client {
+        &self.0.client
+    }
+
+    /// The kind is `ConnectionAborted` if another connection may succeed: this one broke, or its
+    /// server shuts down or has become a standby.
+    pub fn failure(&self, error: &Error) -> io::Error {
+        let is_lost = error.code().is_none_or(|state| {
+            *state == SqlState::READ_ONLY_SQL_TRANSACTION
+                || ["08", "57"]
+                    .iter()
+                    .any(|class| state.code().starts_with(class))
+        });
+        let kind = match is_lost {
+            true => ErrorKind::ConnectionAborted,
+            false => ErrorKind::Other,
+        };
+        let text = format!("PostgreSQL at {}: {}", self.0.host, explain(error));
+        io::Error::new(kind, text)
+    }
+}

@@ -1,0 +1,202 @@
+//! TLS to PostgreSQL, with `sslmode`, `sslrootcert`, `sslcert` and `sslkey` as libpq has them.
+//!
+//! The client library's [`Config`] knows only three modes and no files. So the parameters travel at the end
+//! of its `options`, and are taken off before a connection is made. That way no copy of a configuration
+//! can lose them and connect without the checks that were asked for.
+
+use doyen_support::net::tls::verifier::Verifier;
+use doyen_support::net::tls::{pem, provider};
+use rustls::ClientConfig;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{Client, Config, Connection, Error, Socket};
+use tokio_postgres_rustls::MakeRustlsConnect;
+use url::form_urlencoded;
+
+/// Precedes the parameters in `options`.
+const MARK: &str = " --doyen.tls=";
+
+pub(super) type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
+
+/// How connections are encrypted.
+#[derive(Clone)]
+pub(super) struct Tls {
+    connector: MakeRustlsConnect,
+    first: SslMode,
+    /// What is tried if the server refuses the first way.
+    second: Option<SslMode>,
+}
+
+/// Parses a URL or a text of `key=value` pairs with `parse`, which is not given the parameters of TLS.
+///
+/// # Errors
+/// That of `parse`, or a hint that begins with `: `.
+pub fn parse_with(
+    text: &str,
+    parse: impl Fn(&str) -> Result<Config, String>,
+) -> Result<Config, String> {
+    const NAMES: [&str; 4] = ["sslmode", "sslrootcert", "sslcert", "sslkey"];
+    let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
+    let (start, pairs, separator) = match text.split_once('?') {
+        Some((base, query)) if is_url => (format!("{base}?"), query, "&"),
+        _ if is_url => return parse(text),
+        _ => (String::new(), text, " "),
+    };
+    let mut taken = form_urlencoded::Serializer::new(String::new());
+    let mut kept = Vec::new();
+    for pair in pairs.split(separator) {
+        match pair
+            .split_once('=')
+            .filter(|(name, _)| NAMES.contains(name))
+        {
+            Some((name, value)) if is_url => {
+                taken.append_pair(
+                    name,
+                    &percent_encoding::percent_decode_str(value).decode_utf8_lossy(),
+                );
+            }
+            Some((name, value)) => drop(taken.append_pair(name, value.trim_matches('\''))),
+            None => kept.push(pair),
+        }
+    }
+    let mut config = parse((start + &kept.join(separator)).trim_end_matches('?'))?;
+    let taken = taken.finish();
+    if !taken.is_empty() {
+        let options = format!("{}{MARK}{taken}", config.get_options().unwrap_or_default());
+        config.options(options);
+        Tls::of(&config).map_err(|error| format!(": {error}"))?;
+    }
+    Ok(config)
+}
+
+/// The `options` that are meant for the server.
+pub(super) fn own_options(config: &Config) -> Option<&str> {
+    let own = config.get_options()?.split(MARK).next();
+    own.filter(|options| !options.is_empty())
+}
+
+impl Tls {
+    /// Reads the files that a configuration names. That is done for each connection, so they can be renewed.
+    pub(super) fn of(config: &Config) -> Result<Self, String> {
+        let carried = config.get_options().and_then(|all| all.split_once(MARK));
+        let carried = carried.map_or("", |(_, parameters)| parameters);
+        let given: BTreeMap<_, _> = form_urlencoded::parse(carried.as_bytes()).collect();
+        let is_system = given
+            .get("sslrootcert")
+            .is_some_and(|file| file == "system");
+        let mode = match (given.get("sslmode"), config.get_ssl_mode()) {
+            (Some(mode), _) => mode,
+            (None, _) if is_system => "verify-full",
+            (None, SslMode::Disable) => "disable",
+            (None, SslMode::Prefer) => "prefer",
+            (None, _) => "require",
+        };
+        let (first, second) = match mode {
+            "disable" => (SslMode::Disable, None),
+            "allow" => (SslMode::Disable, Some(SslMode::Require)),
+            "prefer" => (SslMode::Prefer, Some(SslMode::Disable)),
+            "require" | "verify-ca" | "verify-full" => (SslMode::Require, None),
+            _ => {
+                return Err(
+                    "sslmode must be disable, allow, prefer, require, verify-ca or verify-full"
+                        .to_owned(),
+                );
+            }
+        };
+        let file = |name: &str, default: &str| match given.get(name) {
+            _ if mode == "disable" => Ok(None),
+            // Drivers have a working directory of their own.
+            Some(path) if !path.starts_with('/') => Err(format!("{name} must be an absolute path")),
+            Some(path) => Ok(Some(PathBuf::from(&**path))),
+            None => Ok(default_file(default)),
+        };
+        let roots = match is_system {
+            true if mode == "verify-full" => Some(pem::system_roots()),
+            true => return Err("sslrootcert=system needs sslmode=verify-full".to_owned()),
+            false => file("sslrootcert", "root.crt")?
+                .map(|file| pem::read_roots(&file))
+                .transpose()?,
+        };
+        if roots.is_none() && mode.starts_with("verify") {
+            return Err(format!(
+                "sslmode={mode} needs sslrootcert=FILE, sslrootcert=system or ~/.postgresql/root.crt"
+            ));
+        }
+        let verifier = Verifier {
+            roots,
+            checks_name: mode == "verify-full",
+            self_signed: Vec::new(),
+        };
+        let client = client_config(
+            verifier,
+            file("sslcert", "postgresql.crt")?,
+            file("sslkey", "postgresql.key")?,
+        )?;
+        Ok(Self {
+            connector: MakeRustlsConnect::new(client),
+            first,
+            second,
+        })
+    }
+
+    /// Connects to the one host of a configuration.
+    pub(super) async fn connect(
+        &self,
+        config: &Config,
+    ) -> Result<(Client, Connection<Socket, Stream>), Error> {
+        let with = async |mode| {
+            config
+                .clone()
+                .ssl_mode(mode)
+                .connect(self.connector.clone())
+                .await
+        };
+        match (with(self.first).await, self.second) {
+            (Err(error), Some(second)) if is_about_tls(&error) => {
+                with(second).await.map_err(|_| error)
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+/// Whether the handshake failed, or `pg_hba.conf` has no entry for a connection of this kind.
+fn is_about_tls(error: &Error) -> bool {
+    error.code().map_or_else(
+        // The library does not tell the kind of an error in another way.
+        || error.to_string().contains("TLS"),
+        |code| *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+    )
+}
+
+fn default_file(name: &str) -> Option<PathBuf> {
+    Some(std::env::home_dir()?.join(".postgresql").join(name)).filter(|file| file.exists())
+}
+
+fn client_config(
+    verifier: Verifier,
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
+) -> Result<ClientConfig, String> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match (certificate, key) {
+        (Some(certificate), Some(key)) => builder
+            .with_client_auth_cert(pem::certificates(&certificate)?, pem::key(&key)?)
+            .map_err(|error| {
+                format!("cannot use {} and its key: {error}", certificate.display())
+            })?,
+        (Some(_), None) => return Err("sslcert needs sslkey".to_owned()),
+        (None, _) => builder.with_no_client_auth(),
+    };
+    // PostgreSQL requires it with `sslnegotiation=direct`.
+    config.alpn_protocols = vec![b"postgresql".to_vec()];
+    Ok(config)
+}

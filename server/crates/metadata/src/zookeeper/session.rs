@@ -1,0 +1,446 @@
+//! The way to ZooKeeper: one client at a time, made anew for ever, and its watches.
+//!
+//! The crate reconnects by itself and keeps its session, but it loses persistent watches then, and
+//! ZooKeeper does not tell what happened meanwhile. So after each reconnect they are set again
+//! and [`Change::Everything`] is said; so it is after a session's end. A reconnect that takes longer
+//! than [`RECONNECT_MAX`] is ended for a new client: nothing of ours hangs on a session, and the
+//! crate's pauses grow to seconds.
+
+use super::clock::{StoreClock, stamp};
+use super::node::{CLOCK, Root, STORE};
+use super::together::Together;
+use super::view::{Events, View};
+use super::watchers::Watchers;
+use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
+use crate::refusal::Refusal;
+use doyen_core::store::transaction::Change;
+use doyen_support::retry::RetryPolicy;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+use zookeeper_client::{
+    Acls, Client, CreateMode, Error, EventType, Permission, SessionState, WatchedEvent,
+};
+
+/// The client moves to another server after this long without a response. The timeout grows with
+/// each failed attempt, so that a slow ensemble is reached in the end.
+const SILENCE: RetryPolicy = RetryPolicy::backoff(Duration::from_secs(1), Duration::from_secs(4));
+/// The timeout of one attempt to connect to any server and set up the session.
+const CONNECT_MAX: Duration = Duration::from_secs(15);
+const RECONNECT: RetryPolicy =
+    RetryPolicy::backoff(Duration::from_millis(50), Duration::from_millis(500));
+/// How often the store's time is asked for when no own write tells it.
+const CLOCK_EVERY: Duration = Duration::from_secs(30);
+/// Folders remembered as made; a forgotten one costs a request that changes nothing.
+const FOLDERS_MAX: usize = 4_096;
+/// The form of the store that this release reads and writes.
+const FORMAT: u32 = 1;
+/// How often the file of a `digest` login is read, to log in again when it has changed.
+const LOGIN_INTERVAL: Duration = Duration::from_secs(2);
+
+const CREDENTIALS: &str = "the credentials were refused: check `doyen.zookeeper.login-file`";
+pub(super) const OTHER_USER: &str = "its ACL is for another user or another password; put the \
+     `user:password` that it was created with into `doyen.zookeeper.login-file`";
+pub(super) const QUOTA: &str = "its quota is used up: raise it (`setquota` in zkCli.sh)";
+
+/// How the store is reached now.
+#[derive(Clone)]
+pub(super) enum State {
+    /// Out of reach.
+    Away {
+        /// Why, for people.
+        reason: String,
+    },
+    /// Connected, and the watches are set.
+    Here(Arc<Link>),
+}
+
+/// A client in its session, and what calls need beside it.
+pub(super) struct Link {
+    pub(super) client: Client,
+    pub(super) root: Arc<Root>,
+    pub(super) store_id: String,
+    pub(super) clock: Arc<StoreClock>,
+    pub(super) folders: Arc<Folders>,
+    pub(super) refusal: Arc<Refusal>,
+    pub(super) view: Arc<View>,
+    pub(super) together: Together,
+    is_closed: bool,
+}
+
+impl Link {
+    /// What everything that we make is protected with.
+    pub(super) const fn acls(&self) -> Acls<'static> {
+        acls(self.is_closed)
+    }
+}
+
+const fn acls(is_closed: bool) -> Acls<'static> {
+    if is_closed {
+        Acls::creator_all()
+    } else {
+        Acls::anyone_all()
+    }
+}
+
+/// Folders that were seen; they may be gone since.
+#[derive(Debug, Default)]
+pub(super) struct Folders(Mutex<BTreeSet<String>>);
+
+impl Folders {
+    pub(super) fn knows(&self, path: &str) -> bool {
+        self.set().contains(path)
+    }
+
+    pub(super) fn learn(&self, path: &str) {
+        let mut set = self.set();
+        if set.len() >= FOLDERS_MAX {
+            set.clear();
+        }
+        set.insert(path.to_owned());
+    }
+
+    pub(super) fn forget(&self, paths: &BTreeSet<String>) {
+        self.set().retain(|path| !paths.contains(path));
+    }
+
+    fn set(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The content of the node of the store's id.
+#[derive(Debug, Serialize, Deserialize)]
+struct StoreMark {
+    id: String,
+    format: u32,
+}
+
+/// Keeps the store reached until nobody uses it any more.
+pub(super) struct Session {
+    pub(super) options: ZooKeeperOptions,
+    pub(super) root: Arc<Root>,
+    pub state: watch::Sender<State>,
+    pub(super) changes: broadcast::Sender<Change>,
+    pub(super) clock: Arc<StoreClock>,
+    pub(super) folders: Arc<Folders>,
+    pub(super) refusal: Arc<Refusal>,
+}
+
+impl Session {
+    /// Connects and serves, again and again, until the last sender of `users` is dropped; nothing is
+    /// ever sent through it.
+    pub(super) async fn run(self, mut users: mpsc::Receiver<()>) {
+        let (mut retry, mut silence) = (RECONNECT.start(), SILENCE.start());
+        loop {
+            let login = self.digest_users();
+            let connected = tokio::select! {
+                biased;
+                _ = users.recv() => return,
+                connected = timeout(CONNECT_MAX, self.connect(silence.next_pause())) => connected,
+            };
+            let reason = match connected {
+                Ok(Ok((client, watchers, store_id))) => {
+                    (retry, silence) = (RECONNECT.start(), SILENCE.start());
+                    // A session that ends counts as a failed attempt.
+                    silence.next_pause();
+                    let ended = tokio::select! {
+                        biased;
+                        ended = self.serve(client, watchers, store_id, &mut users) => ended,
+                        () = self.login_changes(login) => Some("the login file changed; logging in again".to_owned()),
+                    };
+                    match ended {
+                        Some(reason) => reason,
+                        None => return,
+                    }
+                }
+                Ok(Err(reason)) => reason,
+                Err(_) => format!(
+                    "ZooKeeper at {} does not answer within {} s",
+                    self.options.servers,
+                    CONNECT_MAX.as_secs()
+                ),
+            };
+            self.away(reason);
+            tokio::select! {
+                biased;
+                _ = users.recv() => return,
+                () = tokio::time::sleep(retry.next_pause()) => {}
+            }
+        }
+    }
+
+    fn digest_users(&self) -> Option<Vec<(String, String)>> {
+        self.options.login.as_ref().and_then(Login::digest_users)
+    }
+
+    /// Resolves when the file of a `digest` login holds something else. A session that stayed with
+    /// the old password would go on creating nodes that the new one cannot read.
+    async fn login_changes(&self, in_use: Option<Vec<(String, String)>>) {
+        if in_use.is_none() {
+            return std::future::pending().await;
+        }
+        while self.digest_users().is_none_or(|now| Some(now) == in_use) {
+            tokio::time::sleep(LOGIN_INTERVAL).await;
+        }
+    }
+
+    /// Says why the store is out of reach; logged when that changes.
+    fn away(&self, reason: String) {
+        let is_news =
+            !matches!(&*self.state.borrow(), State::Away { reason: said } if *said == reason);
+        if is_news {
+            tracing::warn!("the ZooKeeper store is unavailable: {reason}");
+            self.state.send_replace(State::Away { reason });
+        }
+    }
+
+    /// Serves calls from now on; gives what this connection's events keep current.
+    fn here(&self, client: &Client, store_id: &str, events: &Events) -> Arc<View> {
+        let watched = self.options.watched.clone();
+        let view = Arc::new(View::new(events.clone(), watched));
+        let link = Link {
+            view: Arc::clone(&view),
+            client: client.clone(),
+            root: Arc::clone(&self.root),
+            store_id: store_id.to_owned(),
+            clock: Arc::clone(&self.clock),
+            folders: Arc::clone(&self.folders),
+            refusal: Arc::clone(&self.refusal),
+            together: Together::default(),
+            is_closed: self.options.login.is_some(),
+        };
+        if matches!(&*self.state.borrow(), State::Away { .. }) {
+            tracing::info!(session = %client.session_id(), "connected to ZooKeeper");
+        }
+        self.state.send_replace(State::Here(Arc::new(link)));
+        self.changed(Change::Everything);
+        view
+    }
+
+    /// Tells watchers; there may be none.
+    fn changed(&self, change: Change) {
+        let _ = self.changes.send(change);
+    }
+
+    async fn connect(&self, silence: Duration) -> Result<(Client, Watchers, String), String> {
+        let connector = Client::connector()
+            .with_session_timeout(self.options.session_timeout)
+            .with_connection_timeout(silence)
+            .with_fail_eagerly();
+        let client = self.options.connect(connector).await?;
+        let (watchers, store_id) = self.prepare(&client).await?;
+        self.warn_if_open(&client).await;
+        Ok((client, watchers, store_id))
+    }
+
+    /// A login protects only the nodes that are created with it, not those of earlier days.
+    async fn warn_if_open(&self, client: &Client) {
+        if self.options.login.is_some()
+            && let Ok((acl, _)) = client.get_acl(&self.root.own(STORE)).await
+            && acl
+                .iter()
+                .any(|entry| entry.scheme() == "world" && entry.permission().has(Permission::WRITE))
+        {
+            let dir = self.root.path();
+            tracing::warn!(
+                "{dir} in ZooKeeper was created without a login and is open to every client: log in \
+                 with zkCli.sh and run `setAcl -R {dir} auth::cdrwa`"
+            );
+        }
+    }
+
+    /// Sets the watches, makes what must be there, and learns the store's id and time.
+    async fn prepare(&self, client: &Client) -> Result<(Watchers, String), String> {
+        let watchers = Watchers::set(client, &self.options.watched, &self.root);
+        let watchers = watchers.await.map_err(|error| match error {
+            Error::Unimplemented => format!(
+                "ZooKeeper at {} is older than 3.6: it has no recursive watches, which Doyen \
+                     needs; upgrade it to 3.6 or later",
+                self.options.servers
+            ),
+            other => self.trouble("watching", &other),
+        })?;
+        if self.root.path() != "/" {
+            let options = CreateMode::Persistent.with_acls(acls(self.options.login.is_some()));
+            let made = match client.mkdir(self.root.path(), &options).await {
+                // Who may not make it may use the one that is there.
+                Err(Error::NoAuth)
+                    if matches!(client.check_stat(self.root.path()).await, Ok(Some(_))) =>
+                {
+                    Ok(())
+                }
+                made => made,
+            };
+            made.map_err(|error| match error {
+                Error::NoNode => format!(
+                    "the chroot of `{}` does not exist in ZooKeeper: create it, or correct \
+                     `spark.jobserver.zookeeperdao.connection-string`",
+                    self.options.servers
+                ),
+                other => self.trouble("creating", &other),
+            })?;
+        }
+        let store_id = self.store_id(client).await?;
+        self.ask_time(client)
+            .await
+            .map_err(|error| self.trouble("writing into", &error))?;
+        Ok((watchers, store_id))
+    }
+
+    fn trouble(&self, doing: &str, error: &Error) -> String {
+        let (dir, servers) = (self.root.path(), &self.options.servers);
+        match error {
+            Error::NoAuth => {
+                format!("{doing} {dir} in ZooKeeper at {servers} is denied: {OTHER_USER}")
+            }
+            Error::QuotaExceeded => {
+                format!("{doing} {dir} in ZooKeeper at {servers}: {QUOTA}")
+            }
+            other => format!("{doing} {dir} in ZooKeeper at {servers}: {other}"),
+        }
+    }
+
+    /// Reads the store's id; the first process that comes makes it.
+    async fn store_id(&self, client: &Client) -> Result<String, String> {
+        let path = self.root.own(STORE);
+        let data = match client.get_data(&path).await {
+            Err(Error::NoNode) => {
+                let mark = StoreMark {
+                    id: format!("zookeeper-{}", uuid::Uuid::new_v4().simple()),
+                    format: FORMAT,
+                };
+                let text = serde_json::to_vec(&mark).unwrap_or_default();
+                let options = CreateMode::Persistent.with_acls(acls(self.options.login.is_some()));
+                match client.create(&path, &text, &options).await {
+                    Ok(_) => Ok((text, None)),
+                    Err(Error::NodeExists) => client
+                        .get_data(&path)
+                        .await
+                        .map(|(data, stat)| (data, Some(stat))),
+                    Err(error) => Err(error),
+                }
+            }
+            other => other.map(|(data, stat)| (data, Some(stat))),
+        };
+        let (data, _) = data.map_err(|error| self.trouble("reading", &error))?;
+        let mark: StoreMark = serde_json::from_slice(&data)
+            .map_err(|error| format!("node {path} of ZooKeeper is not Doyen's: {error}"))?;
+        if mark.format > FORMAT {
+            return Err(format!(
+                "the store in {} of ZooKeeper has format {}, and this release knows formats up to \
+                 {FORMAT}: run the release that made it, or a newer one",
+                self.root.path(),
+                mark.format
+            ));
+        }
+        Ok(mark.id)
+    }
+
+    /// Writes the clock's node: ZooKeeper stamps the write.
+    async fn ask_time(&self, client: &Client) -> Result<(), Error> {
+        let path = self.root.own(CLOCK);
+        let stat = match client.set_data(&path, b"", None).await {
+            Err(Error::NoNode) => {
+                let options = CreateMode::Persistent.with_acls(acls(self.options.login.is_some()));
+                match client.create(&path, b"", &options).await {
+                    Ok(_) | Err(Error::NodeExists) => {}
+                    Err(error) => return Err(error),
+                }
+                client.set_data(&path, b"", None).await?
+            }
+            other => other?,
+        };
+        self.clock.stamped(stamp(stat.mtime));
+        Ok(())
+    }
+
+    /// Serves one client until it is of no use any more: says why, or `None` when nobody uses the
+    /// store.
+    async fn serve(
+        &self,
+        client: Client,
+        mut watchers: Watchers,
+        store_id: String,
+        users: &mut mpsc::Receiver<()>,
+    ) -> Option<String> {
+        let (events, mut asked) = mpsc::unbounded_channel();
+        let mut view = self.here(&client, &store_id, &events);
+        // Who wants to know when every event was noted that came before.
+        let mut asking: Vec<oneshot::Sender<()>> = Vec::new();
+        let mut clock_at = Instant::now() + CLOCK_EVERY;
+        // When a reconnect has taken too long.
+        let mut give_up = None;
+        loop {
+            let end = give_up.unwrap_or_else(|| Instant::now() + CLOCK_EVERY);
+            tokio::select! {
+                biased;
+                _ = users.recv() => return None,
+                event = watchers.changed() => match self.noted(&event, &view) {
+                    Noted::Nothing => {}
+                    Noted::Lost => {
+                        view.end();
+                        give_up.get_or_insert(Instant::now() + RECONNECT_MAX);
+                        self.away("the connection to ZooKeeper broke".to_owned());
+                    }
+                    Noted::Back => match timeout(RECONNECT_MAX, self.prepare(&client)).await {
+                        Ok(Ok((again, id))) => {
+                            // The old ones go after the new ones are there, so that the crate does
+                            // not take the watches off the server.
+                            watchers = again;
+                            give_up = None;
+                            view.end();
+                            view = self.here(&client, &id, &events);
+                        }
+                        Ok(Err(reason)) => return Some(reason),
+                        Err(_) => return Some("ZooKeeper has not answered since the reconnect".to_owned()),
+                    },
+                    Noted::Over(reason) => return Some(reason),
+                },
+                // No event was left behind those who asked before it was looked for.
+                () = std::future::ready(()), if !asking.is_empty() => {
+                    for tell in asking.drain(..) {
+                        let _ = tell.send(());
+                    }
+                }
+                Some(tell) = asked.recv() => asking.push(tell),
+                () = sleep_until(end), if give_up.is_some() => {
+                    return Some("reconnecting to ZooKeeper takes too long".to_owned());
+                }
+                () = sleep_until(clock_at) => {
+                    clock_at = Instant::now() + CLOCK_EVERY;
+                    // What fails here fails louder elsewhere.
+                    let _ = timeout(RECONNECT_MAX, self.ask_time(&client)).await;
+                }
+            }
+        }
+    }
+
+    fn noted(&self, event: &WatchedEvent, view: &View) -> Noted {
+        if event.event_type != EventType::Session {
+            if let Some(key) = self.root.key(&event.path) {
+                view.changed(&key);
+                self.changed(Change::Record(key));
+            }
+            return Noted::Nothing;
+        }
+        match event.session_state {
+            SessionState::Disconnected => Noted::Lost,
+            SessionState::SyncConnected | SessionState::ConnectedReadOnly => Noted::Back,
+            SessionState::Expired => Noted::Over("the session expired".to_owned()),
+            SessionState::AuthFailed => Noted::Over(CREDENTIALS.to_owned()),
+            SessionState::Closed => Noted::Over("the session was closed".to_owned()),
+        }
+    }
+}
+
+/// What an event means for the way to the store.
+enum Noted {
+    Nothing,
+    Lost,
+    Back,
+    Over(String),
+}

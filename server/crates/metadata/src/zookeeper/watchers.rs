@@ -1,0 +1,82 @@
+//! The watches of a connection to ZooKeeper.
+
+use super::node::Root;
+use crate::watched::Watched;
+use futures_util::future::select_all;
+use zookeeper_client::{AddWatchMode, Client, Error, PersistentWatcher, WatchedEvent};
+
+impl Watched {
+    /// The nodes that are watched, with all that is below them. They need not be there.
+    fn nodes(&self, root: &Root) -> Vec<String> {
+        match self {
+            Self::All => vec![root.path().to_owned()],
+            Self::Part { records, folder } => {
+                let records = records.iter().map(|key| root.record(key));
+                records.chain([root.folder(folder)]).collect()
+            }
+        }
+    }
+}
+
+/// The watches of one connection. ZooKeeper's events come in their order as long as what has come is
+/// taken from all of them before anything else.
+pub(super) struct Watchers(Vec<PersistentWatcher>);
+
+impl Watchers {
+    /// Sets them.
+    pub(super) async fn set(
+        client: &Client,
+        watched: &Watched,
+        root: &Root,
+    ) -> Result<Self, Error> {
+        let mut all = Vec::new();
+        for node in watched.nodes(root) {
+            let watcher = client.watch(&node, AddWatchMode::PersistentRecursive);
+            all.push(watcher.await?);
+        }
+        Ok(Self(all))
+    }
+
+    /// The next event. What happens to the session is told by each of them.
+    pub(super) async fn changed(&mut self) -> WatchedEvent {
+        if let [only] = &mut self.0[..] {
+            return only.changed().await;
+        }
+        let next = self.0.iter_mut().map(|one| Box::pin(one.changed()));
+        let (event, ..) = select_all(next).await;
+        event
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::store::key::Key;
+
+    #[test]
+    fn a_part_is_some_records_and_a_folder() {
+        let keys = |names: &[&str]| names.iter().map(|name| Key::new(*name)).collect();
+        let part = Watched::Part {
+            records: keys(&["cluster", "c/1/context/a"]),
+            folder: Key::new("c/1/job/a"),
+        };
+        for (key, all, one) in [
+            ("cluster", true, true),
+            ("c/1/context/a", true, true),
+            ("c/1/context/b", true, false),
+            ("c/1/job/a/j", true, true),
+            ("c/1/job/b/j", true, false),
+        ] {
+            let key = Key::new(key);
+            assert_eq!(
+                [Watched::All.has(&key), part.has(&key)],
+                [all, one],
+                "{key}"
+            );
+        }
+        let root = Root::new("db").unwrap();
+        let nodes = ["/db/=cluster", "/db/c/1/context/=a", "/db/c/1/job/a"];
+        assert_eq!(part.nodes(&root), nodes);
+        assert_eq!(Watched::All.nodes(&root), ["/db"]);
+    }
+}

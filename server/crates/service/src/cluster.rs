@@ -1,0 +1,107 @@
+//! This server's view of the cluster, and its health.
+
+use super::{Error, Service, contexts};
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::view::ClusterView;
+use doyen_runtime::store::Reach;
+use std::sync::Arc;
+
+/// The view has only about 64 bytes of the name of a driver's context.
+const CUT_NAME_BYTES_MIN: usize = 60;
+
+/// Whether a proxy should send requests to this server.
+pub enum Readiness {
+    Ready,
+    /// No server reaches the store: the proxy keeps its backends, and reads are marked stale.
+    Degraded,
+    NotReady(String),
+}
+
+/// What anybody may know about this server.
+pub struct Health {
+    pub readiness: Readiness,
+    /// A problem with the metadata store.
+    pub store: Option<String>,
+    /// A problem with the binary store.
+    pub binaries: Option<String>,
+}
+
+impl Service {
+    /// The whole view, with the names of all users' contexts. See [`view`] for what a caller may see.
+    pub fn own_view(&self) -> Arc<ClusterView> {
+        self.gateway.view()
+    }
+}
+
+/// The members of the cluster. A driver has its context's name only if the caller may see that.
+pub async fn view(service: &Service, caller: &Caller) -> Result<ClusterView, Error> {
+    caller.require(Permission::ClusterRead)?;
+    let mut view = ClusterView::clone(&service.gateway.view());
+    let has_drivers = view.members.iter().any(|member| member.context.is_some());
+    if has_drivers && !caller.has(Permission::AllUsers) {
+        // This must also work without the store, and then names no context.
+        let contexts = contexts::visible(service, caller).await.unwrap_or_default();
+        for member in &mut view.members {
+            member.context.take_if(|shown| {
+                !contexts
+                    .iter()
+                    .any(|context| is_shown_as(&context.record.name, shown))
+            });
+        }
+    }
+    Ok(view)
+}
+
+/// Whether the view shows the context of this stored name so.
+pub fn is_shown_as(stored: &str, shown: &str) -> bool {
+    match shown.len() < CUT_NAME_BYTES_MIN {
+        true => stored == shown,
+        false => stored.starts_with(shown),
+    }
+}
+
+pub fn health(service: &Service) -> Health {
+    let reach = service.binaries.reach();
+    Health {
+        readiness: readiness(service, &service.gateway.view(), &reach),
+        store: service.metadata.trouble(),
+        binaries: match reach {
+            Reach::Lost(why) | Reach::NotYet(why) => Some(why),
+            Reach::Reached => None,
+        },
+    }
+}
+
+fn readiness(service: &Service, view: &ClusterView, binaries: &Reach) -> Readiness {
+    if !view.ready {
+        let why = view
+            .not_ready
+            .as_deref()
+            .unwrap_or("it is not a member of the cluster");
+        return Readiness::NotReady(why.to_owned());
+    }
+    // A server that never reached the binary store may be misconfigured. A later outage affects
+    // all servers, and requests that need no binary still work.
+    if let Reach::NotYet(why) = binaries {
+        return Readiness::NotReady(format!("binaries are out of reach: {why}"));
+    }
+    let lost_after = service.settings.store_lost_after.as_millis();
+    let has_store = view
+        .store_age_ms
+        .is_some_and(|age| u128::from(age) <= lost_after);
+    match (has_store, view.others_have_store) {
+        (true, _) => Readiness::Ready,
+        (false, true) => Readiness::NotReady(String::from(
+            "this server does not reach the store, others do",
+        )),
+        (false, false) => Readiness::Degraded,
+    }
+}
+
+/// Makes this server leave the cluster gracefully and stop.
+pub fn leave(service: &Service, caller: &Caller) -> Result<(), Error> {
+    caller.require(Permission::ClusterLeave)?;
+    service.gateway.leave();
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Starts the contexts under `spark.contexts`.
+//!
+//! Every server asks for them once it has joined. The singleton admits one context of a name (rule C3),
+//! so each is started once for the cluster.
+
+use super::settings::{self, Layer};
+use crate::{Error, Service};
+use doyen_auth::caller::Caller;
+use doyen_auth::{ANONYMOUS, Permission};
+use doyen_core::output::Answer;
+use doyen_core::records::call::CallOutcome;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Creates those that do not exist, in the background.
+pub(crate) fn start(service: &Arc<Service>) {
+    for (name, settings) in &service.extras.configured_contexts {
+        // Checking the configuration has reported the others.
+        if name.starts_with(char::is_alphabetic) && settings.is_object() {
+            let task = ensure(Arc::clone(service), name.clone(), settings.clone());
+            service.extras.tasks.spawn("spark.contexts", task);
+        }
+    }
+}
+
+/// Refuses a stored name that the configuration uses. A user who took it while its context is down
+/// would keep that context from starting, and could share their own to receive other users' jobs.
+pub(super) fn check_unreserved(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<(), Error> {
+    if caller.has(Permission::AllUsers) || !service.extras.configured_contexts.contains_key(name) {
+        return Ok(());
+    }
+    // Clients that create a context unless it exists rely on the status and the first words.
+    Err(Error::Invalid(format!(
+        "context {name} exists in spark.contexts, which reserves its name: choose another"
+    )))
+}
+
+/// Returns when this server is a member of a cluster.
+pub(super) async fn joined(service: &Service) {
+    while !service.gateway.view().takes_calls {
+        tokio::time::sleep(JOIN_POLL_INTERVAL).await;
+    }
+}
+
+async fn ensure(service: Arc<Service>, name: String, settings: Value) {
+    loop {
+        joined(&service).await;
+        let answer = async {
+            let settings = settings::resolve(&service, Layer::of_configured(&settings)).await?;
+            // All users share the objects of this owner.
+            let call = super::creation(&service, ANONYMOUS, &name, settings.text, None);
+            Ok::<_, Error>(service.gateway.call(call).await)
+        };
+        let reason = match answer.await {
+            Ok(Answer::Call(CallOutcome::ContextCreated { .. })) => {
+                return tracing::info!(name, "started a context of spark.contexts");
+            }
+            Ok(Answer::Call(CallOutcome::ContextExists) | Answer::CallInProgress { .. }) => return,
+            Ok(Answer::Call(CallOutcome::ContextFailed { error, .. })) => error.message,
+            Ok(Answer::Call(CallOutcome::TooMany { limit })) => format!("the limit is {limit}"),
+            Err(refusal) if !refusal.is_transient() => refusal.to_string(),
+            // Nothing was decided: the store or the singleton is unavailable.
+            Ok(_) | Err(_) => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+        };
+        return tracing::error!(name, reason, "cannot start a context of spark.contexts");
+    }
+}

@@ -1,0 +1,328 @@
+//! Contexts: list, get, create and stop.
+
+pub mod config;
+pub(super) mod configured;
+pub mod ended;
+pub mod history;
+pub(super) mod names;
+pub mod objects;
+pub mod reset;
+pub mod settings;
+pub mod spares;
+pub(super) mod warehouses;
+
+pub(super) use names::OwnerCache;
+pub use names::explain_missing;
+
+use super::grants::SharedContexts;
+use super::limits::deadline;
+use super::owners::Owners;
+use super::{Error, NAME_BYTES_MAX, Service, idempotency, quotas};
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::identity::{CallId, ContextId};
+use doyen_core::input::{NewCall, RequestKey};
+use doyen_core::output::Answer;
+use doyen_core::records::call::{CallOperation, CallOutcome, DeletionMode};
+use doyen_core::records::context::{
+    ContextRecord, ContextState, DriverPhase, LifeRecord, NameRecord,
+};
+use doyen_core::records::grants::Grantee;
+use doyen_core::store::transaction::Query;
+use doyen_stores::records::record;
+use names::Usage;
+use settings::Layer;
+use std::time::Duration;
+
+/// A context that the caller may see, under the name that the caller uses.
+pub struct Listed {
+    pub name: String,
+    pub record: ContextRecord,
+    pub owner: Grantee,
+}
+
+impl Listed {
+    /// Those of a few ended contexts that the caller may see. Grants have ended with them.
+    async fn of_ended(
+        service: &Service,
+        caller: &Caller,
+        records: Vec<ContextRecord>,
+    ) -> Result<Vec<Self>, Error> {
+        let ids: Vec<_> = records.iter().map(|record| record.id.clone()).collect();
+        let owners = Owners::read(service, &ids).await?;
+        let listed = |record: ContextRecord| {
+            let owner = owners.of(&record);
+            let name = caller
+                .visible_name(&record.name, &record.user, &owner)?
+                .to_owned();
+            (!record.is_spare()).then_some(Self {
+                name,
+                record,
+                owner,
+            })
+        };
+        Ok(records.into_iter().filter_map(listed).collect())
+    }
+}
+
+/// A context, with what its driver has reported.
+pub struct Context {
+    pub record: ContextRecord,
+    pub owner: Grantee,
+    /// Only while it has not ended.
+    pub application_id: Option<String>,
+    /// Spark's web UI.
+    pub url: Option<String>,
+    /// In cluster mode, what the start of its driver waits for.
+    pub waiting_for: Option<String>,
+}
+
+/// The result of a request to stop a context.
+pub enum Stopped {
+    Done,
+    InProgress,
+}
+
+/// The contexts that the caller may see and that have not ended, newest first.
+pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
+    caller.require(Permission::ContextsRead)?;
+    visible(service, caller).await
+}
+
+/// The same without the permission. A context of another user has its stored name.
+pub(super) async fn visible(service: &Service, caller: &Caller) -> Result<Vec<Listed>, Error> {
+    let (mut all, shared) = tokio::try_join!(
+        all_live(service),
+        SharedContexts::with_owners(service, caller)
+    )?;
+    all.sort_by(|a, b| (b.started, &b.id).cmp(&(a.started, &a.id)));
+    let listed = |record: ContextRecord| {
+        let name = listed_name(&record, caller, &shared)?.to_owned();
+        let owner = shared.owners.of(&record);
+        Some(Listed {
+            name,
+            record,
+            owner,
+        })
+    };
+    Ok(all.into_iter().filter_map(listed).collect())
+}
+
+/// The name under which the caller sees a context, if they may.
+pub(super) fn listed_name<'a>(
+    record: &'a ContextRecord,
+    caller: &Caller,
+    shared: &SharedContexts,
+) -> Option<&'a str> {
+    let granted = shared.contains(&record.id).then_some(record.name.as_str());
+    let owner = shared.owners.of(record);
+    caller
+        .visible_name(&record.name, &record.user, &owner)
+        .or(granted)
+}
+
+/// The contexts of all users that have not ended.
+pub(super) async fn all_live(service: &Service) -> Result<Vec<ContextRecord>, Error> {
+    let folder = service.layout()?.contexts();
+    let mut contexts: Vec<ContextRecord> = service.read_folder(folder, "a context").await?;
+    contexts.retain(|context| !context.state.is_final() && !context.is_spare());
+    Ok(contexts)
+}
+
+/// The context that was started last under this name, in whatever state.
+pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Context, Error> {
+    caller.require(Permission::ContextsRead)?;
+    let (record, status) = names::find(service, caller, name, Usage::Read).await?;
+    // During a restart the status may still be that of the previous driver.
+    let status = status.filter(|_| record.state != ContextState::Restarting);
+    let (reported_id, reported_url) = match status.map(|status| status.phase) {
+        Some(DriverPhase::Ready {
+            application_id,
+            url,
+        }) => (application_id, url),
+        _ => (None, None),
+    };
+    let application_id = record.application_id.clone().or(reported_id);
+    let application_id = application_id.filter(|_| !record.state.is_final());
+    let url = record.url.clone().or(reported_url);
+    let owners = Owners::read(service, std::slice::from_ref(&record.id)).await?;
+    Ok(Context {
+        owner: owners.of(&record),
+        url: url.filter(|_| application_id.is_some()),
+        application_id,
+        waiting_for: service.gateway.waiting_for(&record).await,
+        record,
+    })
+}
+
+/// The live context of this stored name, or else the last one, with the status of its driver.
+async fn find(
+    service: &Service,
+    name: &str,
+) -> Result<Option<(ContextRecord, Option<LifeRecord>)>, Error> {
+    let layout = service.layout()?;
+    let (live, last) = (layout.context_name(name), layout.last_context(name));
+    let names = service
+        .read(Query::keys([live.clone(), last.clone()]))
+        .await?;
+    let named = |key| record::<NameRecord>(&names, key, "a context's name");
+    let ids: Vec<ContextId> = [named(&live), named(&last)]
+        .into_iter()
+        .flatten()
+        .map(|found| found.value.context)
+        .collect();
+    // A context may have become final between the two reads: it is asked for in both places.
+    let keys = ids
+        .iter()
+        .flat_map(|id| [layout.context(id), layout.ended(id), layout.life(id)]);
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    let found = service.read(Query::keys(keys)).await?;
+    Ok(ids.iter().find_map(|id| {
+        let ended = record::<ContextRecord>(&found, &layout.ended(id), "a context");
+        let context = match ended {
+            Some(ended) => ended,
+            None => record(&found, &layout.context(id), "a context")?,
+        };
+        let life = record::<LifeRecord>(&found, &layout.life(id), "a driver's status");
+        Some((context.value, life.map(|life| life.value)))
+    }))
+}
+
+/// The stored name for a new context. A door may call this before it reads the settings.
+pub async fn check_name(service: &Service, caller: &Caller, name: &str) -> Result<NewName, Error> {
+    caller.require(Permission::ContextsStart)?;
+    if !name.starts_with(char::is_alphabetic) {
+        return Err(Error::Invalid(
+            "context name must start with letters".to_owned(),
+        ));
+    }
+    let name = names::to_create(service, caller, name).await?;
+    if name.len() > NAME_BYTES_MAX {
+        let length = name.len();
+        let text = format!("context name of {length} bytes is too long: at most {NAME_BYTES_MAX}");
+        return Err(Error::Invalid(text));
+    }
+    configured::check_unreserved(service, caller, &name)?;
+    Ok(NewName(name))
+}
+
+/// A name that has passed [`check_name`].
+pub struct NewName(String);
+
+/// Creates a context and waits until it runs. Returns the warnings about its settings.
+pub async fn create(
+    service: &Service,
+    caller: &Caller,
+    NewName(name): NewName,
+    settings: Layer,
+    key: Option<RequestKey>,
+) -> Result<Vec<String>, Error> {
+    caller.require(Permission::ContextsStart)?;
+    let settings = settings::resolve(service, settings.for_caller(caller)).await;
+    let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
+    idempotency::unless_known(service, key.as_ref(), service.check_space()).await?;
+    let has_pools = !service.extras.spares.pools.get().is_empty();
+    let call = creation(service, caller.owner(), &name, settings.text, key);
+    let answer = match quotas::account(service, caller).await? {
+        Some(account) => service.gateway.call_charged(call, account).await,
+        None => service.gateway.call(call).await,
+    };
+    if let Answer::CallInProgress { context: id } = &answer
+        && let Ok(Some((context, _))) = find(service, &name).await
+        && context.id == *id
+        && let Some(what) = service.gateway.waiting_for(&context).await
+    {
+        return Err(Error::InProgress(format!(
+            "context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
+        )));
+    }
+    match answer {
+        Answer::Call(CallOutcome::ContextCreated { context: id }) => {
+            let mut warnings = settings.warnings;
+            if has_pools && let Ok(Some((context, _))) = find(service, &name).await {
+                warnings.extend(settings::fit::cold_start(&context).filter(|_| context.id == id));
+            }
+            Ok(warnings)
+        }
+        other => Err(failure(service, &name, other)),
+    }
+}
+
+fn creation(
+    service: &Service,
+    user: &str,
+    name: &str,
+    settings: String,
+    key: Option<RequestKey>,
+) -> NewCall {
+    NewCall {
+        id: CallId::new(uuid::Uuid::now_v7().to_string()),
+        user: user.to_owned(),
+        route: String::from("POST /contexts"),
+        key,
+        operation: CallOperation::CreateContext {
+            name: name.to_owned(),
+            settings,
+            adhoc: false,
+        },
+        wait: within_request(service, service.settings.context_creation_timeout),
+    }
+}
+
+/// Stops a context and its jobs.
+pub async fn stop(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    how: DeletionMode,
+) -> Result<Stopped, Error> {
+    caller.require(Permission::ContextsDelete)?;
+    let named = names::resolve(service, caller, name, Usage::Stop).await?;
+    let call = deletion(service, caller.owner(), &named.name, how);
+    let answer = service.gateway.call_pinned(call, named.pin());
+    match service.unless_full(answer).await {
+        Answer::Call(CallOutcome::ContextStopped { .. }) => Ok(Stopped::Done),
+        Answer::Call(CallOutcome::StopInProgress { .. }) | Answer::CallInProgress { .. } => {
+            Ok(Stopped::InProgress)
+        }
+        other => Err(failure(service, &named.name, other)),
+    }
+}
+
+fn deletion(service: &Service, user: &str, name: &str, how: DeletionMode) -> NewCall {
+    let id = CallId::new(uuid::Uuid::now_v7().to_string());
+    let wait = within_request(service, service.settings.context_deletion_timeout);
+    NewCall::delete_context(id, user, name, how, wait)
+}
+
+/// Shortens a wait by the time that its request has waited for a seat, so that the error can still
+/// name the context. Core would take zero for its default.
+fn within_request(service: &Service, wait: Duration) -> Duration {
+    let timeout = service.settings.request_timeout * 39 / 40;
+    match deadline::left_of(timeout) {
+        left if left < timeout => wait.min(left).max(Duration::from_millis(1)),
+        _ => wait,
+    }
+}
+
+/// The error for an answer that any context operation may get.
+pub(super) fn failure(service: &Service, name: &str, answer: Answer) -> Error {
+    match answer {
+        Answer::Call(CallOutcome::ContextFailed { error, .. }) => Error::ContextFailed(error),
+        Answer::Call(CallOutcome::ContextExists) => {
+            Error::Invalid(format!("context {name} exists"))
+        }
+        Answer::Call(CallOutcome::ContextNotFound) | Answer::ContextNotFound => {
+            Usage::Write.not_found(name)
+        }
+        Answer::Call(CallOutcome::Expired) => {
+            Error::unavailable("no singleton holder decided the request in time; try again")
+        }
+        Answer::CallInProgress { context } => Error::InProgress(format!(
+            "context {name} ({context}); ask GET /contexts/<name>"
+        )),
+        other => service.undecided(other),
+    }
+}

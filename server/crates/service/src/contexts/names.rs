@@ -1,0 +1,304 @@
+//! From the name that a caller gives to the stored one. Another user's context is not found,
+//! unless it is shared with the caller.
+
+use super::history::describe_end;
+use crate::grants::Kind;
+use crate::{Error, Service, idempotency};
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
+use doyen_core::input::RequestKey;
+use doyen_core::records::context::{ContextRecord, LifeRecord, NameRecord};
+use doyen_core::records::grants::{ContextGrants, Grants, Right};
+use doyen_core::records::spare::is_slot_name;
+use doyen_core::store::transaction::Query;
+use doyen_stores::records::record;
+use doyen_support::lock::lock;
+use doyen_support::time::instant;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const CACHED_MAX: usize = 4_096;
+/// The names of contexts begin with a letter.
+pub(crate) const NO_CONTEXT: &str = "~";
+
+/// By name, the id and the creator of the context that last had it. A creator never changes, once a
+/// spare has got one. With the id at hand, a name and its context's grants take one read.
+#[derive(Default)]
+pub(crate) struct OwnerCache(Mutex<BTreeMap<String, (ContextId, Arc<str>)>>);
+
+impl OwnerCache {
+    fn insert(&self, name: &str, id: &ContextId, creator: &str) -> Arc<str> {
+        let creator = Arc::from(creator);
+        let mut known = lock(&self.0);
+        if known.len() >= CACHED_MAX && !known.contains_key(name) {
+            known.clear();
+        }
+        known.insert(name.to_owned(), (id.clone(), Arc::clone(&creator)));
+        creator
+    }
+}
+
+/// Who may do what with the context of a name.
+struct Access {
+    id: ContextId,
+    creator: Arc<str>,
+    grants: Grants,
+    is_live: bool,
+}
+
+/// What a caller wants of a context.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Read,
+    /// It needs a live context: the name of one that has ended is free for any user.
+    Write,
+    /// The same, and only for its owner.
+    Stop,
+}
+
+impl Usage {
+    /// Both messages are spark-jobserver's.
+    pub(crate) fn not_found(self, name: &str) -> Error {
+        Error::NotFound(match self {
+            Self::Read => format!("can't find context with name {name}"),
+            Self::Write | Self::Stop => format!("context {name} not found"),
+        })
+    }
+
+    const fn needs(self) -> Right {
+        match self {
+            Self::Read => Right::See,
+            Self::Write => Right::Use,
+            Self::Stop => Right::Own,
+        }
+    }
+
+    /// How long the check waits for a store that is unavailable: as long as the request would.
+    const fn patience(self, service: &Service) -> Duration {
+        match self {
+            Self::Read => service.settings.read_deadline,
+            Self::Write | Self::Stop => service.settings.gateway_hold,
+        }
+    }
+}
+
+/// A stored name that a caller may use. A context's name can pass to another user at any time, so
+/// whatever uses it later must keep to the context that was checked.
+pub(crate) struct Named {
+    pub(crate) name: String,
+    /// The id and the creator of that context, unless the caller may use all.
+    checked: Option<(ContextId, Arc<str>)>,
+    /// The caller relies on a grant or a hand-over, which holds for no other context of that creator.
+    is_granted: bool,
+}
+
+impl Named {
+    fn unchecked(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            checked: None,
+            is_granted: false,
+        }
+    }
+
+    /// The only context that a submission or deletion may reach (rule C7).
+    pub(crate) fn pin(&self) -> Option<ContextId> {
+        self.checked.as_ref().map(|(id, _)| id.clone())
+    }
+}
+
+/// The caller's last context of this name, with the status of its driver.
+pub(crate) async fn find(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    usage: Usage,
+) -> Result<(ContextRecord, Option<LifeRecord>), Error> {
+    let named = resolve(service, caller, name, usage).await?;
+    let owner = named.checked.as_ref().map(|(_, owner)| &**owner);
+    let found = super::find(service, &named.name).await?;
+    let found = found.filter(|(context, _)| owner.is_none_or(|owner| context.user == owner));
+    let granted = named.pin().filter(|_| named.is_granted);
+    let found = found.filter(|(context, _)| granted.is_none_or(|id| context.id == id));
+    found.ok_or_else(|| Usage::Read.not_found(&named.name))
+}
+
+/// The same for a context that has not ended.
+pub(crate) async fn find_live(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<(ContextRecord, Option<LifeRecord>), Error> {
+    let error = match find(service, caller, name, Usage::Write).await {
+        Ok(found) if !found.0.state.is_final() => return Ok(found),
+        Ok(_) => Usage::Write.not_found(name),
+        Err(error) => error,
+    };
+    Err(explain_missing(service, caller, name, error).await)
+}
+
+/// The context in which a caller wants to run a job.
+///
+/// A retry must find its job by its key, even if the context is gone or has passed to another user. It
+/// then gets a name that no context has, in case the key is freed before the gateway reads it.
+pub(crate) async fn of_job(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    key: Option<&RequestKey>,
+) -> Result<Named, Error> {
+    let found = resolve(service, caller, name, Usage::Write).await.map(Some);
+    match idempotency::unless_known(service, key, found).await {
+        Ok(found) => Ok(found.unwrap_or_else(|| Named::unchecked(NO_CONTEXT))),
+        Err(error) => Err(explain_missing(service, caller, name, error).await),
+    }
+}
+
+/// Adds to "context NAME not found" why the last context of that name ended, if the caller may see
+/// that context. Other errors stay as they are.
+pub async fn explain_missing(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    error: Error,
+) -> Error {
+    let is_about_context = |text: &str| {
+        let names = [name.to_owned(), caller.stored_name(name)];
+        names
+            .iter()
+            .any(|name| text == Usage::Write.not_found(name).to_string())
+    };
+    let text = match error {
+        Error::NotFound(text) if is_about_context(&text) => text,
+        other => return other,
+    };
+    let last = match caller.has(Permission::ContextsRead) {
+        true => find(service, caller, name, Usage::Read).await.ok(),
+        false => None,
+    };
+    let end = last.and_then(|(last, _)| Some((instant(last.ended?), describe_end(&last)?)));
+    Error::NotFound(match end {
+        Some((at, cause)) => format!("{text}: it ended at {at}. {cause}"),
+        None => text,
+    })
+}
+
+/// With proxy users, the caller's own namespace comes first. The stored name works too, because
+/// the reports of jobs show it.
+pub(super) async fn resolve(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    usage: Usage,
+) -> Result<Named, Error> {
+    if is_slot_name(name) {
+        return Err(usage.not_found(name));
+    }
+    if caller.has(Permission::AllUsers) && !caller.is_proxied {
+        return Ok(Named::unchecked(name));
+    }
+    let patience = usage.patience(service);
+    let respelled = service.patiently(patience, || live_in_any_case(service, caller, name));
+    let own = caller.context_prefix().map(|prefix| prefix + name);
+    let prefixed = [respelled.await?, own, caller.typed_stored_name(name)];
+    let mut missing = usage.not_found(name);
+    for name in prefixed.into_iter().flatten().chain([name.to_owned()]) {
+        let found = service.patiently(patience, || access_to(service, &name, usage));
+        let Some(access) = found.await? else {
+            continue;
+        };
+        let owner = access.grants.owner(&access.creator);
+        let own =
+            (caller.visible_name(&name, &access.creator, &owner)).and(caller.right_to(&owner));
+        let has_grants = access.is_live && access.grants != Grants::default();
+        let granted = has_grants.then(|| access.grants.right_of(&access.creator, caller));
+        let is_granted = own.is_none() || access.grants.new_owner().is_some();
+        match own.or(granted.flatten()) {
+            Some(right) if right >= usage.needs() => {
+                let checked = Some((access.id, access.creator));
+                return Ok(Named {
+                    name,
+                    checked,
+                    is_granted,
+                });
+            }
+            Some(_) => return Err(Kind::Context.refusal(&name, &owner, usage.needs())),
+            None => missing = missing.of_other_user(),
+        }
+    }
+    Err(missing)
+}
+
+/// The stored name for a context that a caller wants to create: that of their live context of this
+/// name, if they have one, so that it is refused as existing.
+pub(super) async fn to_create(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<String, Error> {
+    let live = service.patiently(Usage::Write.patience(service), || {
+        live_in_any_case(service, caller, name)
+    });
+    Ok(live.await?.unwrap_or_else(|| caller.stored_name(name)))
+}
+
+/// The stored name of the caller's live context, for a caller whose name has several spellings.
+/// Release 0.2 allowed one for each spelling; the one that was typed comes first.
+async fn live_in_any_case(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+) -> Result<Option<String>, Error> {
+    if !caller.has_several_prefixes() {
+        return Ok(None);
+    }
+    let typed = caller
+        .typed_stored_name(name)
+        .unwrap_or_else(|| caller.stored_name(name));
+    let contexts = super::all_live(service).await?.into_iter();
+    let own = contexts
+        .filter(|context| caller.is(&context.user) && caller.own_name(&context.name) == Some(name));
+    Ok(own
+        .map(|context| context.name)
+        .min_by_key(|stored| *stored != typed))
+}
+
+async fn access_to(service: &Service, name: &str, usage: Usage) -> Result<Option<Access>, Error> {
+    let layout = service.layout()?;
+    let cache = &service.context_owners;
+    let cached = lock(&cache.0).get(name).cloned();
+    let live = layout.context_name(name);
+    let mut keys = vec![live.clone()];
+    keys.extend((usage == Usage::Read).then(|| layout.last_context(name)));
+    let cached_grants = cached.iter().map(|(id, _)| layout.context_grants(id));
+    let query = Query::keys(keys.iter().cloned().chain(cached_grants));
+    let mut found = service.read(query).await?;
+    let is_live = found.records.contains_key(&live);
+    let named = (keys.iter()).find_map(|key| record::<NameRecord>(&found, key, "a context's name"));
+    let Some(id) = named.map(|name| name.value.context) else {
+        return Ok(None);
+    };
+    let grants = layout.context_grants(&id);
+    let creator = if let Some((_, creator)) = cached.filter(|(cached, _)| *cached == id) {
+        creator
+    } else {
+        let keys = [layout.context(&id), layout.ended(&id)];
+        let query = Query::keys(keys.iter().cloned().chain([grants.clone()]));
+        found = service.read(query).await?;
+        let context =
+            (keys.iter()).find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+        match context.filter(|context| !context.value.is_spare()) {
+            Some(context) => cache.insert(name, &id, &context.value.user),
+            None => return Ok(None),
+        }
+    };
+    let shared = record::<ContextGrants>(&found, &grants, "a context's grants");
+    Ok(Some(Access {
+        id,
+        creator,
+        grants: shared.map(|shared| shared.value.grants).unwrap_or_default(),
+        is_live,
+    }))
+}

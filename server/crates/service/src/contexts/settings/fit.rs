@@ -1,0 +1,221 @@
+//! Whether a new context fits a pool of warm spares.
+//!
+//! Its *fit* is a digest of all that is fixed when a context starts. The singleton holder compares only
+//! fits, so servers with different templates never hand out a wrong spare (rule P2).
+
+use super::{Layer, PROXY_USER, bounded, class_path};
+use crate::Service;
+use crate::class_path::texts;
+use doyen_config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
+use doyen_config::features::spares::PoolSettings;
+use doyen_config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::spare::{FIT_SETTING, Pool};
+use doyen_support::hex::hex;
+use doyen_support::lock::lock;
+use doyen_support::text::cut;
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+/// How many differing settings a message names.
+const NAMED_MAX: usize = 5;
+const AS_PROXY_USER: &str = "a context that runs as a proxy user never takes one";
+
+/// The resolved templates of this server's pools, or why one has none, by name.
+pub(crate) type Templates = Mutex<BTreeMap<String, Result<Template, String>>>;
+
+/// No `Debug`: it may hold secrets.
+pub(crate) struct Template {
+    pub(crate) pool: Pool,
+    fixed: Fixed,
+}
+
+/// The settings that are fixed at the start, with one name for all spellings.
+struct Fixed(BTreeMap<String, Setting>);
+
+struct Setting {
+    spelling: String,
+    /// Its value as text, and whether that is a default, which Spark's own files override.
+    meaning: (String, bool),
+}
+
+impl Template {
+    /// `resolved` is the pool's template over the server's defaults.
+    pub(crate) fn new(
+        service: &Service,
+        pool: &PoolSettings,
+        resolved: &str,
+    ) -> Result<Self, String> {
+        let resolved: Value = serde_json::from_str(resolved).map_err(|e| e.to_string())?;
+        let mut settings = Layer::default();
+        settings.add_all(&resolved, &mut Vec::new());
+        (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
+        let fixed = Fixed::of(&settings);
+        if fixed.has_proxy_user() {
+            return Err(format!("{PROXY_USER} is set, and {AS_PROXY_USER}"));
+        }
+        let pool = Pool {
+            name: pool.name.clone(),
+            size: pool.size,
+            max_age: pool.max_age,
+            fit: fixed.fit(service),
+            settings: bounded(&settings.to_json())?,
+        };
+        Ok(Self { pool, fixed })
+    }
+}
+
+impl Fixed {
+    fn of(settings: &Layer) -> Self {
+        let defaulted = settings.get(DEFAULTED).and_then(Value::as_array);
+        let mut found = Vec::new();
+        for (path, (_, value)) in &settings.values {
+            let text = match value {
+                _ if [DEFAULTED, SUPPLIED].contains(&path.as_str()) => continue,
+                _ if is_applied_at_hand_out(path) => continue,
+                Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
+                Value::Null | Value::Object(_) => continue,
+                // A file has a list where a query has commas.
+                _ if class_path::KEYS.contains(&path.as_str()) => texts(Some(value)).join(","),
+                Value::String(text) => text.clone(),
+                other => other.to_string(),
+            };
+            let is_default = defaulted.is_some_and(|names| names.iter().any(|name| name == path));
+            // Spark's keys stay apart from Doyen's: `passthrough.cp` is not `cp`.
+            let (rank, name) = spark_key(path).map_or_else(
+                || (0, path.clone()),
+                |found| (found.rank, format!("passthrough.{}", found.key)),
+            );
+            let setting = Setting {
+                spelling: path.clone(),
+                meaning: (text, is_default),
+            };
+            found.push(((!is_default, rank), name, setting));
+        }
+        // Of two spellings, the one that Spark gets comes last.
+        found.sort_by_key(|(rank, ..)| *rank);
+        let named = found.into_iter().map(|(_, name, setting)| (name, setting));
+        Self(named.collect())
+    }
+
+    fn has_proxy_user(&self) -> bool {
+        let user = self.0.get(&format!("passthrough.{PROXY_USER}"));
+        user.is_some_and(|user| !user.meaning.0.is_empty())
+    }
+
+    fn fit(&self, service: &Service) -> String {
+        let meanings = (self.0.iter()).map(|(name, setting)| json!([name, setting.meaning]));
+        let all = json!([service.extras.spares.site, meanings.collect::<Vec<_>>()]);
+        hex(&Sha256::digest(all.to_string()))
+    }
+
+    /// The names of the settings that differ, as they were written.
+    fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a str> {
+        let names: BTreeSet<&String> = self.0.keys().chain(other.0.keys()).collect();
+        let differing = names.into_iter().filter_map(|name| {
+            let (ours, theirs) = (self.0.get(name), other.0.get(name));
+            let is_same = ours.map(|it| &it.meaning) == theirs.map(|it| &it.meaning);
+            let named = ours.or(theirs).filter(|_| !is_same)?;
+            Some(named.spelling.as_str())
+        });
+        let mut differing: Vec<_> = differing.collect();
+        // The server derives the resolved class path from these.
+        if class_path::KEYS.iter().any(|key| differing.contains(key)) {
+            differing.retain(|name| *name != class_path::RESOLVED);
+        }
+        differing
+    }
+}
+
+/// On a site with pools, adds to a new context's settings their fit, and the reason to show if it gets
+/// no spare. Returns that reason if it is certain already.
+pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
+    // No client chooses its own fit.
+    (settings.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
+    if service.extras.spares.pools.get().is_empty() || asked.is_for_application {
+        return None;
+    }
+    let mut fixed = Fixed::of(settings);
+    if asked.has_incidental_name {
+        fixed.0.remove("passthrough.spark.app.name");
+    }
+    let mut add = |key: &str, text: String| {
+        let value = (vec![key.to_owned()], text.into());
+        settings.values.insert(key.to_owned(), value);
+    };
+    let (reason, is_certain) = if fixed.has_proxy_user() {
+        (AS_PROXY_USER.to_owned(), true)
+    } else {
+        add(FIT_SETTING, fixed.fit(service));
+        explain(service, &fixed)
+    };
+    let reason = format!("no warm spare was used: {reason}");
+    add(MISS_SETTING, reason.clone());
+    is_certain.then_some(reason)
+}
+
+/// Why these settings would get no spare of the nearest pool, and whether they differ from it.
+fn explain(service: &Service, fixed: &Fixed) -> (String, bool) {
+    let templates = lock(&service.templates);
+    let compared = templates.values().flatten().map(|template| {
+        let differences = fixed.differences(&template.fixed);
+        (differences.len(), &template.pool.name, differences)
+    });
+    let Some((count, pool, differences)) = compared.min() else {
+        return ("no pool had one ready".to_owned(), false);
+    };
+    (reason(pool, &differences), count > 0)
+}
+
+fn reason(pool: &str, differences: &[&str]) -> String {
+    let names = differences.iter().take(NAMED_MAX);
+    let names = names.map(|name| cut(name, 100)).collect::<Vec<_>>();
+    let names = names.join(", ");
+    match differences.len() {
+        0 => format!("pool {pool} had none ready"),
+        1 if names == class_path::RESOLVED => {
+            format!("the jars of the class path, or their versions, differ from pool {pool}")
+        }
+        1 => format!("the setting {names} differs from pool {pool}"),
+        2..=NAMED_MAX => format!("the settings {names} differ from pool {pool}"),
+        _ => format!("the settings {names} and others differ from pool {pool}"),
+    }
+}
+
+/// The reason to show if a context of these resolved settings got no spare.
+pub(crate) fn miss_of(settings: &str) -> Option<String> {
+    if !settings.contains(MISS_SETTING) {
+        return None;
+    }
+    let settings: Map<String, Value> = serde_json::from_str(settings).ok()?;
+    Some(settings.get(MISS_SETTING)?.as_str()?.to_owned())
+}
+
+/// Why a context was started without a spare, on a site with pools.
+pub fn cold_start(context: &ContextRecord) -> Option<String> {
+    miss_of(&context.settings).filter(|_| context.hand_out().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_class_path_fits_spares_as_a_list_or_with_commas() {
+        let fixed = |cp: Value, hash: &str| {
+            let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
+            Fixed::of(&Layer::of_configured(&settings))
+        };
+        let template = fixed(json!(["a", "b"]), "1");
+        for (cp, hash, expected) in [
+            ("a,b", "1", "pool p had none ready"),
+            ("b,a", "2", "the setting cp differs from pool p"),
+            ("a,b", "2", "the jars of the class path, or their versions"),
+        ] {
+            let found = reason("p", &fixed(json!(cp), hash).differences(&template));
+            assert!(found.starts_with(expected), "{cp}: {found}");
+        }
+    }
+}

@@ -1,0 +1,500 @@
+//! Applications: a class with `main`, or a Python script, that runs as under `spark-submit`.
+//!
+//! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit`] makes a job of
+//! that, at once or later and on any server. [`spark_application`] and [`exit_code`] tell what became of it.
+
+use super::submit::{self, Checked, Submitted};
+use crate::binaries::Absent;
+use crate::contexts::names;
+use crate::contexts::settings::{self, Layer};
+use crate::upload::Expected;
+use crate::{
+    Error, Service, binaries, class_path, idempotency, payload, private_uploads, quotas, upload,
+};
+use bytes::Bytes;
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
+use doyen_core::input::RequestKey;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
+use doyen_core::records::orphans::settings_object;
+use doyen_core::records::quota::Account;
+use doyen_core::store::transaction::Query;
+use doyen_engine::application::{PREFIX, Resource, Spec, check_name};
+use doyen_stores::records::record;
+use futures_util::{Stream, TryStreamExt};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use tokio_util::io::ReaderStream;
+
+pub use doyen_engine::application::{SparkApplication, exit_code, is_application};
+
+/// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
+const UPLOAD: &str = "upload:";
+const PROXY_USER: &str = "spark.proxy.user";
+/// A binary store that hangs must not hold up a job's state.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What `spark-submit` takes. No `Debug`: arguments and settings may hold secrets.
+#[derive(Default)]
+pub struct Application {
+    /// A jar, or a script whose name ends in `.py`.
+    pub file: Source,
+    /// Without it, the jar's manifest names the class.
+    pub class: Option<String>,
+    pub args: Vec<String>,
+    pub jars: Vec<Source>,
+    pub py_files: Vec<Source>,
+    pub files: Vec<Source>,
+    pub archives: Vec<Source>,
+    /// Maven coordinates.
+    pub packages: Vec<String>,
+    pub repositories: Vec<String>,
+    /// Settings as a context takes them. The fields below win over these.
+    pub conf: BTreeMap<String, String>,
+    pub name: Option<String>,
+    pub queue: Option<String>,
+    pub driver_memory: Option<String>,
+    pub driver_cores: Option<u32>,
+    pub executor_memory: Option<String>,
+    pub executor_cores: Option<u32>,
+    pub num_executors: Option<u32>,
+    /// As the context setting `spark.proxy.user`. With `use-as-proxy-user`, only the caller's own.
+    pub proxy_user: Option<String>,
+    /// The shared context to run in; without it, the application gets one of its own.
+    pub context: Option<String>,
+}
+
+/// Where a file of an application is.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// A URI, what [`upload`] returned, or the name of a binary; `#alias` may follow. The application
+    /// reads a `file:` or `local:` URI where it runs, with the engine's rights.
+    Named(String),
+    /// A file on this server's disk, which [`prepare`] copies into the binary store with the server's
+    /// rights. **The door must have checked that the caller may read this path.**
+    Disk {
+        path: PathBuf,
+        /// The base name that the application sees; `path` may be the target of a link.
+        name: String,
+        alias: Option<String>,
+    },
+}
+
+impl Default for Source {
+    fn default() -> Self {
+        Self::Named(String::new())
+    }
+}
+
+/// An application that a caller may run. It can be stored, and holds secrets as a context's record does.
+///
+/// Submit it within a day: until a job names its files, the sweep may take them after that time.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Prepared {
+    /// The owner of the job.
+    pub(crate) user: String,
+    /// The quotas that it must fit.
+    pub(crate) account: Option<Account>,
+    /// The user that Spark acts as, in a context of its own.
+    pub(crate) proxy_user: Option<String>,
+    pub(crate) main_class: String,
+    pub(crate) class_path: Vec<ClassPathEntry>,
+    /// JSON.
+    pub(crate) config: String,
+    pub(crate) place: Place,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Place {
+    Shared {
+        name: String,
+        pin: Option<ContextId>,
+    },
+    Own {
+        prefix: String,
+        settings: String,
+    },
+}
+
+/// Checks an application, and fixes its files and settings. Of the stores it changes nothing, except
+/// that it copies each [`Source::Disk`] into the binary store.
+///
+/// `key` is that of a request that may be a retry: it then finds its job even if its context or a
+/// binary has been deleted since.
+pub async fn prepare(
+    service: &Service,
+    caller: &Caller,
+    application: Application,
+    key: Option<&RequestKey>,
+) -> Result<Prepared, Error> {
+    caller.require(Permission::JobsStart)?;
+    service.check_ready()?;
+    let conf = application.settings()?;
+    if application.context.is_some() {
+        let locks = service.extras.locks.get();
+        let policy = settings::locks::Policy::of(&locks, caller);
+        (conf.iter()).try_for_each(|(name, value)| policy.check(name, value))?;
+    }
+    let (place, proxy_user) = match &application.context {
+        Some(name) => (shared_place(service, caller, name, &conf, key).await?, None),
+        None => own_place(service, caller, &conf).await?,
+    };
+    let mut files = Files {
+        service,
+        caller,
+        key,
+        class_path: Vec::new(),
+    };
+    let spec = Spec {
+        file: files.resolve(&application.file).await?,
+        jars: files.resolve_all(&application.jars).await?,
+        py_files: files.resolve_all(&application.py_files).await?,
+        files: files.resolve_all(&application.files).await?,
+        archives: files.resolve_all(&application.archives).await?,
+        class: application.class,
+        args: application.args,
+        conf: application.context.map(|_| conf).unwrap_or_default(),
+    };
+    spec.check().map_err(Error::Invalid)?;
+    let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
+    let entries = files.class_path.iter().map(|entry| entry.name.clone());
+    class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
+    let config = spec.to_config();
+    let data_files = private_uploads::check_config(service, caller, &config).await;
+    idempotency::unless_known(service, key, data_files).await?;
+    Ok(Prepared {
+        user: caller.owner().to_owned(),
+        account: quotas::account(service, caller).await?,
+        proxy_user,
+        main_class,
+        class_path: files.class_path,
+        config,
+        place,
+    })
+}
+
+/// Makes the job, and waits until it is accepted. It needs no caller: [`prepare`] has checked. With the
+/// same `key`, any number of calls on any servers make one job.
+pub async fn submit(
+    service: &Service,
+    application: &Prepared,
+    key: Option<RequestKey>,
+    timeout: Option<Duration>,
+) -> Result<Submitted, Error> {
+    service.check_ready()?;
+    let (context_name, pin, adhoc) = match &application.place {
+        Place::Shared { name, pin } => (name.clone(), pin.clone(), None),
+        Place::Own { prefix, settings } => {
+            let label = application.main_class.trim_start_matches(PREFIX);
+            let (name, adhoc) = submit::adhoc(service, prefix, label, settings.clone());
+            (name, None, Some(adhoc))
+        }
+    };
+    let job = Checked {
+        main_class: &application.main_class,
+        class_path: application.class_path.clone(),
+        config: application.config.clone(),
+        memory: None,
+        user: &application.user,
+        account: application.account.clone(),
+        context_name,
+        pin,
+        adhoc,
+        sync: false,
+        timeout,
+        key,
+        callback: None,
+    };
+    submit::send(service, job).await
+}
+
+/// Stores one file for an application, and returns what names it in a [`Source::Named`]. It is the
+/// caller's. The sweep deletes it after a day, once no job that has not ended uses it.
+pub async fn upload<E: From<Error>>(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    length: Option<u64>,
+    content: impl Stream<Item = Result<Bytes, E>>,
+) -> Result<String, E> {
+    let allowed = caller.require(Permission::BinariesUpload);
+    allowed.map_err(Error::from)?;
+    service.check_ready()?;
+    check_name(name).map_err(Error::Invalid)?;
+    let account = quotas::account(service, caller).await?;
+    let expected = Expected {
+        user: caller.name(),
+        account: account.as_ref(),
+        binary: None,
+        length,
+        is_archive: false,
+    };
+    let (hash, bytes) = store(service, content, expected).await?;
+    private_uploads::record_owner(service, caller, &hash, bytes, account).await?;
+    Ok(format!("{UPLOAD}{hash}/{name}"))
+}
+
+/// Spark's application id (Livy's `appId`) and UI of a job that the caller has got from this service.
+/// Both are absent until the application has made its SparkContext, and stay after the job's end for
+/// as long as its context's record does.
+pub async fn spark_application(
+    service: &Service,
+    job: &JobRecord,
+) -> Result<SparkApplication, Error> {
+    // A context of its own is ready before Spark starts, so its record has neither.
+    let object = Payload::Object(settings_object(&job.context));
+    let loaded = tokio::time::timeout(REPORT_TIMEOUT, payload::load(service, &object));
+    let reported = loaded.await.unwrap_or(Ok(None))?;
+    let reported = reported.and_then(|text| serde_json::from_str::<SparkApplication>(&text).ok());
+    if let Some(reported) = reported.filter(|found| found.application_id.is_some()) {
+        return Ok(reported);
+    }
+    let layout = service.layout()?;
+    let keys = [layout.context(&job.context), layout.ended(&job.context)];
+    let found = service.read(Query::keys(keys.clone())).await?;
+    let context = (keys.iter()).find_map(|key| record::<ContextRecord>(&found, key, "a context"));
+    Ok(
+        context.map_or_else(SparkApplication::default, |context| SparkApplication {
+            application_id: context.value.application_id,
+            url: context.value.url,
+        }),
+    )
+}
+
+impl Application {
+    /// `conf`, with the settings that the other fields stand for.
+    pub(crate) fn settings(&self) -> Result<BTreeMap<String, String>, Error> {
+        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+        let number = |count: Option<u32>| count.map(|count| count.to_string());
+        let mut conf = self.conf.clone();
+        for (key, value) in [
+            ("spark.app.name", self.name.clone()),
+            ("spark.yarn.queue", self.queue.clone()),
+            ("spark.jars.packages", list(&self.packages)),
+            ("spark.jars.repositories", list(&self.repositories)),
+            ("spark.driver.memory", self.driver_memory.clone()),
+            ("spark.driver.cores", number(self.driver_cores)),
+            ("spark.executor.memory", self.executor_memory.clone()),
+            ("spark.executor.cores", number(self.executor_cores)),
+            ("spark.executor.instances", number(self.num_executors)),
+            (PROXY_USER, self.proxy_user.clone()),
+        ] {
+            conf.extend(value.map(|value| (key.to_owned(), value)));
+        }
+        match conf
+            .iter()
+            .find(|(key, value)| key.is_empty() || value.contains('\0'))
+        {
+            Some((key, _)) => Err(Error::Invalid(format!(
+                "the setting `{key}` has no name, or its value contains a NUL character"
+            ))),
+            None => Ok(conf),
+        }
+    }
+}
+
+async fn shared_place(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    conf: &BTreeMap<String, String>,
+    key: Option<&RequestKey>,
+) -> Result<Place, Error> {
+    if conf.contains_key(PROXY_USER) {
+        return Err(Error::Invalid(format!(
+            "context {name} runs as the user that it was created with: leave out the proxy user, \
+             or the context"
+        )));
+    }
+    let named = names::of_job(service, caller, name, key).await?;
+    let pin = named.pin();
+    let name = named.name;
+    Ok(Place::Shared { name, pin })
+}
+
+/// Also returns the proxy user.
+async fn own_place(
+    service: &Service,
+    caller: &Caller,
+    conf: &BTreeMap<String, String>,
+) -> Result<(Place, Option<String>), Error> {
+    if let (Some(own), Some(asked)) = (caller.proxy_user(), conf.get(PROXY_USER))
+        && own != asked
+    {
+        return Err(Error::Invalid(format!(
+            "this server runs your applications as {own}, so the proxy user cannot be {asked}"
+        )));
+    }
+    let pairs = conf
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
+    let asked = Layer::of_query(pairs)?.for_caller(caller);
+    let resolved = settings::resolve(service, asked.for_application()).await?;
+    let place = Place::Own {
+        prefix: submit::context_prefix(caller, resolved.proxy_user.as_deref()),
+        settings: resolved.text,
+    };
+    Ok((place, resolved.proxy_user))
+}
+
+/// Resolves the files of one application.
+pub(crate) struct Files<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    key: Option<&'a RequestKey>,
+    /// Those in the binary store.
+    class_path: Vec<ClassPathEntry>,
+}
+
+impl<'a> Files<'a> {
+    pub(crate) const fn new(service: &'a Service, caller: &'a Caller) -> Self {
+        Self {
+            service,
+            caller,
+            key: None,
+            class_path: Vec::new(),
+        }
+    }
+
+    /// The object of a resolved file; `None` for a URI.
+    pub(crate) fn hash_of(&self, resource: &Resource) -> Option<&str> {
+        let entry = (self.class_path.iter()).find(|entry| entry.name == resource.from)?;
+        entry.hash.as_deref()
+    }
+
+    pub(crate) async fn resolve_all(&mut self, sources: &[Source]) -> Result<Vec<Resource>, Error> {
+        let mut resources = Vec::with_capacity(sources.len());
+        for source in sources {
+            resources.push(self.resolve(source).await?);
+        }
+        Ok(resources)
+    }
+
+    async fn resolve(&mut self, source: &Source) -> Result<Resource, Error> {
+        let (resource, alias) = match source {
+            Source::Disk { path, name, alias } => {
+                let unreadable = |error: std::io::Error| {
+                    Error::Invalid(format!("cannot read {}: {error}", path.display()))
+                };
+                let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+                let content = ReaderStream::new(file).map_err(unreadable);
+                let expected = Expected {
+                    user: self.caller.name(),
+                    ..Expected::default()
+                };
+                let (hash, _) = store(self.service, content, expected).await?;
+                (self.uploaded(name, hash)?, alias.clone())
+            }
+            Source::Named(text) => match text.split_once('#') {
+                Some((text, alias)) => (self.named(text).await?, Some(alias.to_owned())),
+                None => (self.named(text).await?, None),
+            },
+        };
+        Ok(Resource { alias, ..resource })
+    }
+
+    async fn named(&mut self, text: &str) -> Result<Resource, Error> {
+        if let Some(rest) = text.strip_prefix(UPLOAD) {
+            let is_hash = |hash: &str| {
+                hash.len() == 64 && hash.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+            };
+            let (hash, name) = (rest.split_once('/').filter(|(hash, _)| is_hash(hash)))
+                .ok_or_else(|| Error::Invalid(format!("{text} is not what an upload returns")))?;
+            let own = private_uploads::check_owner(self.service, self.caller, name, hash).await;
+            idempotency::unless_known(self.service, self.key, own).await?;
+            return self.uploaded(name, hash.to_owned());
+        }
+        if text.is_empty() || text.contains(',') || text.starts_with('/') {
+            return Err(Error::Invalid(format!(
+                "`{text}` names no file: give one URI such as hdfs:///app.jar or file:///app.jar, \
+                 an upload, or the name of a binary"
+            )));
+        }
+        if class_path::scheme(text).is_none() || !text.contains(":/") {
+            return self.binary(text).await;
+        }
+        let path = text.split('?').next().unwrap_or(text);
+        let name = path
+            .trim_end_matches('/')
+            .rsplit('/')
+            .next()
+            .unwrap_or(path);
+        Ok(Resource {
+            from: text.to_owned(),
+            name: name.to_owned(),
+            alias: None,
+        })
+    }
+
+    /// The newest version of a binary. Its name gets the ending of its type.
+    async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
+        let missing = |absent: Absent| {
+            absent.error(format!(
+                "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
+            ))
+        };
+        let newest = binaries::newest(self.service, self.caller, binary).await;
+        let newest = newest.and_then(|found| found.map_err(missing)).map(Some);
+        let newest = idempotency::unless_known(self.service, self.key, newest).await?;
+        let ending = match newest.as_ref().map(|version| version.binary_type) {
+            Some(BinaryType::Jar) | None => ".jar",
+            _ => "",
+        };
+        let has_ending = [".jar", ".py"]
+            .iter()
+            .any(|ending| binary.ends_with(ending));
+        self.class_path.extend(newest.map(|version| ClassPathEntry {
+            name: binary.to_owned(),
+            binary_type: version.binary_type,
+            hash: Some(version.hash),
+        }));
+        Ok(Resource {
+            from: binary.to_owned(),
+            name: format!("{binary}{}", if has_ending { "" } else { ending }),
+            alias: None,
+        })
+    }
+
+    fn uploaded(&mut self, name: &str, hash: String) -> Result<Resource, Error> {
+        // No binary has this name in practice, so that none counts as in use by this job.
+        let entry = ClassPathEntry {
+            name: format!("{UPLOAD}{name}"),
+            binary_type: BinaryType::Uri,
+            hash: Some(hash),
+        };
+        let from = entry.name.clone();
+        match self.class_path.iter().find(|known| known.name == from) {
+            None => self.class_path.push(entry),
+            Some(known) if *known == entry => {}
+            Some(_) => {
+                return Err(Error::Invalid(format!(
+                    "two different files are named {name}, and Spark puts all into one folder: \
+                     rename one"
+                )));
+            }
+        }
+        Ok(Resource {
+            from,
+            name: name.to_owned(),
+            alias: None,
+        })
+    }
+}
+
+/// Returns the SHA-256 under which the binary store has the content, and its size.
+async fn store<E: From<Error>>(
+    service: &Service,
+    content: impl Stream<Item = Result<Bytes, E>>,
+    expected: Expected<'_>,
+) -> Result<(String, u64), E> {
+    let spooled = upload::spool(service, content, expected).await?;
+    let (hash, bytes) = (spooled.hash.clone(), spooled.bytes);
+    let until = Instant::now() + service.settings.gateway_hold;
+    upload::store(service, &hash, spooled, expected.account, until).await?;
+    Ok((hash, bytes))
+}

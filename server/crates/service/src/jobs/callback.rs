@@ -1,0 +1,152 @@
+//! A job's callback: checked and stored with the submission, and shown with the job.
+
+use crate::catalog::transaction_id;
+use crate::tasks::callbacks::{not_allowed, origin};
+use crate::{Error, Service};
+use doyen_core::identity::JobId;
+use doyen_core::output::Answer;
+use doyen_core::records::callback::{CallbackRecord, CallbackReport, PENDING_CALLBACKS_MAX};
+use doyen_core::records::job::{JobRecord, JobRefusal};
+use doyen_core::store::encode;
+use doyen_core::store::transaction::{
+    CommitOutcome, Query, Snapshot, Stored, Transaction, Version,
+};
+use doyen_stores::records::record;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use url::Url;
+
+const URL_BYTES_MAX: usize = 2_048;
+
+/// Checks the URL of a callback.
+pub(super) fn check(service: &Service, text: &str) -> Result<CallbackRecord, Error> {
+    let url = parse(text)?;
+    if !service.extras.callback_hosts.allow(&url) {
+        return Err(refused(&not_allowed(&url)));
+    }
+    if service.callback_counts().pending.load(Ordering::Relaxed) >= PENDING_CALLBACKS_MAX {
+        return Err(Error::Unavailable {
+            reason: format!("too many pending callbacks: at most {PENDING_CALLBACKS_MAX}"),
+            retry_after: 10,
+        });
+    }
+    let shown = format!("{}{}", origin(&url), url.path());
+    Ok(CallbackRecord::new(url, shown))
+}
+
+fn parse(text: &str) -> Result<Url, Error> {
+    // spark-jobserver decodes the value a second time, so some clients encode it twice. A URL that
+    // is whole already keeps its escapes.
+    let text = match text.contains("://") {
+        true => text.into(),
+        false => percent_encoding::percent_decode_str(text).decode_utf8_lossy(),
+    };
+    let scheme = text.split_once(':').map_or("", |(scheme, _)| scheme);
+    if !matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https") {
+        return Err(Error::CallbackScheme);
+    }
+    // The parser would drop line breaks and tabs in silence.
+    if text.contains(char::is_control) {
+        return Err(refused("it has control characters"));
+    }
+    match Url::parse(&text) {
+        Ok(url) if url.as_str().len() <= URL_BYTES_MAX => Ok(url),
+        Ok(_) => Err(refused(&format!("it has more than {URL_BYTES_MAX} bytes"))),
+        Err(error) => Err(refused(&format!("it is not a URL: {error}"))),
+    }
+}
+
+fn refused(why: &str) -> Error {
+    let text = format!("callbackUrl cannot be used: {why}");
+    Error::Invalid(text)
+}
+
+/// Stores a callback. That comes before its job, so that no job is ever without it.
+pub(super) async fn store(
+    service: &Service,
+    job: &JobId,
+    callback: Option<&CallbackRecord>,
+) -> Result<(), Error> {
+    let Some(callback) = callback else {
+        return Ok(());
+    };
+    let key = service.layout()?.callback(job);
+    let create = |transaction: Transaction| transaction.create(key.clone(), encode(callback));
+    commit(service, service.settings.gateway_hold, create).await
+}
+
+/// Deals with the callback of a job that was not taken. As in spark-jobserver, a failed validation is
+/// reported to it. What cannot be deleted now expires later.
+pub(super) async fn not_taken(
+    service: &Service,
+    job: &JobId,
+    mut callback: CallbackRecord,
+    why: &Answer,
+) {
+    let Ok(key) = service.layout().map(|layout| layout.callback(job)) else {
+        return;
+    };
+    if let Answer::JobRefused(JobRefusal::ValidationFailed { error }) = why {
+        callback.refusal = Some(error.clone());
+    }
+    let change = |transaction: Transaction| match callback.refusal {
+        Some(_) => transaction.put(key.clone(), encode(&callback), Version(0)),
+        None => transaction.delete(key.clone(), Version(0)),
+    };
+    let _ = commit(service, service.settings.short_timeout, change).await;
+}
+
+/// Commits the first change of a callback that only this request writes, so a refusal means that an
+/// earlier try went through.
+async fn commit(
+    service: &Service,
+    limit: Duration,
+    change: impl Fn(Transaction) -> Transaction,
+) -> Result<(), Error> {
+    let attempt = || async {
+        let transaction = change(Transaction::new(transaction_id(service)));
+        match service.metadata.commit(transaction).await {
+            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => Ok(()),
+            CommitOutcome::NotSent { reason } => Err(Error::StoreUnavailable(reason)),
+            CommitOutcome::Unknown => Err(Error::StoreUnavailable("no response".to_owned())),
+        }
+    };
+    service.patiently(limit, attempt).await
+}
+
+/// The path of a webhook may be its secret, so those who only share the job's context get the origin.
+pub(super) fn without_path(mut report: CallbackReport) -> CallbackReport {
+    let shown = Url::parse(&report.url).map(|url| origin(&url));
+    report.url = shown.unwrap_or_default();
+    report
+}
+
+/// The state of a job's callback. `read` is a snapshot that asked for the pending record, if there is one.
+pub(super) async fn state(
+    service: &Service,
+    job: &JobRecord,
+    read: Option<Arc<Snapshot>>,
+) -> Result<Option<CallbackReport>, Error> {
+    if let Some(ended) = job.callback() {
+        return Ok(Some(ended));
+    }
+    let layout = service.layout()?;
+    let (key, done) = (layout.callback(&job.id), layout.done(&job.id));
+    let found = match read {
+        Some(found) => found,
+        // Delivery may have ended since the job was read.
+        None => {
+            service
+                .read(Query::keys([key.clone(), done.clone()]))
+                .await?
+        }
+    };
+    if let Some(pending) = record::<CallbackRecord>(&found, &key, "a callback") {
+        return Ok(Some(pending.value.report));
+    }
+    // Only the end of a delivery rewrites a final job.
+    let is_rewritten = |job: &&Arc<Stored>| job.version > Version(0);
+    let job = found.records.get(&done).filter(is_rewritten);
+    Ok(job.and_then(|job| job.value.read::<JobRecord>().ok()?.callback()))
+}

@@ -1,0 +1,264 @@
+//! Fills a page of the list with jobs that have ended, the last submitted first.
+
+use super::JobPage;
+use super::filter::{JobClass, position_at};
+use super::index::{self, ENTRIES_MAX, HistoryIndex, Scanned, Step};
+use crate::{Error, Service};
+use doyen_core::identity::{JobId, hour_of};
+use doyen_core::records::layout::Layout;
+use doyen_core::records::long_lived::{LIFE_HOURS, LongLivedRecord};
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Page, Query, Snapshot};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+/// How many jobs are read by their keys at once: a record may have 256 KiB.
+const KEYS_PER_READ: usize = 40;
+/// Of how many hours a read asks what lived for long: of most nothing did.
+const LONG_LIVED_PER_READ: usize = 100;
+/// How many final jobs one read asks for: one that takes long keeps the store from everybody else.
+const FINAL_PER_READ: usize = 2_000;
+/// How many hours of history one read asks for at most; a list that is filled early reads less.
+const HOURS_PER_READ_MAX: u64 = 24;
+/// Up to so many hours are read one by one. With more, a list first asks which of them exist.
+const HOURS_UNLISTED_MAX: u64 = 100;
+const HOUR_MS: u64 = 3_600_000;
+
+/// Adds final jobs until the page is full or the retention is over. `live` was read just before.
+pub(super) async fn add_final(
+    service: &Service,
+    page: &mut JobPage,
+    live: &BTreeSet<Uuid>,
+) -> Result<(), Error> {
+    let kept = service.settings.retention.as_secs().div_ceil(3600) + 1 + LIFE_HOURS;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 3600;
+    // Ids are made by servers' clocks: an hour ahead of ours is asked for, too.
+    let hours = (now + 1).saturating_sub(kept)..now + 2;
+    let (oldest, wanted) = (start_of(hours.start), page.filter.positions.clone());
+    let (floor, mut position) = (
+        oldest.max(wanted.start),
+        start_of(hours.end).min(wanted.end),
+    );
+    let recent = index::recent();
+    let mut walk = Walk {
+        service,
+        layout: service.layout()?,
+        index: page.filter.is_selective().then_some(&*service.history),
+        live,
+        begun: Instant::now(),
+        recent,
+        is_from_top: position >= recent,
+        scanned: None,
+        used_hours: OnceCell::new(),
+        hours_per_read: 2,
+        records_per_read: page.limit,
+        page,
+    };
+    while position > floor && !walk.page.is_full() {
+        let is_wanted = |class: &JobClass| walk.page.filter.admits_class(class);
+        let step = (walk.index).map(|index| index.step(floor..position, KEYS_PER_READ, is_wanted));
+        position = match step.unwrap_or(Step::Scan { down_to: floor }) {
+            Step::Scan { down_to } => walk.scan(down_to..position).await?,
+            Step::Read { positions, reached } => {
+                walk.read(&positions).await?;
+                let census = walk.page.census.as_mut();
+                // If the index was cleared meanwhile, the next step scans this range.
+                match census.is_none_or(|all| service.history.copy(reached..position, all)) {
+                    true => reached,
+                    false => position,
+                }
+            }
+        };
+    }
+    if !walk.page.is_full() && wanted.start < oldest {
+        walk.add_long_lived(hours).await?;
+    }
+    Ok(())
+}
+
+/// One request's way down the history.
+struct Walk<'a> {
+    service: &'a Service,
+    layout: Layout,
+    page: &'a mut JobPage,
+    /// A list without filters reads no more than it shows, and has no use for the index.
+    index: Option<&'a HistoryIndex>,
+    live: &'a BTreeSet<Uuid>,
+    begun: Instant,
+    recent: Uuid,
+    is_from_top: bool,
+    /// What has been scanned, and is not in the index yet.
+    scanned: Option<Scanned>,
+    /// The hours that have ended jobs, if the store can tell.
+    used_hours: OnceCell<Option<BTreeSet<u64>>>,
+    /// Each read of a scan asks for twice as much as the one before.
+    hours_per_read: u64,
+    records_per_read: usize,
+}
+
+impl Walk<'_> {
+    /// Reads the jobs that the index has named.
+    async fn read(&mut self, positions: &[Uuid]) -> Result<(), Error> {
+        self.scanned = None;
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let key = |position: &Uuid| self.layout.done(&JobId::new(position.to_string()));
+        let keys: Vec<Key> = positions.iter().map(key).collect();
+        let found = self.service.read(Query::keys(keys.iter().cloned())).await?;
+        for (position, key) in positions.iter().zip(&keys) {
+            let class = self.page.see_final(&found, key);
+            if let Some(index) = self.index
+                && (class.is_some() || !self.live.contains(position))
+            {
+                index.settle(*position, class.as_ref(), self.begun);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads all records of the last few hours of this range, unless the page is full before. Returns
+    /// the position that it has reached.
+    async fn scan(&mut self, range: Range<Uuid>) -> Result<Uuid, Error> {
+        let hour = |position: Uuid| hour_of(&position.to_string()).unwrap_or(0);
+        let end = hour(range.end) + u64::from(start_of(hour(range.end)) < range.end);
+        // Most lists are full after their first read.
+        if self.hours_per_read > 2 && end.saturating_sub(hour(range.start)) > HOURS_UNLISTED_MAX {
+            let folder = self.layout.hour("done", 0);
+            let used = self
+                .used_hours
+                .get_or_init(|| used_hours(self.service, &folder));
+            let next = used
+                .await
+                .as_ref()
+                .map(|used| used.range(..end).next_back());
+            let empty_from = next.map_or(end, |next| next.map_or(0, |hour| hour + 1));
+            if empty_from < end {
+                let empty = start_of(empty_from).max(range.start)..range.end;
+                return Ok(self.see_page(&Snapshot::default(), &folder, empty));
+            }
+        }
+        let hours = hour(range.start).max(end.saturating_sub(self.hours_per_read))..end;
+        self.hours_per_read = (self.hours_per_read * 2).min(HOURS_PER_READ_MAX);
+        let folders: Vec<Key> =
+            (hours.clone().map(|hour| self.layout.hour("done", hour))).collect();
+        let each = self.page.limit.min(FINAL_PER_READ / folders.len());
+        let newest = self
+            .service
+            .read(backwards(&folders, range.end, each))
+            .await?;
+        let mut position = range.end;
+        for (hour, folder) in hours.rev().zip(folders.iter().rev()) {
+            let (floor, mut found) = (start_of(hour).max(range.start), Arc::clone(&newest));
+            loop {
+                position = self.see_page(&found, folder, floor..position);
+                if self.page.is_full() {
+                    return Ok(position);
+                }
+                if position == floor {
+                    break;
+                }
+                self.records_per_read = (self.records_per_read * 2).min(FINAL_PER_READ);
+                let query = backwards(
+                    std::slice::from_ref(folder),
+                    position,
+                    self.records_per_read,
+                );
+                found = self.service.read(query).await?;
+            }
+        }
+        Ok(position)
+    }
+
+    /// Takes the records of a folder's page that lie in this range. Returns the position reached.
+    fn see_page(&mut self, found: &Snapshot, folder: &Key, range: Range<Uuid>) -> Uuid {
+        let below = || Scanned::below(range.end.min(self.recent));
+        let mut scanned = self.scanned.take().unwrap_or_else(below);
+        let keys: Vec<&Key> = found.in_folder(folder).map(|(key, _)| key).collect();
+        let (mut reached, mut has_more) = (range.end, found.more.contains(folder));
+        for key in keys.into_iter().rev() {
+            let Ok(position) = Uuid::try_parse(key.name()) else {
+                continue;
+            };
+            if position < range.start || self.page.is_full() {
+                has_more = position >= range.start;
+                break;
+            }
+            if let Some(class) = self.page.see_final(found, key) {
+                scanned.push(position, &class);
+            }
+            reached = position;
+        }
+        let reached = if has_more { reached } else { range.start };
+        scanned.range.start = reached.min(scanned.range.end);
+        if let Some(index) = self.index
+            && scanned.weight() < ENTRIES_MAX
+            && !index.add(&scanned, self.is_from_top, self.begun, self.live)
+        {
+            self.scanned = Some(scanned);
+        }
+        reached
+    }
+
+    /// Adds final jobs that began before these hours and ended within them.
+    async fn add_long_lived(&mut self, hours: Range<u64>) -> Result<(), Error> {
+        let earlier = self.layout.hour("done", 0)..self.layout.hour("done", hours.start);
+        let used = match hours.end - hours.start > HOURS_UNLISTED_MAX {
+            true => used_hours(self.service, &self.layout.long_lived(0)).await,
+            false => None,
+        };
+        let hours = hours.filter(|hour| used.as_ref().is_none_or(|used| used.contains(hour)));
+        let folders: Vec<Key> = hours.map(|hour| self.layout.long_lived(hour)).collect();
+        let mut keys = BTreeSet::new();
+        for some in folders.chunks(LONG_LIVED_PER_READ) {
+            let named = |one: LongLivedRecord| one.record;
+            keys.extend(
+                self.service
+                    .read_pages(some.to_vec(), "what lived for long", named)
+                    .await?,
+            );
+        }
+        keys.retain(|key| self.page.filter.admits_position(key.name()));
+        let keys: Vec<Key> = keys.range(earlier).rev().cloned().collect();
+        for some in keys.chunks(KEYS_PER_READ) {
+            if self.page.is_full() {
+                break;
+            }
+            let found = self.service.read(Query::keys(some.iter().cloned())).await?;
+            for key in some {
+                self.page.see_final(&found, key);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The hours that have a folder beside this one; `None` if the store cannot tell now.
+async fn used_hours(service: &Service, any_hour: &Key) -> Option<BTreeSet<u64>> {
+    let folders = service.folders_beside(any_hour).await?;
+    let hours = folders.iter().filter_map(|one| one.name().parse().ok());
+    Some(hours.collect())
+}
+
+fn start_of(hour: u64) -> Uuid {
+    position_at(hour * HOUR_MS)
+}
+
+/// The last records of each folder before this position.
+fn backwards(folders: &[Key], before: Uuid, records: usize) -> Query {
+    let page = Page {
+        after: before.to_string(),
+        records,
+        backwards: true,
+    };
+    let pages = folders.iter().map(|folder| (folder.clone(), page.clone()));
+    Query {
+        pages: pages.collect(),
+        ..Query::default()
+    }
+}

@@ -1,0 +1,349 @@
+//! Submits a job, to a context that exists or to an ad-hoc one.
+
+use super::callback;
+use crate::contexts::names::{self, Usage};
+use crate::contexts::settings::{self, Layer, fit};
+use crate::limits::{Share, deadline};
+use crate::{
+    Error, NAME_BYTES_MAX, Service, class_path, contexts, idempotency, payload, private_uploads,
+    quotas,
+};
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::identity::{CallId, ContextId, JobId};
+use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
+use doyen_core::output::Answer;
+use doyen_core::records::call::CallOutcome;
+use doyen_core::records::callback::CallbackRecord;
+use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal, Payload};
+use doyen_core::records::quota::Account;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A job to run.
+pub struct Submission<'a> {
+    pub main_class: &'a str,
+    /// Names of binaries, and URIs.
+    pub class_path: &'a [String],
+    /// JSON.
+    pub config: String,
+    /// The door's share of memory for `config`. It is released before the wait for the job.
+    pub memory: Option<Share>,
+    pub context: Target<'a>,
+    /// Whether to wait for the job's end, and not only for its acceptance.
+    pub sync: bool,
+    pub timeout: Option<Duration>,
+    pub key: Option<RequestKey>,
+    pub callback: Option<Callback>,
+}
+
+/// A submission that its caller may make, with its class path and its context resolved.
+pub(crate) struct Checked<'a> {
+    pub(crate) main_class: &'a str,
+    pub(crate) class_path: Vec<ClassPathEntry>,
+    pub(crate) config: String,
+    pub(crate) memory: Option<Share>,
+    pub(crate) user: &'a str,
+    pub(crate) account: Option<Account>,
+    pub(crate) context_name: String,
+    pub(crate) pin: Option<ContextId>,
+    pub(crate) adhoc: Option<NewAdhoc>,
+    pub(crate) sync: bool,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) key: Option<RequestKey>,
+    pub(crate) callback: Option<Callback>,
+}
+
+/// A URL that this server may call when a job has ended.
+pub struct Callback(CallbackRecord);
+
+impl Callback {
+    pub fn check(service: &Service, url: &str) -> Result<Self, Error> {
+        callback::check(service, url).map(Self)
+    }
+}
+
+/// Where a job runs.
+pub enum Target<'a> {
+    Context(&'a str),
+    /// In a context of its own, with these settings.
+    AdHoc(Layer),
+}
+
+/// A submission that has reached core.
+pub struct Submitted {
+    /// The stored name of its context, for the audit log.
+    pub context: String,
+    /// Its job, also if the wait for that has timed out.
+    pub job: Option<JobId>,
+    /// Why its ad-hoc context got no spare, on a site with pools.
+    pub cold_start: Option<String>,
+    pub outcome: Result<Taken, Error>,
+}
+
+pub enum Taken {
+    /// It is stored, and is validated or queued.
+    Accepted(Box<JobRecord>),
+    Ended(Box<JobRecord>),
+}
+
+pub async fn submit(
+    service: &Service,
+    caller: &Caller,
+    job: Submission<'_>,
+) -> Result<Submitted, Error> {
+    caller.require(Permission::JobsStart)?;
+    class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
+    service.check_ready()?;
+    let key = job.key.as_ref();
+    let named = match job.context {
+        Target::Context(name) => Some(name),
+        Target::AdHoc(_) => None,
+    };
+    // Both read the store, and so they share one read.
+    let (class_path, context) = tokio::join!(
+        class_path::resolve(service, caller, job.class_path),
+        context(service, caller, job.context, job.main_class, key)
+    );
+    let class_path = idempotency::unless_known(service, key, class_path).await?;
+    let (context_name, pin, adhoc) = context?;
+    let data_files = private_uploads::check_config(service, caller, &job.config).await;
+    idempotency::unless_known(service, key, data_files).await?;
+    let checked = Checked {
+        main_class: job.main_class,
+        class_path,
+        config: job.config,
+        memory: job.memory,
+        user: caller.owner(),
+        account: quotas::account(service, caller).await?,
+        context_name,
+        pin,
+        adhoc,
+        sync: job.sync,
+        timeout: job.timeout,
+        key: job.key,
+        callback: job.callback,
+    };
+    let mut submitted = send(service, checked).await?;
+    submitted.outcome = match (submitted.outcome, named) {
+        (Err(error), Some(name)) => Err(names::explain_missing(service, caller, name, error).await),
+        (outcome, _) => outcome,
+    };
+    Ok(submitted)
+}
+
+/// Stores a job's configuration and callback, and hands the job to core.
+pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
+    idempotency::unless_known(service, job.key.as_ref(), service.check_space()).await?;
+    let wait = timeout(service, &job);
+    let callback = job.callback.map(|callback| callback.0);
+    let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
+    let request = Request {
+        main_class: job.main_class,
+        context_name: &context_name,
+        adhoc: adhoc.as_ref().map(|adhoc| adhoc.call.clone()),
+        wait,
+    };
+    let miss = adhoc.as_ref().and_then(|new| fit::miss_of(&new.settings));
+    let id = JobId::new(uuid::Uuid::now_v7().to_string());
+    let config = payload::store(service, &id, job.config).await?;
+    callback::store(service, &id, callback.as_ref()).await?;
+    drop(job.memory);
+    let new = NewJob {
+        id: id.clone(),
+        context_name: context_name.clone(),
+        adhoc,
+        main_class: job.main_class.to_owned(),
+        class_path: job.class_path,
+        config: config.clone(),
+        sync: job.sync,
+        user: job.user.to_owned(),
+        key: job.key,
+        wait,
+    };
+    let answer = match job.account {
+        Some(account) => service.gateway.submit_charged(new, pin, account).await,
+        None => service.gateway.submit_pinned(new, pin).await,
+    };
+    clean_up(service, &id, config, callback, &answer).await;
+    let (job, context) = match &answer {
+        Answer::JobAccepted(job) | Answer::JobDone(job) => (Some(&job.id), &job.context_name),
+        Answer::JobWaiting { job } => (Some(job), &context_name),
+        _ => (None, &context_name),
+    };
+    Ok(Submitted {
+        context: context.clone(),
+        job: job.cloned(),
+        cold_start: miss.filter(|_| request.started_its_context(&answer)),
+        outcome: request.outcome(service, answer),
+    })
+}
+
+fn timeout(service: &Service, job: &Checked<'_>) -> Duration {
+    // A job is accepted at once, unless its driver is unreachable: then a longer wait may succeed.
+    let default = match job.sync {
+        true => service.settings.sync_timeout,
+        false => service.settings.gateway_hold,
+    };
+    // A little less than the request timeout, so that the error can name the job.
+    let max = deadline::left_of(service.settings.request_timeout * 39 / 40);
+    job.timeout.unwrap_or(default).min(max)
+}
+
+/// The stored name of the job's context, with its pin if it exists, or with how to create it.
+async fn context(
+    service: &Service,
+    caller: &Caller,
+    target: Target<'_>,
+    main_class: &str,
+    key: Option<&RequestKey>,
+) -> Result<(String, Option<ContextId>, Option<NewAdhoc>), Error> {
+    let settings = match target {
+        Target::AdHoc(settings) => settings::resolve(service, settings.for_caller(caller)).await?,
+        Target::Context(name) => {
+            let named = names::of_job(service, caller, name, key).await?;
+            let pin = named.pin();
+            return Ok((named.name, pin, None));
+        }
+    };
+    let prefix = context_prefix(caller, settings.proxy_user.as_deref());
+    let (name, adhoc) = adhoc(service, &prefix, main_class, settings.text);
+    Ok((name, None, Some(adhoc)))
+}
+
+/// How the name of an ad-hoc context begins.
+pub(crate) fn context_prefix(caller: &Caller, proxy_user: Option<&str>) -> String {
+    let chosen = proxy_user.map(|user| format!("{user}~"));
+    caller.context_prefix().or(chosen).unwrap_or_default()
+}
+
+/// A new ad-hoc context, with its name.
+pub(super) fn adhoc(
+    service: &Service,
+    prefix: &str,
+    label: &str,
+    settings: String,
+) -> (String, NewAdhoc) {
+    let mut name = format!("{prefix}{}-{label}", uuid::Uuid::new_v4());
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    let adhoc = NewAdhoc {
+        call: CallId::new(uuid::Uuid::now_v7().to_string()),
+        settings,
+        wait: service.settings.context_creation_timeout,
+    };
+    (name, adhoc)
+}
+
+/// Removes the configuration and the callback of a job that was not taken, or not under this id. What
+/// stays is swept later. An ad-hoc context that got no job stops by itself.
+async fn clean_up(
+    service: &Service,
+    id: &JobId,
+    config: Payload,
+    callback: Option<CallbackRecord>,
+    answer: &Answer,
+) {
+    let taken = match answer {
+        Answer::JobAccepted(job) | Answer::JobDone(job) => job.id == *id,
+        Answer::JobWaiting { job } => job == id,
+        // Whether it was taken is not known.
+        Answer::Unknown => true,
+        _ => false,
+    };
+    if let Some(callback) = callback.filter(|_| !taken) {
+        callback::not_taken(service, id, callback, answer).await;
+    }
+    if let Payload::Object(name) = config
+        && !taken
+    {
+        let binaries = Arc::clone(&service.binaries);
+        tokio::spawn(async move {
+            if let Err(error) = binaries.delete(&name).await {
+                tracing::warn!(%error, name, "an unused configuration was not removed");
+            }
+        });
+    }
+}
+
+/// What the errors of a submission name.
+struct Request<'a> {
+    main_class: &'a str,
+    context_name: &'a str,
+    /// The operation that was to create its context.
+    adhoc: Option<CallId>,
+    wait: Duration,
+}
+
+impl Request<'_> {
+    /// A new context has the id of its creation; a spare has its own.
+    fn started_its_context(&self, answer: &Answer) -> bool {
+        let (Answer::JobAccepted(job) | Answer::JobDone(job), Some(call)) = (answer, &self.adhoc)
+        else {
+            return false;
+        };
+        job.context.as_str() == call.as_str()
+    }
+
+    fn outcome(&self, service: &Service, answer: Answer) -> Result<Taken, Error> {
+        let name = self.context_name;
+        Err(match (answer, &self.adhoc) {
+            (Answer::JobAccepted(job) | Answer::JobDone(job), _) if job.is_expired() => {
+                Error::Expired(format!(
+                    "job {} of this Idempotency-Key ended as {}, and was deleted after \
+                 spark.jobserver.dao-cleanup-after; a new key runs it again",
+                    job.id,
+                    job.status()
+                ))
+            }
+            (Answer::JobAccepted(job), _) => return Ok(Taken::Accepted(job)),
+            (Answer::JobDone(job), _) => return Ok(Taken::Ended(job)),
+            (Answer::JobRefused(refusal), _) => self.refused(refusal),
+            (Answer::ContextNotFound, _) => Usage::Write.not_found(name),
+            (Answer::JobWaiting { job }, _) => Error::TimedOut(format!(
+                "Ask timed out after [{} ms]: job {job} goes on; ask GET /jobs/{job}",
+                self.wait.as_millis()
+            )),
+            (Answer::JobNotFound, _) => Error::unavailable(
+                "the job was refused; another request of its Idempotency-Key got the reason",
+            ),
+            (Answer::CallInProgress { .. }, None) => Error::in_progress(format!(
+                "context {name} is restarting, or its driver does not respond; submit the job again"
+            )),
+            (Answer::CallInProgress { context }, Some(own)) => {
+                // The context of an earlier request with this key has another name.
+                let is_ours = own.as_str() == context.as_str();
+                let name = if is_ours { name } else { context.as_str() };
+                Error::InProgress(format!("ad-hoc context {name} is still starting"))
+            }
+            (Answer::Call(CallOutcome::ContextFailed { error, .. }), Some(_)) => {
+                // spark-jobserver wraps the cause.
+                let message = format!("{}: {}", error.error_class, error.message);
+                Error::ContextFailed(JobError {
+                    stack: error.stack,
+                    ..JobError::new("java.lang.RuntimeException", message)
+                })
+            }
+            (other, Some(_)) => contexts::failure(service, name, other),
+            (other, None) => service.undecided(other),
+        })
+    }
+
+    fn refused(&self, refusal: JobRefusal) -> Error {
+        match refusal {
+            JobRefusal::NoSlots { max } => {
+                let name = self.adhoc.as_ref().map_or(self.context_name, |_| "ad-hoc");
+                Error::NoSlots(format!(
+                    "Too many running jobs ({max}) for job context '{name}'"
+                ))
+            }
+            JobRefusal::ValidationFailed { error } => Error::ValidationFailed(error),
+            JobRefusal::ClassNotFound => {
+                Error::NotFound(format!("classPath {} not found", self.main_class))
+            }
+            JobRefusal::LoadingFailed { error } => Error::LoadingFailed(error),
+            JobRefusal::WrongType => Error::Invalid("Invalid job type for this context".to_owned()),
+            JobRefusal::ContextStopping => Error::ContextStopping,
+            JobRefusal::ContextGone => Usage::Write.not_found(self.context_name),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! What the requests at one server share: their number, memory, disk, and a thread for parsing.
+
+pub mod deadline;
+mod parsing;
+mod pool;
+mod spool;
+mod worker;
+
+pub use parsing::Parsed;
+pub use pool::{Pool, Share};
+pub(super) use spool::SpoolFile;
+
+use super::turns::Turns;
+use super::{Error, Overload, Settings};
+use doyen_auth::caller::Caller;
+use doyen_config::features::memory::{REQUEST_MEMORY, RequestMemory};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
+use worker::Worker;
+
+/// A body or a response up to this size needs no share of the memory, so it never waits for one.
+pub const SMALL_BYTES: usize = 32 * 1024;
+/// Open requests, without probes and followers.
+const REQUESTS_MAX: usize = 1_024;
+/// Further ones that stop or delete something.
+const STOPS_MAX: usize = 64;
+/// How long a new reader waits for memory that slow ones hold, before it is sent elsewhere.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const SPOOL_BYTES_MIN: usize = 4_000 << 20;
+
+pub struct Limits {
+    requests: Pool,
+    stops: Pool,
+    pub memory: Pool,
+    disk: Pool,
+    spool_dir: PathBuf,
+    worker: Worker,
+    /// By user.
+    long_lists: Turns<String>,
+    /// How long a request waits for memory or disk.
+    pub(super) timeout: Duration,
+}
+
+impl Limits {
+    pub(super) fn new(settings: &Settings, memory: RequestMemory) -> Self {
+        Self {
+            requests: Pool::new(REQUESTS_MAX),
+            stops: Pool::new(STOPS_MAX),
+            memory: Pool::new(memory.bytes()),
+            disk: Pool::new(settings.payload_bytes_max.max(SPOOL_BYTES_MIN)),
+            spool_dir: settings.spool_dir.clone(),
+            worker: Worker::start(),
+            long_lists: Turns::default(),
+            timeout: settings.request_timeout / 2,
+        }
+    }
+
+    /// A place among the open requests.
+    pub fn admit(&self, caller: &Caller) -> Result<Share, Error> {
+        (self.requests.try_take(caller.name(), 1)).ok_or(Overload::Requests.retry_after(1))
+    }
+
+    /// The same for a request that stops or deletes something, which may be what ends the others.
+    pub fn admit_stop(&self, caller: &Caller) -> Result<Share, Error> {
+        (self.admit(caller)).or_else(|full| self.stops.try_take(caller.name(), 1).ok_or(full))
+    }
+
+    /// A user's long lists take turns. Together their reads would time out, as in an outage of the store.
+    pub async fn take_list_turn(&self, caller: &Caller) -> Result<OwnedMutexGuard<()>, Error> {
+        let turn = self.long_lists.take(caller.owner().to_owned());
+        let turn = tokio::time::timeout(self.timeout.min(READ_TIMEOUT), turn).await;
+        turn.map_err(|_| Overload::Lists.retry_after(2))
+    }
+
+    /// Waits for memory. Transfers name [`Caller::owner`] and lists [`Caller::name`], so that without
+    /// logins the transfers count as one user, and leave room for lists.
+    pub async fn reserve(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
+        self.check_size(bytes)?;
+        let share = self.memory.take(user, bytes, self.timeout).await;
+        share.ok_or(Overload::Memory.retry_after(1))
+    }
+
+    /// The same for a read, whose client gives up sooner and can repeat it at no cost.
+    pub async fn reserve_briefly(&self, user: Option<&str>, bytes: usize) -> Result<Share, Error> {
+        let share = self
+            .memory
+            .take(user, bytes, self.timeout.min(READ_TIMEOUT))
+            .await;
+        share.ok_or(Overload::Memory.retry_after(1))
+    }
+
+    /// Runs long work off the thread that serves HTTP. It must own the share of the memory that it
+    /// uses, since it goes on if the client leaves.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        self.worker.run(caller.owner(), work).await
+    }
+
+    /// Refuses what could wait for ever.
+    fn check_size(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.memory.claim_max() {
+            return Err(Error::Invalid(format!(
+                "this request needs more than the {} MiB of memory that this server has for one: \
+                 make it smaller, or raise {REQUEST_MEMORY}",
+                self.memory.claim_max() >> 20
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Adds to a share of the memory, without a wait.
+pub fn charge(memory: &Share, bytes: usize) -> Result<(), Error> {
+    memory
+        .try_grow(bytes)
+        .then_some(())
+        .ok_or(Overload::Memory.retry_after(1))
+}

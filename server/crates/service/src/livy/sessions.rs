@@ -1,0 +1,385 @@
+//! Livy's sessions: interpreters in a context, under a number.
+
+use super::launch::Launch;
+use super::log::{LineRange, Log, LogPage};
+use super::{Client, Page, session_context};
+use crate::jobs::application::SparkApplication;
+use crate::logs::Owner;
+use crate::{Error, Service};
+use doyen_auth::Permission;
+use doyen_config::spark_settings::masked;
+use doyen_core::identity::{ContextId, JobId};
+use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin, State};
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::Payload;
+use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, Timeouts};
+use doyen_engine::spark::statement::{self, Kind as Language, MAIN_CLASS, ROWS_MAX, Statement};
+use doyen_support::text::cut;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// Livy's key for the rows of an SQL statement.
+const ROWS: &str = "livy.rsc.sql.num-rows";
+/// The record is read with every request and written with every statement.
+const ECHO_BYTES_MAX: usize = 8 * 1024;
+/// Sessions of a list whose logs are read at once.
+const READS_MAX: usize = 8;
+
+/// A request for a session. No `Debug`: settings may hold secrets.
+pub struct NewSession {
+    pub launch: Launch,
+    pub kind: Option<String>,
+    pub heartbeat_seconds: u32,
+    pub ttl: Option<String>,
+    pub idle_timeout: Option<String>,
+}
+
+/// The fields of the request that a session shows again.
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LivySessionRequest {
+    heartbeat_timeout_in_second: u32,
+    ttl: Option<String>,
+    idle_timeout: Option<String>,
+    queue: Option<String>,
+    driver_memory: Option<String>,
+    driver_cores: u32,
+    executor_memory: Option<String>,
+    executor_cores: u32,
+    num_executors: u32,
+    jars: Vec<String>,
+    py_files: Vec<String>,
+    files: Vec<String>,
+    archives: Vec<String>,
+    /// Secrets are masked.
+    conf: BTreeMap<String, String>,
+}
+
+/// What the record of a session keeps for this module.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Details {
+    /// That of statements which name none; `None` is Livy's `shared`.
+    pub(crate) language: Option<Language>,
+    pub(super) rows: Option<u32>,
+    pub request: LivySessionRequest,
+    /// The head of its log.
+    notes: Vec<String>,
+    /// Core ends an attached session when this login may not use the context.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    login: Option<SessionLogin>,
+}
+
+/// `Dead` is shown only once the log has the cause: clients read that once, and at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SessionState {
+    Starting,
+    Idle,
+    Busy,
+    ShuttingDown,
+    Dead,
+}
+
+pub struct Session {
+    pub record: ObjectRecord,
+    pub state: SessionState,
+    pub application: SparkApplication,
+    /// The last lines of its log, if the caller may read logs.
+    pub log: Vec<String>,
+}
+
+impl Details {
+    pub fn of(record: &ObjectRecord) -> Self {
+        Self::deserialize(&record.details).unwrap_or_default()
+    }
+
+    /// Livy's word for its language.
+    pub fn kind(&self) -> &'static str {
+        self.language.map_or("shared", Language::name)
+    }
+}
+
+impl SessionState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Idle => "idle",
+            Self::Busy => "busy",
+            Self::ShuttingDown => "shutting_down",
+            Self::Dead => "dead",
+        }
+    }
+
+    pub(super) const fn of(state: &State, is_log_complete: bool) -> Self {
+        match state {
+            State::Starting => Self::Starting,
+            State::Idle => Self::Idle,
+            State::Busy => Self::Busy,
+            State::Ended(_) if is_log_complete => Self::Dead,
+            State::Stopping | State::Ended(_) => Self::ShuttingDown,
+        }
+    }
+}
+
+/// The language of one of Livy's kinds; `None` for `shared`.
+pub(super) fn language(kind: Option<&str>) -> Result<Option<Language>, Error> {
+    match kind.unwrap_or("shared") {
+        "shared" => Ok(None),
+        "spark" | "scala" => Ok(Some(Language::Spark)),
+        "pyspark" | "python" => Ok(Some(Language::PySpark)),
+        "sql" => Ok(Some(Language::Sql)),
+        kind @ ("sparkr" | "r") => Err(Error::Invalid(format!(
+            "the kind {kind} is not supported, since Doyen runs no R: use spark, pyspark or sql"
+        ))),
+        other => Err(Error::Invalid(format!(
+            "Invalid kind: {}. It may be spark, pyspark, sql or shared",
+            cut(other, 100)
+        ))),
+    }
+}
+
+pub async fn create(
+    service: &Arc<Service>,
+    client: &Client<'_>,
+    mut session: NewSession,
+) -> Result<Session, Error> {
+    client.caller.require(Permission::JobsStart)?;
+    let timeouts = timeouts(service, &session)?;
+    let mut details = details(&mut session)?;
+    let resolve = || session_context::resolve(service, client, session.launch.clone());
+    let resolved = client.patiently(resolve).await?;
+    let (context, proxy_user) = (resolved.context, resolved.proxy_user);
+    details.notes.extend(resolved.misfit);
+    if matches!(context, NewContext::Existing { .. }) {
+        let roles = client.caller.roles().map(str::to_owned).collect();
+        details.login = SessionLogin::of(client.caller, roles);
+    }
+    // It also names the session in the driver.
+    let token = uuid::Uuid::new_v4().to_string();
+    let close = Statement {
+        session: token.clone(),
+        driver: None,
+        attached: true,
+        action: statement::Action::Close,
+    };
+    let job = matches!(context, NewContext::Existing { .. }).then(|| PlannedJob {
+        id: JobId::new(uuid::Uuid::now_v7().to_string()),
+        main_class: MAIN_CLASS.to_owned(),
+        class_path: Vec::new(),
+        config: Payload::Inline(json!(close).to_string()),
+    });
+    let object = NewObject {
+        kind: Kind::Session,
+        token,
+        name: session.launch.name,
+        owner: client.caller.owner().to_owned(),
+        proxy_user,
+        details: json!(details),
+        context,
+        job,
+        timeouts,
+    };
+    // This reads nothing more, so that no failure can hide a session that exists.
+    let report = super::create(service, client, object).await?;
+    describe(service, client, &report).await
+}
+
+fn timeouts(service: &Service, session: &NewSession) -> Result<Timeouts, Error> {
+    let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).ok();
+    let read = |field: &str, text: &Option<String>| {
+        let parse = |text: &str| {
+            let time = doyen_config::duration(text).and_then(millis);
+            time.filter(|time| *time > 0).ok_or_else(|| {
+                let text = cut(text, 100);
+                Error::Invalid(format!("`{field}` is {text}: give a time above 0, as 30m"))
+            })
+        };
+        text.as_deref().map(parse).transpose()
+    };
+    let default = (service.extras.livy.as_ref()).and_then(|livy| millis(livy.idle_timeout));
+    Ok(Timeouts {
+        heartbeat_ms: Some(u64::from(session.heartbeat_seconds) * 1000).filter(|ms| *ms > 0),
+        idle_ms: read("idleTimeout", &session.idle_timeout)?.or(default.filter(|ms| *ms > 0)),
+        ttl_ms: read("ttl", &session.ttl)?,
+    })
+}
+
+/// Also takes the keys out of `conf` that are no settings of a context.
+fn details(session: &mut NewSession) -> Result<Details, Error> {
+    let launch = session.launch.clone();
+    let conf = masked("", &json!(launch.conf));
+    let mut request = LivySessionRequest {
+        heartbeat_timeout_in_second: session.heartbeat_seconds,
+        ttl: session.ttl.clone(),
+        idle_timeout: session.idle_timeout.clone(),
+        queue: launch.queue,
+        driver_memory: launch.driver_memory,
+        driver_cores: launch.driver_cores.unwrap_or(0),
+        executor_memory: launch.executor_memory,
+        executor_cores: launch.executor_cores.unwrap_or(0),
+        num_executors: launch.num_executors.unwrap_or(0),
+        jars: launch.jars,
+        py_files: launch.py_files,
+        files: launch.files,
+        archives: launch.archives,
+        conf: serde_json::from_value(conf).unwrap_or_default(),
+    };
+    let rows = session.launch.conf.remove(ROWS).map(|rows| {
+        let rows = rows.parse().ok().filter(|rows| *rows <= ROWS_MAX);
+        rows.ok_or_else(|| Error::Invalid(format!("{ROWS} must be a number up to {ROWS_MAX}")))
+    });
+    let mut notes = session.launch.notes();
+    if let Some(name) = launch.conf.get(session_context::ATTACH) {
+        notes.push(format!(
+            "this session is attached to context {}, which has its log",
+            cut(name, 300)
+        ));
+    }
+    if json!(request).to_string().len() > ECHO_BYTES_MAX {
+        request = LivySessionRequest::default();
+        notes.push("the fields of the request apply, and are too long to be shown".to_owned());
+    }
+    Ok(Details {
+        language: language(session.kind.as_deref())?,
+        rows: rows.transpose()?,
+        request,
+        notes,
+        login: None,
+    })
+}
+
+pub async fn list(
+    service: &Service,
+    client: &Client<'_>,
+    from: usize,
+    size: usize,
+) -> Result<Page<Session>, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let client = &client.as_context_owner(service).await?;
+    let Page { total, items } = super::list(service, client, Kind::Session, from, size).await?;
+    let memory = &service.limits.memory.empty_share(client.caller.name());
+    let described = stream::iter(items).map(|report| async move {
+        let session = (client.patiently(|| describe(service, client, &report))).await?;
+        super::log::charge_tail(memory, &session.log).map(|()| session)
+    });
+    let items = described.buffered(READS_MAX).try_collect().await?;
+    Ok(Page { total, items })
+}
+
+pub async fn get(service: &Service, client: &Client<'_>, id: &str) -> Result<Session, Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let report = manage(service, client, id, Action::Get(0..0)).await?;
+    (client.patiently(|| describe(service, client, &report))).await
+}
+
+/// With the session's number.
+pub async fn state(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+) -> Result<(u32, SessionState), Error> {
+    client.caller.require(Permission::JobsRead)?;
+    let report = manage(service, client, id, Action::Get(0..0)).await?;
+    let read = || super::log::is_complete(service, &report, log_owner(&report));
+    let is_complete = client.patiently(read).await?;
+    let state = SessionState::of(&report.state, is_complete);
+    Ok((report.object.id.number, state))
+}
+
+/// With the session's number.
+pub async fn log(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    range: LineRange,
+) -> Result<(u32, LogPage), Error> {
+    client.caller.require(Permission::JobsLog)?;
+    let report = act(service, client, id, Action::Get(0..0)).await?;
+    let read = || async { open_log(service, &report).await?.page(service, range).await };
+    Ok((report.object.id.number, client.patiently(read).await?))
+}
+
+/// Ends a session, and waits until nothing of it runs. It can still be read.
+pub async fn stop(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
+    client.caller.require(Permission::JobsDelete)?;
+    manage(service, client, id, Action::Stop).await.map(drop)
+}
+
+/// The same, and removes it. The jobs of its statements stay in the history.
+pub async fn delete(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
+    client.caller.require(Permission::JobsDelete)?;
+    manage(service, client, id, Action::Delete).await.map(drop)
+}
+
+pub(super) async fn act(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    action: Action,
+) -> Result<Report, Error> {
+    let session = super::find(service, client, Kind::Session, id).await?;
+    super::act(service, client, session, action).await
+}
+
+/// Whether this context is a session's own.
+pub(crate) async fn has_own_context(service: &Service, context: &ContextId) -> Result<bool, Error> {
+    let folder = service.layout()?.livy_objects(Kind::Session);
+    let owns = |record: ObjectRecord| record.owns_context && record.context == *context;
+    let found = service.read_pages(vec![folder], "a session", owns).await?;
+    Ok(found.contains(&true))
+}
+
+/// As [`act`], and also for the owner of the context that the session is attached to.
+async fn manage(
+    service: &Service,
+    client: &Client<'_>,
+    id: &str,
+    action: Action,
+) -> Result<Report, Error> {
+    let session = match super::find(service, client, Kind::Session, id).await {
+        Err(Error::NotTheOwner(_)) => {
+            let owner = client.as_context_owner(service).await?;
+            super::find(service, &owner, Kind::Session, id).await?
+        }
+        found => found?,
+    };
+    super::act(service, client, session, action).await
+}
+
+/// The log of its own context. That of a shared one is not for everybody who may run a job there.
+fn log_owner(report: &Report) -> Option<Owner> {
+    let record = &report.object;
+    let exists = report.context.is_some() || report.state != State::Starting;
+    (record.owns_context && exists).then(|| Owner::Context(record.context.clone()))
+}
+
+async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
+    let notes = Details::of(&report.object).notes;
+    Log::open(service, report, &notes, log_owner(report)).await
+}
+
+async fn describe(
+    service: &Service,
+    client: &Client<'_>,
+    report: &Report,
+) -> Result<Session, Error> {
+    let log = open_log(service, report).await?;
+    let context = report.context.as_ref();
+    let running = context.filter(|context| context.state == ContextState::Running);
+    let application_id = context.and_then(|context| context.application_id.clone());
+    Ok(Session {
+        state: SessionState::of(&report.state, log.is_complete),
+        application: SparkApplication {
+            application_id: application_id.or(report.object.application_id.clone()),
+            url: running.and_then(|context| context.url.clone()),
+        },
+        log: match client.caller.has(Permission::JobsLog) {
+            true => log.page(service, LineRange::TAIL).await?.lines,
+            false => Vec::new(),
+        },
+        record: report.object.clone(),
+    })
+}

@@ -1,0 +1,248 @@
+//! Reads and follows the log of a job or a context.
+//!
+//! With `from`, the content is exactly the log's bytes, so that a client can count them and resume at
+//! any server. Without it the reader is a person, and notes in the text say what is missing.
+//! Content that cannot be continued ends with an error: if it ends normally, it is whole.
+
+pub(crate) mod lines;
+mod view;
+
+pub(super) use view::LogCache;
+pub use view::{LogState, Owner};
+
+use super::contexts::names::{self, Usage};
+use super::followers::Follower;
+use super::grants::GrantWatch;
+use super::{Error, Service, jobs};
+use bytes::Bytes;
+use doyen_auth::Permission;
+use doyen_auth::caller::Caller;
+use doyen_core::records::grants::Right;
+use doyen_stores::logs::log::note;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, stream};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use view::{LogView, POLL_INTERVAL, SharedView};
+
+/// After so long without the store, a follower is better off at another server.
+const STORE_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The part of a log that a client asks for.
+#[derive(Clone, Copy)]
+pub struct Range {
+    /// Negative: counted from the end.
+    pub from: Option<i64>,
+    pub size: Option<u64>,
+    pub follow: bool,
+}
+
+/// A part of a log. All but its content is as of the time when it was opened.
+pub struct Log {
+    /// The offset of the content's first byte.
+    pub offset: u64,
+    /// The length of the whole log.
+    pub end: u64,
+    pub state: LogState,
+    pub content: BoxStream<'static, Result<Bytes, Error>>,
+}
+
+pub async fn of_job(
+    service: &Arc<Service>,
+    caller: &Caller,
+    id: &str,
+    range: Range,
+) -> Result<Log, Error> {
+    caller.require(Permission::JobsLog)?;
+    let find = || jobs::find_visible(service, caller, id);
+    let job = service
+        .patiently(service.settings.short_timeout, find)
+        .await?;
+    let log = open(service, caller, Owner::Job(job.id), range).await?;
+    let watch = || GrantWatch::new(caller, job.context, Right::See);
+    Ok(log.while_granted(service, (!caller.may_access(&job.user)).then(watch)))
+}
+
+pub async fn of_context(
+    service: &Arc<Service>,
+    caller: &Caller,
+    name: &str,
+    range: Range,
+) -> Result<Log, Error> {
+    caller.require(Permission::ContextsLog)?;
+    let find = || names::find(service, caller, name, Usage::Read);
+    let (context, _) = service
+        .patiently(service.settings.short_timeout, find)
+        .await?;
+    let log = open(service, caller, Owner::Context(context.id.clone()), range).await?;
+    Ok(log.while_granted(
+        service,
+        GrantWatch::of_context(caller, &context, Right::See),
+    ))
+}
+
+impl Log {
+    fn while_granted(self, service: &Arc<Service>, watch: Option<GrantWatch>) -> Self {
+        let Some(watch) = watch else {
+            return self;
+        };
+        let content = watch.guard(Arc::clone(service), self.content);
+        Self { content, ..self }
+    }
+}
+
+async fn open(
+    service: &Arc<Service>,
+    caller: &Caller,
+    owner: Owner,
+    range: Range,
+) -> Result<Log, Error> {
+    let following = match range.follow {
+        true => Some((
+            service.extras.followers.admit(caller)?,
+            service.logs.follow(&owner),
+        )),
+        false => None,
+    };
+    let view = || view::view(service, &owner);
+    let view = service
+        .patiently(service.settings.short_timeout, view)
+        .await?;
+    let (start, end) = (view.record.start(), view.record.end());
+    let offset = match range.from.unwrap_or(0) {
+        from if from < 0 => end.saturating_add_signed(from),
+        from => from.unsigned_abs(),
+    };
+    let offset = offset.max(start);
+    let state = view.state;
+    let mut reader = Reader {
+        service: Arc::clone(service),
+        owner,
+        view,
+        offset,
+        left: range.size.unwrap_or(u64::MAX),
+        stop_at: if range.follow { u64::MAX } else { end },
+        adds_notes: range.from.is_none(),
+        following,
+    };
+    let dropped = (reader.adds_notes && start > 0).then(|| dropped(start).slice(1..));
+    // Until the first bytes are there, a failure is still an error of the request.
+    let first = match offset < end {
+        true => reader.next().await?,
+        false => None,
+    };
+    let rest = stream::try_unfold(reader, |mut reader| async move {
+        Ok(reader.next().await?.map(|bytes| (bytes, reader)))
+    });
+    let content = stream::iter(dropped.into_iter().chain(first).map(Ok));
+    Ok(Log {
+        offset,
+        end,
+        state,
+        content: content.chain(rest).boxed(),
+    })
+}
+
+fn dropped(bytes: u64) -> Bytes {
+    let why = "only the end of a log is kept (doyen.max-log-size)";
+    note(&format!("{bytes} bytes were dropped here: {why}")).into()
+}
+
+/// It holds one segment at most, however long the log and however slow the client.
+struct Reader {
+    service: Arc<Service>,
+    owner: Owner,
+    view: Arc<LogView>,
+    offset: u64,
+    left: u64,
+    stop_at: u64,
+    adds_notes: bool,
+    following: Option<(Follower, Arc<SharedView>)>,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        while self.left > 0 {
+            let (start, end) = (self.view.record.start(), self.view.record.end());
+            if self.offset < start.min(self.stop_at) {
+                return self.skip_to(start).map(Some);
+            }
+            if self.offset < end.min(self.stop_at) {
+                match self.read().await? {
+                    Some(bytes) => return Ok(Some(bytes)),
+                    None => continue,
+                }
+            }
+            if self.view.state != LogState::Open || self.following.is_none() {
+                let is_truncated = self.view.state == LogState::Truncated;
+                let adds_note = std::mem::take(&mut self.adds_notes) && is_truncated;
+                let text = "the driver ended before it had stored the end of this log";
+                return Ok(adds_note.then(|| note(text).into()));
+            }
+            self.wait().await?;
+        }
+        Ok(None)
+    }
+
+    /// The client has fallen behind what is kept.
+    fn skip_to(&mut self, start: u64) -> Result<Bytes, Error> {
+        if !self.adds_notes {
+            let text = "that part of the log was dropped just now; ask again";
+            return Err(Error::unavailable(text));
+        }
+        Ok(dropped(start - std::mem::replace(&mut self.offset, start)))
+    }
+
+    /// `None` if the view was out of date, and has been replaced.
+    async fn read(&mut self) -> Result<Option<Bytes>, Error> {
+        let (service, owner) = (&self.service, &self.owner);
+        let Some(mut bytes) =
+            view::bytes_at(service, owner, &self.view.record, self.offset).await?
+        else {
+            let view = || view::view(service, owner);
+            let view = service
+                .patiently(service.settings.short_timeout, view)
+                .await?;
+            if view.record.end() < self.view.record.end() {
+                return Err(Error::unavailable("the log was deleted just now"));
+            }
+            if view.record == self.view.record {
+                let why = format!("the binary store lacks the part at offset {}", self.offset);
+                return Err(view::damaged(&why));
+            }
+            self.view = view;
+            return Ok(None);
+        };
+        let wanted = self.left.min(self.stop_at - self.offset);
+        bytes.truncate(usize::try_from(wanted).unwrap_or(usize::MAX));
+        self.offset += bytes.len() as u64;
+        self.left -= bytes.len() as u64;
+        Ok(Some(bytes))
+    }
+
+    /// Waits for the next view.
+    async fn wait(&mut self) -> Result<(), Error> {
+        let Some((follower, shared)) = &mut self.following else {
+            return Ok(());
+        };
+        let (service, owner, begun) = (&self.service, &self.owner, Instant::now());
+        let polled = async {
+            while begun.elapsed() < STORE_PATIENCE {
+                sleep(POLL_INTERVAL).await;
+                if let Some(view) = view::poll(service, owner, shared).await {
+                    return Some(view);
+                }
+            }
+            None
+        };
+        let view = tokio::select! {
+            biased;
+            () = follower.stopped() => None,
+            view = polled => view,
+        };
+        let away = || Error::StoreUnavailable("the server stops, or has lost the store".into());
+        self.view = view.ok_or_else(away)?;
+        Ok(())
+    }
+}

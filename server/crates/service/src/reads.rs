@@ -1,0 +1,148 @@
+//! Reads of the store, and waits for it and for the cluster.
+
+use super::{Error, Service};
+use doyen_core::records::layout::Layout;
+use doyen_core::store::content::Record;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::{Query, Snapshot};
+use doyen_stores::records::records;
+use doyen_support::retry::RetryPolicy;
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Queues may be long and configurations large, so folders are read in pages.
+const RECORDS_PER_READ: usize = 500;
+/// The pause between two tries of a store that fails at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How often a held request checks whether the server has joined.
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Service {
+    /// Holds a request to a server that has just started: a read until the server knows its cluster,
+    /// a write until it is a member. `/healthz` answers before that, and clients take it for ready.
+    ///
+    /// The wait ends `gateway_hold` after the start, or `short_timeout` after it if the store reports
+    /// an error. The request is then refused with the cause.
+    pub async fn wait_until_joined(&self, writes: bool) {
+        loop {
+            let age = self.started.elapsed();
+            if age >= self.settings.gateway_hold || self.has_joined.load(Ordering::Relaxed) {
+                return;
+            }
+            let view = self.gateway.view();
+            if view.takes_calls {
+                return self.has_joined.store(true, Ordering::Relaxed);
+            }
+            let is_stuck = age >= self.settings.short_timeout && self.metadata.trouble().is_some();
+            if is_stuck || (!writes && view.cluster.is_some()) {
+                return;
+            }
+            tokio::time::sleep(JOIN_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Where this cluster's records lie.
+    pub(super) fn layout(&self) -> Result<Layout, Error> {
+        let view = self.gateway.view();
+        let cluster = view.cluster.as_ref();
+        cluster.map(Layout::new).ok_or_else(|| {
+            let why = view.not_ready.as_deref().unwrap_or("it is starting");
+            Error::unavailable(format!("this server is in no cluster yet: {why}"))
+        })
+    }
+
+    /// Refuses a write while this server takes none (rule F8).
+    pub(super) fn check_ready(&self) -> Result<(), Error> {
+        let view = self.gateway.view();
+        if view.takes_calls {
+            return Ok(());
+        }
+        let why = view
+            .not_ready
+            .as_deref()
+            .unwrap_or("it is not a member of the cluster");
+        Err(Error::not_ready(why))
+    }
+
+    /// One read; its barrier begins now.
+    pub(super) async fn read(&self, query: Query) -> Result<Arc<Snapshot>, Error> {
+        self.try_read(query).await.map_err(Error::StoreUnavailable)
+    }
+
+    /// The same, with the reason of a failure.
+    pub(super) async fn try_read(&self, query: Query) -> Result<Arc<Snapshot>, String> {
+        let deadline = self.settings.read_deadline;
+        match tokio::time::timeout(deadline, self.rounds.read(query)).await {
+            Ok(found) => found.map_err(|reason| reason.to_string()),
+            Err(_) => Err(format!("no response within {} ms", deadline.as_millis())),
+        }
+    }
+
+    /// Repeats an operation until `timeout` has passed, while the store is unavailable.
+    pub async fn patiently<T, R>(&self, timeout: Duration, read: impl Fn() -> R) -> Result<T, Error>
+    where
+        R: Future<Output = Result<T, Error>>,
+    {
+        let mut retry = RetryPolicy::every(RETRY_PAUSE).within(timeout).start();
+        loop {
+            match read().await {
+                Err(Error::StoreUnavailable(_)) if retry.wait().await => {}
+                other => return other,
+            }
+        }
+    }
+
+    /// One read, which waits for a store that is unavailable.
+    pub(super) async fn read_within(
+        &self,
+        query: Query,
+        timeout: Duration,
+    ) -> Result<Arc<Snapshot>, Error> {
+        self.patiently(timeout, || self.read(query.clone())).await
+    }
+
+    /// All records of a small folder.
+    pub(super) async fn read_folder<T: Record>(
+        &self,
+        folder: Key,
+        what: &'static str,
+    ) -> Result<Vec<T>, Error> {
+        let snapshot = self
+            .read(Query::default().with_folder(folder.clone()))
+            .await?;
+        Ok(records(&snapshot, &folder, what))
+    }
+
+    /// The folders with the same parent as this one that have records, and maybe more; `None` if the
+    /// store cannot tell now.
+    pub(super) async fn folders_beside(&self, any: &Key) -> Option<Vec<Key>> {
+        let (list, parent) = (self.extras.folders.as_ref()?, any.folder()?);
+        let listed = tokio::time::timeout(self.settings.read_deadline, list.subfolders(&parent));
+        let listed = listed.await.ok()?;
+        let failed = |error: &String| tracing::debug!(error, %parent, "cannot list the folders");
+        listed.inspect_err(failed).ok()
+    }
+
+    /// What `keep` makes of each record of these folders, which are read page by page.
+    pub(super) async fn read_pages<T: Record, U>(
+        &self,
+        folders: Vec<Key>,
+        what: &'static str,
+        keep: impl Fn(T) -> U,
+    ) -> Result<Vec<U>, Error> {
+        let mut found = Vec::new();
+        let mut pages = Some(folders.into_iter().fold(Query::default(), |query, folder| {
+            query.with_page(folder, RECORDS_PER_READ)
+        }));
+        while let Some(query) = pages {
+            let snapshot = self.read(query.clone()).await?;
+            for folder in query.pages.keys() {
+                found.extend(records(&snapshot, folder, what).into_iter().map(&keep));
+            }
+            pages = query.next_pages(&snapshot);
+        }
+        Ok(found)
+    }
+}

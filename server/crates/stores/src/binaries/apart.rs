@@ -1,0 +1,185 @@
+//! A store of binaries on threads of its own: a client that stops its thread while it waits, as the
+//! library of Kerberos does, stops nothing else.
+
+use async_trait::async_trait;
+use doyen_runtime::store::{BinaryDao, BinaryError, Content, ObjectPage, Reach};
+use futures_util::StreamExt;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::ReceiverStream;
+
+/// While one waits, the other moves data.
+const THREADS: usize = 2;
+
+/// The store, and the threads that work for it.
+pub struct Apart<D> {
+    store: Arc<D>,
+    threads: Threads,
+}
+
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
+    /// Whoever drops this cannot wait for them.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Threads {
+    fn start() -> io::Result<Self> {
+        let mut threads = Builder::new_multi_thread();
+        threads.worker_threads(THREADS).thread_name("binaries");
+        Ok(Self(Some(threads.enable_all().build()?)))
+    }
+}
+
+impl<D: BinaryDao> Apart<D> {
+    /// Opens a store among its threads.
+    ///
+    /// # Errors
+    /// Those of `open`, and what `failed` makes of threads that cannot be had.
+    pub fn open<E>(
+        open: impl FnOnce() -> Result<D, E>,
+        failed: impl FnOnce(io::Error) -> E,
+    ) -> Result<Self, E> {
+        let threads = Threads::start().map_err(failed)?;
+        let entered = threads.0.as_ref().map(Runtime::enter);
+        let store = Arc::new(open()?);
+        drop(entered);
+        Ok(Self { store, threads })
+    }
+
+    /// Works there; given up with the caller.
+    async fn call<T, F>(&self, work: impl FnOnce(Arc<D>) -> F) -> Result<T, BinaryError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, BinaryError>> + Send + 'static,
+    {
+        let mut task = JoinSet::new();
+        if let Some(runtime) = &self.threads.0 {
+            task.spawn_on(work(Arc::clone(&self.store)), runtime.handle());
+        }
+        let broken = |why: String| Err(BinaryError::Backend(io::Error::other(why)));
+        match task.join_next().await {
+            Some(Ok(answer)) => answer,
+            Some(Err(error)) => broken(error.to_string()),
+            None => broken("the threads of the store have ended".to_owned()),
+        }
+    }
+}
+
+#[async_trait]
+impl<D: BinaryDao> BinaryDao for Apart<D> {
+    async fn put(&self, name: &str, content: Content) -> Result<u64, BinaryError> {
+        let name = name.to_owned();
+        self.call(|store| async move { store.put(&name, content).await })
+            .await
+    }
+
+    async fn get(&self, name: &str) -> Result<Content, BinaryError> {
+        let name = name.to_owned();
+        self.call(|store| async move {
+            let mut content = store.get(&name).await?;
+            let (sender, pieces) = mpsc::channel(1);
+            tokio::spawn(async move {
+                while let Some(piece) = content.next().await {
+                    if sender.send(piece).await.is_err() {
+                        return;
+                    }
+                }
+            });
+            Ok(ReceiverStream::new(pieces).boxed())
+        })
+        .await
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), BinaryError> {
+        let name = name.to_owned();
+        self.call(|store| async move { store.delete(&name).await })
+            .await
+    }
+
+    async fn list(&self) -> Result<Vec<String>, BinaryError> {
+        self.call(|store| async move { store.list().await }).await
+    }
+
+    async fn page(&self, after: Option<&str>) -> Result<ObjectPage, BinaryError> {
+        let after = after.map(str::to_owned);
+        self.call(|store| async move { store.page(after.as_deref()).await })
+            .await
+    }
+
+    async fn delete_older(&self, name: &str, age: Duration) -> Result<bool, BinaryError> {
+        let name = name.to_owned();
+        self.call(|store| async move { store.delete_older(&name, age).await })
+            .await
+    }
+
+    fn reach(&self) -> Reach {
+        self.store.reach()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::binaries::files::FileBinaries;
+    use doyen_runtime::store::conformance::check_binaries;
+    use futures_util::stream;
+
+    #[tokio::test]
+    async fn it_promises_what_the_store_promises() {
+        let folder = tempfile::tempdir().unwrap();
+        check_binaries(|| {
+            let open = || FileBinaries::open(folder.path());
+            Arc::new(Apart::open(open, io::Error::into).unwrap())
+        })
+        .await;
+    }
+
+    /// Stops its thread, as a client does that asks a hung server for a ticket.
+    struct Blocking;
+
+    #[async_trait]
+    impl BinaryDao for Blocking {
+        async fn put(&self, _name: &str, _content: Content) -> Result<u64, BinaryError> {
+            std::thread::sleep(Duration::from_millis(300));
+            Ok(0)
+        }
+
+        async fn get(&self, name: &str) -> Result<Content, BinaryError> {
+            Err(BinaryError::NotFound(name.to_owned()))
+        }
+
+        async fn delete(&self, _name: &str) -> Result<(), BinaryError> {
+            Ok(())
+        }
+
+        async fn list(&self) -> Result<Vec<String>, BinaryError> {
+            Ok(Vec::new())
+        }
+    }
+
+    #[tokio::test]
+    async fn whoever_waits_for_it_stops_nobody_else() {
+        let store = Apart::open(|| Ok(Blocking), |error: io::Error| error).unwrap();
+        let mut ticks = 0;
+        let put = store.put("a", stream::empty().boxed());
+        tokio::pin!(put);
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut put => break,
+                () = tokio::time::sleep(Duration::from_millis(10)) => ticks += 1,
+            }
+        }
+        assert!(ticks > 1, "only {ticks}");
+    }
+}

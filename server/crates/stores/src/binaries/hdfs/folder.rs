@@ -1,0 +1,34 @@
+//! Reads the files of a folder that is not ours. Unlike the store, it creates nothing there.
+
+use super::HdfsOptions;
+use super::names::NameNodes;
+use super::store::{stream_of, there};
+use super::trouble::Trouble;
+use doyen_runtime::store::{BinaryError, Content};
+
+pub struct HdfsFolder {
+    names: NameNodes,
+}
+
+impl HdfsFolder {
+    /// Fails unless the folder exists.
+    pub async fn open(options: HdfsOptions) -> Result<Self, String> {
+        let names = NameNodes::new(options).map_err(|error| error.to_string())?;
+        let (url, folder) = (&names.site.url, format!("{}/", names.site.folder));
+        match there(names.status(&folder).await) {
+            Ok(Some(_)) => Ok(Self { names }),
+            Ok(None) => Err(format!("{url}{folder} does not exist")),
+            Err(trouble) => Err(trouble.at(url, &folder).to_string()),
+        }
+    }
+
+    /// `None` if the folder has no file at this relative path.
+    pub async fn read(&self, path: &str) -> Result<Option<Content>, BinaryError> {
+        let site = &self.names.site;
+        let (url, path) = (site.url.clone(), format!("{}/{path}", site.folder));
+        let found = there(self.names.read(&path).await);
+        let at = move |trouble: &Trouble| trouble.at(&url, &path);
+        let reader = found.map_err(|trouble| at(&trouble))?;
+        Ok(reader.map(|reader| stream_of(&reader, self.names.data_step(), at)))
+    }
+}

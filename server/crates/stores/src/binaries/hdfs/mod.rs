@@ -1,0 +1,140 @@
+//! Binaries in HDFS, through the crate `hdfs-native`.
+//!
+//! ```text
+//! <folder of the configuration>/
+//!   doyen/objects/<escaped name>   the objects
+//!   doyen/tmp/<random>             what is being written
+//!   <hash>                         binaries of the predecessor: read, never listed
+//!   job_results/<job>              its results, the same
+//! ```
+//!
+//! | what HDFS or the crate does | what is done here |
+//! | --- | --- |
+//! | a NameNode that hangs is waited for without end, also when the other one is active | `names.rs`: every call has a bound; then each NameNode is asked by itself |
+//! | the NameNode offers a dead DataNode for minutes, the crate takes it | `upload.rs`: new names and fewer replicas, which are made up for later |
+//! | a write that lost a DataNode looks for another one, and fails without | policy `NEVER`: the others go on |
+//! | a close that fails may have closed the file; one that succeeds may have lost bytes | the lease is recovered, the length compared |
+//! | a dropped writer keeps its connections | a task ends each writer |
+//! | `create` with `overwrite` takes a file from a live writer | every file has a random name until it is whole |
+//! | reading past the end panics | only what is there is asked for |
+//! | the library of Kerberos stops its thread, for a minute when a KDC hangs | `apart.rs` beside this folder: threads of its own |
+//! | exceptions with their stack traces | `trouble.rs`: one line, the place, the remedy |
+
+mod file;
+mod folder;
+mod names;
+mod properties;
+mod reach;
+mod site;
+mod store;
+mod trouble;
+mod upload;
+
+pub use file::read_file;
+pub use folder::HdfsFolder;
+pub use properties::yarn_properties;
+pub use reach::ask;
+pub use store::HdfsBinaries;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// How HDFS is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HdfsOptions {
+    /// `hdfs://HOST:PORT/FOLDER`, `hdfs://NAME-SERVICE/FOLDER`, or `/FOLDER` of Hadoop's default
+    /// file system.
+    pub dir: String,
+    /// Where `core-site.xml` and `hdfs-site.xml` lie; `None`: `HADOOP_CONF_DIR`, else
+    /// `HADOOP_HOME/etc/hadoop`.
+    pub config_dir: Option<PathBuf>,
+    /// Who we are without Kerberos; `None`: `HADOOP_USER_NAME`, else the user of this process.
+    pub user: Option<String>,
+    /// Who we are with Kerberos; `None`: the principal of the ticket cache.
+    pub kerberos_principal: Option<String>,
+    /// The key of the principal; `None`: its tickets are in the cache.
+    pub kerberos_keytab: Option<PathBuf>,
+    /// The bound of one answer of a NameNode.
+    pub call_timeout: Duration,
+}
+
+impl HdfsOptions {
+    /// This folder, with the usual time.
+    #[must_use]
+    pub fn new(dir: &str) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            config_dir: None,
+            user: None,
+            kerberos_principal: None,
+            kerberos_keytab: None,
+            call_timeout: Duration::from_secs(10),
+        }
+    }
+
+    /// Whether this names a folder of HDFS; HDFS itself is not asked.
+    ///
+    /// # Errors
+    /// What is wrong.
+    pub fn check(&self) -> Result<(), HdfsConfigError> {
+        site::Site::find(self).map(|_| ())
+    }
+
+    /// The variables of the environment on which Hadoop's files depend.
+    #[doc(hidden)]
+    pub fn environment(&self) -> BTreeMap<String, String> {
+        let site = site::Site::find(self);
+        site.map(|site| site.properties.environment)
+            .unwrap_or_default()
+    }
+
+    /// What Hadoop's Java client needs to reach this HDFS as we do. It logs in with these two
+    /// variables unless a Spark setting names another principal.
+    #[doc(hidden)]
+    pub fn environment_of_jobs(&self) -> BTreeMap<String, String> {
+        let mut environment = self.environment();
+        if let Some(principal) = &self.kerberos_principal {
+            environment.insert("KRB5PRINCIPAL".to_owned(), principal.clone());
+        }
+        if let Some(keytab) = &self.kerberos_keytab {
+            environment.insert("KRB5KEYTAB".to_owned(), keytab.display().to_string());
+        }
+        environment
+    }
+
+    /// Whether Hadoop's files say that everybody shows a ticket of Kerberos.
+    #[must_use]
+    pub fn has_kerberos(&self) -> bool {
+        site::Site::find(self).is_ok_and(|site| site.has_kerberos)
+    }
+}
+
+/// Why binaries in HDFS cannot be opened at all. Nothing was asked yet.
+#[derive(Debug, thiserror::Error)]
+pub enum HdfsConfigError {
+    /// The folder cannot be understood.
+    #[error("`{dir}` is not an HDFS folder ({reason}): write e.g. hdfs://namenode:8020/doyen")]
+    Dir {
+        /// What was written.
+        dir: String,
+        /// What is wrong.
+        reason: String,
+    },
+    /// A file of Hadoop's configuration cannot be read.
+    #[error("cannot read {path}: {reason}; see HADOOP_CONF_DIR")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
+    /// The client refuses the configuration.
+    #[error("cannot create a client for {url}: {reason}; see the files in HADOOP_CONF_DIR")]
+    Client {
+        /// The HDFS.
+        url: String,
+        /// What the client says.
+        reason: String,
+    },
+}

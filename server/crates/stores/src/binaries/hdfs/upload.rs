@@ -1,0 +1,286 @@
+//! A file of HDFS that is written under a temporary name.
+//!
+//! A task of its own writes, so that it can end and clean up when whoever put the object has given
+//! up: a writer of the crate that is dropped keeps its DataNodes busy for ever.
+
+use super::names::NameNodes;
+use super::trouble::{Kind, Trouble};
+use bytes::Bytes;
+use doyen_runtime::store::{BinaryError, Content};
+use doyen_support::retry::RetryPolicy;
+use futures_util::StreamExt;
+use hdfs_native::file::FileWriter;
+use hdfs_native::{Client, HdfsError, WriteOptions};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::timeout;
+
+/// Files are for this user alone.
+const FILE_MODE: u32 = 0o600;
+/// Tries with two replicas after one with all; later ones have a single replica.
+const TRIES_WITH_TWO: u32 = 6;
+/// A try that lasts longer met a DataNode that hangs: two replicas would meet it again.
+const SLOW: Duration = Duration::from_secs(1);
+/// While a DataNode is dead, a file is one block if it can be: each new one may meet the dead one.
+const ONE_BLOCK_BYTES: u64 = 4 * 1024 * 1024 * 1024;
+/// An abandoned writer ends by itself after the crate's minute without an acknowledgement.
+const ABANDONED: Duration = Duration::from_secs(150);
+/// The pause between two looks whether a file is closed, or whole.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+
+/// A closed file of the right length; deleted when dropped before it was published.
+pub(super) struct Written {
+    pub(super) file: Temporary,
+    pub(super) length: u64,
+    /// The replicas that it should have and has not.
+    pub(super) replication: Option<u32>,
+}
+
+/// A path that is deleted when this is dropped.
+pub(super) struct Temporary {
+    names: Arc<NameNodes>,
+    pub(super) path: String,
+    pub(super) is_published: bool,
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+            return;
+        };
+        if !self.is_published {
+            let (names, path) = (Arc::clone(&self.names), std::mem::take(&mut self.path));
+            // What cannot be deleted now is swept later.
+            runtime.spawn(async move { names.delete(&path).await });
+        }
+    }
+}
+
+/// Writes the content, piece by piece, and closes the file.
+pub(super) async fn write(
+    names: &Arc<NameNodes>,
+    mut content: Content,
+    place: impl Fn(&Trouble) -> BinaryError,
+) -> Result<Written, BinaryError> {
+    let (sender, pieces) = mpsc::channel(1);
+    let mut writing = tokio::spawn(carry(Arc::clone(names), pieces));
+    let limit = names.data_step();
+    loop {
+        // `None` ends the content; without it the task knows that this put was given up.
+        let piece = content.next().await.transpose()?;
+        let is_last = piece.is_none();
+        match timeout(limit, sender.send(piece)).await {
+            Ok(Ok(())) if !is_last => {}
+            Ok(Ok(()) | Err(_)) => break,
+            Err(_) => return Err(place(&Trouble::stalled(limit))),
+        }
+    }
+    match timeout(limit, &mut writing).await {
+        Ok(Ok(written)) => written.map_err(|trouble| place(&trouble)),
+        Ok(Err(panicked)) => Err(place(&Trouble::new(Kind::Other, panicked.to_string()))),
+        Err(_) => Err(place(&Trouble::stalled(limit))),
+    }
+}
+
+async fn carry(
+    names: Arc<NameNodes>,
+    mut pieces: mpsc::Receiver<Option<Bytes>>,
+) -> Result<Written, Trouble> {
+    let given_up = || Trouble::new(Kind::Other, "the upload was cancelled");
+    let first = pieces.recv().await.ok_or_else(given_up)?;
+    let mut next = match first {
+        Some(_) => pieces.recv().await.ok_or_else(given_up)?,
+        None => None,
+    };
+    let (mut file, replication) = begin(&names, first.unwrap_or_default(), next.is_none()).await?;
+    while let Some(piece) = next.take() {
+        let failed = match file.write(piece).await {
+            Ok(()) => match pieces.recv().await {
+                Some(piece) => {
+                    next = piece;
+                    None
+                }
+                None => Some(given_up()),
+            },
+            Err(error) => Some(Trouble::of_data(error)),
+        };
+        if let Some(trouble) = failed {
+            file.abandon();
+            return Err(trouble);
+        }
+    }
+    let (temporary, length) = file.close(&names).await?;
+    Ok(Written {
+        file: temporary,
+        length,
+        replication,
+    })
+}
+
+/// Opens a file and writes the first bytes, by which its DataNodes are found. The NameNode offers
+/// a dead one for minutes, and the crate takes what is offered: so tries under new names, with
+/// fewer replicas. Tells how many the file should have, if it has fewer. When these bytes are the
+/// whole content, as they mostly are, the file is closed, too: that can fail for the same reasons.
+async fn begin(
+    names: &Arc<NameNodes>,
+    first: Bytes,
+    is_whole: bool,
+) -> Result<(Open, Option<u32>), Trouble> {
+    let begun = Instant::now();
+    let normal = names.site.block_bytes;
+    let (mut replicas, mut wanted, mut block) = (None, None, normal);
+    for number in 0.. {
+        let tried = Instant::now();
+        let mut file = Open::create(names, replicas, block).await?;
+        let written = match file.write(first.clone()).await {
+            Ok(()) if is_whole => file.end(names.call()).await,
+            Ok(()) => file.sync(names.call()).await,
+            Err(error) => Err(Trouble::of_data(error)),
+        };
+        let Err(trouble) = written else {
+            return Ok((file, replicas.and(wanted)));
+        };
+        tracing::debug!(
+            ?trouble,
+            ?replicas,
+            "retrying an HDFS write with a new file"
+        );
+        if wanted.is_none() {
+            let status = names.status(&file.temporary.path).await;
+            match status {
+                Ok(status) => wanted = status.replication,
+                Err(trouble) => {
+                    file.abandon();
+                    return Err(trouble);
+                }
+            }
+        }
+        file.abandon();
+        let no_room = matches!(trouble.kind, Kind::Full | Kind::Quota);
+        let is_node = matches!(trouble.kind, Kind::DataNode) || trouble.may_pass();
+        if begun.elapsed() > names.data_step() || !(is_node || no_room && block != normal) {
+            return Err(trouble);
+        }
+        block = if no_room { normal } else { ONE_BLOCK_BYTES };
+        let most = if number < TRIES_WITH_TWO && tried.elapsed() < SLOW {
+            2
+        } else {
+            1
+        };
+        replicas = Some(wanted.unwrap_or(1).min(most));
+    }
+    Err(Trouble::new(Kind::DataNode, "no DataNode accepts a block"))
+}
+
+/// A file that is being written.
+struct Open {
+    temporary: Temporary,
+    writer: Arc<Mutex<FileWriter>>,
+    length: u64,
+    is_closed: bool,
+}
+
+impl Open {
+    async fn create(
+        names: &Arc<NameNodes>,
+        replication: Option<u32>,
+        block: u64,
+    ) -> Result<Self, Trouble> {
+        let created = names.ask(|client| {
+            // A name for each try: one whose answer was lost has the name and the lease.
+            let path = names.temporary();
+            let mut options = WriteOptions::default()
+                .permission(FILE_MODE)
+                .block_size(block);
+            options.replication = replication.or(names.site.replication);
+            async move { Ok((client.create(&path, options).await?, path)) }
+        });
+        let (writer, path) = created.await?;
+        Ok(Self {
+            temporary: Temporary {
+                names: Arc::clone(names),
+                path,
+                is_published: false,
+            },
+            writer: Arc::new(Mutex::new(writer)),
+            length: 0,
+            is_closed: false,
+        })
+    }
+
+    async fn write(&mut self, piece: Bytes) -> hdfs_native::Result<()> {
+        let written = self.writer.lock().await.write_bytes(piece).await?;
+        self.length += u64::try_from(written).unwrap_or(0);
+        Ok(())
+    }
+
+    /// Sees that all DataNodes of the block take it: each may be dead.
+    async fn sync(&mut self, limit: Duration) -> Result<(), Trouble> {
+        let writer = Arc::clone(&self.writer);
+        // Never dropped in the middle: the writer would forget its DataNodes, and keep them busy.
+        let syncing = tokio::spawn(async move { writer.lock().await.hsync().await });
+        match timeout(limit, syncing).await {
+            // Of an erasure-coded folder, which has no such call.
+            Ok(Ok(Ok(()) | Err(HdfsError::OperationFailed(_)))) => Ok(()),
+            Ok(Ok(Err(error))) => Err(Trouble::of_data(error)),
+            Ok(Err(panicked)) => Err(Trouble::new(Kind::Other, panicked.to_string())),
+            Err(_) => Err(Trouble::stalled(limit)),
+        }
+    }
+
+    /// Ends the last block, which its DataNodes sync, and closes the file.
+    async fn end(&mut self, limit: Duration) -> Result<(), Trouble> {
+        let ended = timeout(limit, async { self.writer.lock().await.close().await }).await;
+        ended
+            .map_err(|_| Trouble::stalled(limit))?
+            .map_err(Trouble::of_data)?;
+        self.is_closed = true;
+        Ok(())
+    }
+
+    /// Closes the file and sees that it is whole.
+    async fn close(mut self, names: &NameNodes) -> Result<(Temporary, u64), Trouble> {
+        let path = &self.temporary.path.clone();
+        if !self.is_closed && self.end(names.data_step()).await.is_err() {
+            // The answer may be lost and the file closed; else the NameNode closes it now.
+            let recover = |client: Client| async move { client.recover_lease(path).await };
+            until(names, recover, Trouble::silent).await?;
+        }
+        // A close after a failure may succeed with a part of the file, or with none.
+        let found = names.status(path).await?.length;
+        if u64::try_from(found) != Ok(self.length) {
+            let said = format!("{found} of {} bytes arrived", self.length);
+            return Err(Trouble::new(Kind::DataNode, said));
+        }
+        // A NameNode may close a file before a DataNode has told of its last block
+        // (`dfs.namenode.file.close.num-committed-allowed`): until then readers get it without that block.
+        let is_whole =
+            |client: Client| async move { Ok(client.read(path).await?.file_length() == found) };
+        until(names, is_whole, Trouble::stalled).await?;
+        Ok((self.temporary, self.length))
+    }
+
+    /// Lets go of the DataNodes, then deletes the file.
+    fn abandon(mut self) {
+        tokio::spawn(async move {
+            let _ = self.end(ABANDONED).await;
+            drop(self.temporary);
+        });
+    }
+}
+
+/// Polls the NameNode until the answer is `true`, for at most the timeout of one request.
+async fn until<F: Future<Output = hdfs_native::Result<bool>>>(
+    names: &NameNodes,
+    question: impl Fn(Client) -> F,
+    too_late: fn(Duration) -> Trouble,
+) -> Result<(), Trouble> {
+    let mut retry = RetryPolicy::every(LOOK_AGAIN).within(names.call()).start();
+    while !names.ask(&question).await? {
+        if !retry.wait().await {
+            return Err(too_late(names.call()));
+        }
+    }
+    Ok(())
+}

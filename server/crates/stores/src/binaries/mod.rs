@@ -1,0 +1,13 @@
+//! The real stores of binaries, and the local cache in front of them.
+
+pub mod apart;
+pub mod cache;
+pub mod checked;
+mod chunks;
+pub mod environment;
+pub mod files;
+pub mod hdfs;
+mod monitor;
+pub mod postgres;
+pub mod s3;
+mod temporary;

@@ -1,0 +1,208 @@
+//! Requests to a bucket, and their errors in one line with a remedy.
+
+use super::proxy::Proxy;
+use super::{Location, S3Options};
+use crate::binaries::environment::variable;
+use doyen_runtime::store::{BinaryError, Content};
+use doyen_support::errors::{has_cause, root_cause};
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpError;
+use object_store::path::Path;
+use object_store::{
+    Certificate, ClientOptions, Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    PutPayload, RetryConfig,
+};
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+/// How long a response, or the next piece of one, may take. A download as a whole has no limit.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Callers retry too, for as long as their own deadlines allow.
+const RETRIES_MAX: usize = 3;
+
+/// A client for the keys below a prefix.
+#[derive(Clone)]
+pub(super) struct Bucket {
+    pub(super) client: AmazonS3,
+    pub(super) location: Location,
+    /// The address of the proxy, for messages.
+    proxy: Option<String>,
+}
+
+impl Bucket {
+    /// Makes no request yet.
+    pub(super) fn open(options: &S3Options) -> Result<Self, String> {
+        let endpoint = options.endpoint.as_deref();
+        let mut client = ClientOptions::new()
+            .with_timeout_disabled()
+            .with_read_timeout(READ_TIMEOUT)
+            .with_allow_http(endpoint.is_some_and(|url| url.starts_with("http://")));
+        for certificate in options.certificates()? {
+            client = client.with_root_certificate(certificate);
+        }
+        let proxy = Proxy::of(endpoint, variable)?;
+        if let Some(proxy) = &proxy {
+            let mut excludes = options.credentials.hosts();
+            excludes.push(proxy.excludes.clone());
+            client = client
+                .with_proxy_url(proxy.url())
+                .with_proxy_excludes(excludes.join(","));
+        } else {
+            // Only a proxy of our own keeps the client from following `HTTP_PROXY` to the plain
+            // endpoints that give out credentials. This one applies to no host.
+            client = client
+                .with_proxy_url("http://unused.invalid")
+                .with_proxy_excludes("*,0.0.0.0/0,::/0");
+        }
+        let proxy = proxy.map(|proxy| proxy.address().to_owned());
+        let name = &options.location.bucket;
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(name)
+            .with_region(&options.region)
+            // AWS's wildcard certificate does not cover a name with dots.
+            .with_virtual_hosted_style_request(endpoint.is_none() && !name.contains('.'))
+            // Not every compatible service has it.
+            .with_disable_bulk_delete(true)
+            .with_client_options(client)
+            .with_retry(RetryConfig {
+                max_retries: RETRIES_MAX,
+                retry_timeout: READ_TIMEOUT,
+                ..RetryConfig::default()
+            });
+        if let Some(endpoint) = endpoint {
+            builder = builder.with_endpoint(endpoint);
+        }
+        let location = options.location.clone();
+        match options.credentials.apply(builder).build() {
+            Ok(client) => Ok(Self {
+                client,
+                location,
+                proxy,
+            }),
+            Err(error) => Err(format!("cannot create a client for {location}: {error}")),
+        }
+    }
+
+    /// The key of a path below the prefix.
+    pub(super) fn key(&self, path: &str) -> Result<Path, BinaryError> {
+        Path::parse(format!("{}/{path}", self.location.prefix))
+            .map_err(|error| BinaryError::Content(error.to_string()))
+    }
+
+    pub(super) async fn head(&self, key: &Path) -> Result<Option<ObjectMeta>, BinaryError> {
+        self.found(self.client.head(key).await)
+    }
+
+    pub(super) async fn get(&self, key: &Path) -> Result<Option<Content>, BinaryError> {
+        let response = self.found(self.client.get(key).await)?;
+        Ok(response.map(|response| {
+            let bucket = self.clone();
+            let pieces = response.into_stream();
+            pieces.map_err(move |error| bucket.failure(&error)).boxed()
+        }))
+    }
+
+    /// Returns whether the condition of `mode` held, so that the object was written.
+    pub(super) async fn put(
+        &self,
+        key: &Path,
+        payload: PutPayload,
+        mode: PutMode,
+    ) -> Result<bool, BinaryError> {
+        match self.client.put_opts(key, payload, mode.into()).await {
+            Ok(_) => Ok(true),
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
+    pub(super) async fn delete(&self, key: &Path) -> Result<(), BinaryError> {
+        self.found(self.client.delete(key).await).map(drop)
+    }
+
+    /// `None` for a missing key. A missing bucket is an error.
+    fn found<T>(&self, outcome: Result<T, Error>) -> Result<Option<T>, BinaryError> {
+        match outcome {
+            Ok(value) => Ok(Some(value)),
+            Err(error @ Error::NotFound { .. })
+                if element(&error.to_string(), "Code") != Some("NoSuchBucket") =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
+    /// Callers retry the kind `ConnectionAborted`, and report the others at once.
+    pub(super) fn failure(&self, error: &Error) -> BinaryError {
+        let text = error.to_string();
+        let is_network = has_cause(error, |_: &HttpError| true);
+        let cause = root_cause(error);
+        let is_overloaded = text.contains("status code: 5") || text.contains("status code: 429");
+        // Of a response only these two are shown: the rest may repeat the session token.
+        let reason = match element(&text, "Code") {
+            Some(code) => {
+                let message = element(&text, "Message").unwrap_or_default();
+                format!("{code}: {}{}", message.trim_end_matches('.'), remedy(code))
+            }
+            None if matches!(error, Error::PermissionDenied { .. }) => {
+                format!("access denied{}", remedy("AccessDenied"))
+            }
+            None if is_network => {
+                let proxy = self.proxy.as_ref().map(|at| format!(", the proxy {at}"));
+                let proxy = proxy.unwrap_or_default();
+                format!("{cause}; check doyen.s3.endpoint{proxy} and, for TLS, doyen.s3.ca-file")
+            }
+            None => cause.lines().next().unwrap_or_default().to_owned(),
+        };
+        let kind = match is_network || is_overloaded {
+            true => ErrorKind::ConnectionAborted,
+            false => ErrorKind::Other,
+        };
+        io::Error::new(kind, format!("{}: {reason}", self.location)).into()
+    }
+}
+
+impl S3Options {
+    /// Whether the variable that names the proxy, if any, can be understood.
+    #[doc(hidden)]
+    pub fn check_proxy(&self) -> Result<(), String> {
+        Proxy::of(self.endpoint.as_deref(), variable).map(drop)
+    }
+
+    /// The certificates of `doyen.s3.ca-file`.
+    #[doc(hidden)]
+    pub fn certificates(&self) -> Result<Vec<Certificate>, String> {
+        let Some(file) = &self.ca_file else {
+            return Ok(Vec::new());
+        };
+        let found = doyen_support::net::tls::pem::certificates(file)?;
+        let converted = found.iter().map(|der| Certificate::from_der(der));
+        converted
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))
+    }
+}
+
+/// The text of an element of S3's XML error response.
+fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = text.split_once(&format!("<{name}>"))?;
+    rest.split_once('<').map(|(content, _)| content)
+}
+
+fn remedy(code: &str) -> &'static str {
+    match code {
+        "NoSuchBucket" => "; create the bucket, or correct doyen.s3.url",
+        "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "ExpiredToken" | "InvalidToken" => {
+            "; check the credentials (doyen.s3.credentials)"
+        }
+        "AccessDenied" => {
+            "; check the credentials, which need s3:ListBucket, s3:GetObject, s3:PutObject, \
+             s3:DeleteObject and s3:AbortMultipartUpload"
+        }
+        "AuthorizationHeaderMalformed" | "PermanentRedirect" => "; check doyen.s3.region",
+        "RequestTimeTooSkewed" => "; set this host's clock",
+        _ => "",
+    }
+}

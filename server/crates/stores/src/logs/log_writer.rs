@@ -1,0 +1,227 @@
+//! Appends to a stored log, and drops its beginning when it is too long.
+//!
+//! New output is first stored in the record itself. When that is too much, the last segment is
+//! replaced by a longer one, until it is full. So a log that grows slowly leaves few objects.
+
+use super::log::{LineIndex, LogRecord, SEGMENT_BYTES, count_line_feeds, note};
+use super::{SharedStores, StoreResult};
+use bytes::Bytes;
+use doyen_core::records::context::IntentNumber;
+use doyen_core::records::reports::Segment;
+use doyen_core::store::key::Key;
+use doyen_core::store::transaction::Version;
+use futures_util::{StreamExt, stream};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The max output in the record of a log that is being written, and of one that stays as history.
+const OPEN_TAIL_BYTES_MAX: usize = 4 * 1024;
+const CLOSED_TAIL_BYTES_MAX: usize = 1024;
+/// Each attempt leaves a short segment, and the record has a size limit.
+const SEGMENTS_MAX: usize = 2_000;
+/// A source that never runs dry still gets its record written after so many reads.
+const READS_PER_ROUND_MAX: usize = 48;
+const OBJECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The writer of one log, for one attempt. It touches no store until there is output.
+pub struct LogWriter {
+    stores: SharedStores,
+    owner: String,
+    attempt: IntentNumber,
+    bytes_max: u64,
+    state: State,
+    /// The record as it was last read or written.
+    stored: LogRecord,
+    /// Its version; the outer `None` after a commit that failed.
+    version: Option<Option<Version>>,
+    segments: Vec<Segment>,
+    /// The line feeds before each of the last segments, and before `open_start`.
+    segment_lines: Vec<u64>,
+    open_lines: u64,
+    /// The output from `open_start` on, which is in no full segment.
+    open: Vec<u8>,
+    open_start: u64,
+    /// So much of `open` is the last segment.
+    open_stored: usize,
+    /// Segments to delete once the record no longer names them.
+    obsolete: Vec<Segment>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// It is not known yet whether an earlier attempt left a log.
+    New,
+    Writing,
+    /// A later attempt has taken over.
+    Superseded,
+}
+
+impl LogWriter {
+    pub fn new(stores: SharedStores, owner: String, attempt: IntentNumber, bytes_max: u64) -> Self {
+        Self {
+            stores,
+            owner,
+            attempt,
+            bytes_max,
+            state: State::New,
+            stored: LogRecord::default(),
+            version: None,
+            segments: Vec::new(),
+            segment_lines: Vec::new(),
+            open_lines: 0,
+            open: Vec::new(),
+            open_start: 0,
+            open_stored: 0,
+            obsolete: Vec::new(),
+        }
+    }
+
+    /// Stores what `next` returns until that is empty, and then closes the log if `close` is set.
+    /// Returns whether the source ran dry. After an error, call it again: nothing is lost or doubled.
+    pub async fn ship(
+        &mut self,
+        mut next: impl FnMut() -> Vec<u8>,
+        close: bool,
+    ) -> StoreResult<bool> {
+        if self.open.is_empty() {
+            self.open = next();
+        }
+        if self.state == State::New && self.open.is_empty() {
+            return Ok(true);
+        }
+        if self.version.is_none() {
+            self.read_record().await?;
+        }
+        if self.state == State::Superseded {
+            return Ok(true);
+        }
+        let dry = self.store_segments(next, close).await;
+        // Also without the binary store, readers get the beginning and learn that there is more.
+        self.write_record(close && dry == Ok(true)).await?;
+        dry
+    }
+
+    fn key(&self) -> Key {
+        self.stores.layout.log(&self.owner)
+    }
+
+    async fn read_record(&mut self) -> StoreResult<()> {
+        let found = self.stores.read::<LogRecord>(&self.key()).await?;
+        self.version = Some(found.as_ref().map(|found| found.version));
+        let exists = found.is_some();
+        self.stored = found.map(|found| found.value).unwrap_or_default();
+        if self.stored.attempt > self.attempt {
+            self.state = State::Superseded;
+        } else if self.state == State::New {
+            self.state = State::Writing;
+            if exists {
+                self.continue_earlier_attempt();
+            }
+        }
+        Ok(())
+    }
+
+    fn continue_earlier_attempt(&mut self) {
+        let earlier = &self.stored;
+        let note = note(match earlier.closed {
+            true => "a new attempt begins",
+            false => "a new attempt begins; the last output of the previous one may be lost",
+        });
+        self.open = [&earlier.tail[..], &note, &self.open].concat();
+        self.open_start = earlier.tail_start;
+        self.segments.clone_from(&earlier.segments);
+        let index = earlier.line_index();
+        (self.segment_lines, self.open_lines) = (index.segments, index.tail);
+    }
+
+    async fn store_segments(
+        &mut self,
+        mut next: impl FnMut() -> Vec<u8>,
+        close: bool,
+    ) -> StoreResult<bool> {
+        let mut is_dry = false;
+        for _ in 0..READS_PER_ROUND_MAX {
+            while self.open.len() >= SEGMENT_BYTES {
+                self.store_open(SEGMENT_BYTES).await?;
+                self.open_lines += count_line_feeds(&self.open[..SEGMENT_BYTES]);
+                self.open.drain(..SEGMENT_BYTES);
+                self.open_start += SEGMENT_BYTES as u64;
+                self.open_stored = 0;
+            }
+            let output = next();
+            is_dry = output.is_empty();
+            if is_dry {
+                break;
+            }
+            self.open.extend(output);
+        }
+        let tail_max = match close {
+            true => CLOSED_TAIL_BYTES_MAX,
+            false => OPEN_TAIL_BYTES_MAX,
+        };
+        if is_dry && self.open.len() - self.open_stored > tail_max {
+            self.store_open(self.open.len()).await?;
+        }
+        Ok(is_dry)
+    }
+
+    /// Stores the first `length` bytes of `open` as the last segment.
+    async fn store_open(&mut self, length: usize) -> StoreResult<()> {
+        let segment = Segment::new(
+            self.attempt,
+            self.open_start,
+            self.open_start + length as u64,
+        );
+        let content = stream::iter([Ok(Bytes::copy_from_slice(&self.open[..length]))]);
+        let name = segment.object(&self.owner);
+        let put = self.stores.binaries.put(&name, content.boxed());
+        match timeout(OBJECT_TIMEOUT, put).await {
+            Ok(stored) => stored.map_err(|error| error.to_string())?,
+            Err(_) => return Err("the binary store did not respond in time".into()),
+        };
+        if self.open_stored > 0 {
+            self.obsolete.extend(self.segments.pop());
+        } else {
+            self.segment_lines.push(self.open_lines);
+        }
+        self.segments.push(segment);
+        self.open_stored = length;
+        while let [first, _, ..] = self.segments[..]
+            && (segment.end - first.start > self.bytes_max || self.segments.len() > SEGMENTS_MAX)
+        {
+            self.obsolete.push(self.segments.remove(0));
+        }
+        let dropped = (self.segment_lines.len()).saturating_sub(self.segments.len());
+        self.segment_lines.drain(..dropped);
+        Ok(())
+    }
+
+    async fn write_record(&mut self, closed: bool) -> StoreResult<()> {
+        let (stored, tail) = self.open.split_at(self.open_stored);
+        let tail_start = self.open_start + self.open_stored as u64;
+        let record = LogRecord {
+            attempt: self.attempt,
+            segments: self.segments.clone(),
+            tail_start,
+            lines: LineIndex {
+                segments: self.segment_lines.clone(),
+                tail: self.open_lines + count_line_feeds(stored),
+                tail_start,
+            },
+            tail: tail[..tail.len().min(OPEN_TAIL_BYTES_MAX)].to_vec(),
+            closed,
+            rest: self.stored.rest.clone(),
+        };
+        if record != self.stored {
+            let read = self.version.take().flatten();
+            self.version = Some(self.stores.write(&self.key(), read, Some(&record)).await?);
+            self.stored = record;
+        }
+        for segment in std::mem::take(&mut self.obsolete) {
+            // The sweep of the binary store finds what is left over.
+            let name = segment.object(&self.owner);
+            let _ = timeout(OBJECT_TIMEOUT, self.stores.binaries.delete(&name)).await;
+        }
+        Ok(())
+    }
+}

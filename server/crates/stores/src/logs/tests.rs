@@ -1,0 +1,120 @@
+//! Logs are written, continued and cleaned up, on the in-memory stores.
+
+use super::cleanup::clean_shard;
+use super::log::{LogRecord, SEGMENT_BYTES};
+use super::log_writer::LogWriter;
+use super::*;
+use doyen_core::identity::{ClusterId, JobId};
+use doyen_core::records::context::IntentNumber;
+use doyen_runtime::store::memory::{MemoryBinaries, MemoryStore};
+use futures_util::StreamExt;
+use std::time::Duration;
+
+const JOB: &str = "00000000-0001-7000-9000-0000000000a7";
+const SHARD: u8 = 0xa7;
+
+fn stores() -> (SharedStores, Arc<MemoryStore>) {
+    let metadata = Arc::new(MemoryStore::new());
+    let stores = SharedStores {
+        layout: Layout::new(&ClusterId::new("c")),
+        metadata: metadata.clone(),
+        binaries: Arc::new(MemoryBinaries::new()),
+    };
+    (stores, metadata)
+}
+
+fn writer(stores: &SharedStores, attempt: u64) -> LogWriter {
+    LogWriter::new(stores.clone(), JOB.into(), IntentNumber(attempt), 1 << 20)
+}
+
+async fn ship(writer: &mut LogWriter, output: &[u8], close: bool) -> StoreResult<bool> {
+    let mut output = output.to_vec();
+    writer.ship(|| std::mem::take(&mut output), close).await
+}
+
+async fn stored(stores: &SharedStores) -> (LogRecord, Vec<u8>) {
+    let key = stores.layout.log(JOB);
+    let log = stores.read::<LogRecord>(&key).await.unwrap().unwrap().value;
+    let mut bytes = Vec::new();
+    for segment in &log.segments {
+        let mut content = stores.binaries.get(&segment.object(JOB)).await.unwrap();
+        while let Some(piece) = content.next().await {
+            bytes.extend(piece.unwrap());
+        }
+    }
+    bytes.extend(&log.tail);
+    (log, bytes)
+}
+
+#[tokio::test]
+async fn an_empty_log_needs_no_store() {
+    let (stores, metadata) = stores();
+    metadata.set_away(true);
+    assert_eq!(ship(&mut writer(&stores, 1), b"", true).await, Ok(true));
+}
+
+#[tokio::test]
+async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
+    let (stores, metadata) = stores();
+    let (mut writer, mut all) = (writer(&stores, 1), Vec::new());
+    for (round, length) in [7, 3_000, 3_000, 50, 300_000, 900_000, 9, 262_144, 2_000]
+        .into_iter()
+        .enumerate()
+    {
+        let output: Vec<u8> = (all.len()..all.len() + length)
+            .map(|offset| u8::try_from(offset % 251).unwrap())
+            .collect();
+        all.extend(&output);
+        if round % 2 == 0 {
+            metadata.lose_next_answer();
+            ship(&mut writer, &output, false).await.unwrap_err();
+            assert_eq!(ship(&mut writer, b"", false).await, Ok(true));
+        } else {
+            assert_eq!(ship(&mut writer, &output, false).await, Ok(true));
+        }
+        let (log, bytes) = stored(&stores).await;
+        assert_eq!(log.end(), all.len() as u64);
+        assert!(all.ends_with(&bytes) && log.end() - log.start() == bytes.len() as u64);
+        let objects = stores.binaries.list().await.unwrap();
+        assert_eq!(objects.len(), log.segments.len(), "round {round}");
+    }
+    ship(&mut writer, b"", true).await.unwrap();
+    let (log, bytes) = stored(&stores).await;
+    assert!(log.closed && log.tail.is_empty() && all.ends_with(&bytes));
+    assert!((3 * SEGMENT_BYTES..=4 * SEGMENT_BYTES).contains(&bytes.len()));
+}
+
+#[tokio::test]
+async fn a_later_attempt_continues_the_log_and_shuts_the_earlier_one_out() {
+    let (stores, _) = stores();
+    let (mut first, mut second) = (writer(&stores, 1), writer(&stores, 2));
+    ship(&mut first, b"one", false).await.unwrap();
+    ship(&mut second, b"two", true).await.unwrap();
+    ship(&mut first, b"late", true).await.unwrap_err();
+    assert_eq!(ship(&mut first, b"", true).await, Ok(true));
+    ship(&mut writer(&stores, 3), b"three", true).await.unwrap();
+    assert_eq!(
+        String::from_utf8(stored(&stores).await.1).unwrap(),
+        "one\n[doyen: a new attempt begins; the last output of the previous one may be lost]\n\
+         two\n[doyen: a new attempt begins]\nthree"
+    );
+}
+
+#[tokio::test]
+async fn a_log_is_deleted_after_its_job_and_not_before() {
+    let (stores, _) = stores();
+    ship(&mut writer(&stores, 1), &[0; 300_000], true)
+        .await
+        .unwrap();
+    let job = stores.layout.done(&JobId::new(JOB));
+    let version = stores.write(&job, None, Some(&0)).await.unwrap();
+    assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(0));
+
+    assert_eq!(stores.binaries.list().await.unwrap().len(), 2);
+
+    stores.write::<u8>(&job, version, None).await.unwrap();
+    assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(1));
+    assert!(stores.binaries.list().await.unwrap().is_empty());
+    let key = stores.layout.log(JOB);
+    assert_eq!(stores.read::<LogRecord>(&key).await, Ok(None));
+}

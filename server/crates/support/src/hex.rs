@@ -1,0 +1,30 @@
+//! Bytes as hexadecimal digits.
+
+use std::io;
+
+/// Lower-case hexadecimal digits.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A new secret of 256 random bits.
+pub fn random_secret() -> io::Result<String> {
+    let mut random = [0; 32];
+    let filled = getrandom::fill(&mut random);
+    filled.map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
+    Ok(hex(&random))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_byte_has_two_digits_and_secrets_differ() {
+        assert_eq!(hex(&[0, 0x0a, 0xff]), "000aff");
+        let secret = random_secret().unwrap();
+        assert_eq!(secret.len(), 64);
+        assert_ne!(secret, random_secret().unwrap());
+    }
+}

@@ -1,0 +1,60 @@
+//! Text that a program wrote for a terminal, as a reader would have seen it there.
+
+use super::text::cut;
+use std::str::Chars;
+
+/// The text without escape sequences. Of a line that carriage returns rewrote, the last state is kept.
+pub fn readable(text: &str) -> String {
+    let (mut plain, mut rest) = (String::with_capacity(text.len()), text.chars());
+    while let Some(character) = rest.next() {
+        match character {
+            '\x1b' => skip_sequence(&mut rest),
+            '\n' | '\r' | '\t' => plain.push(character),
+            _ if character.is_control() => {}
+            _ => plain.push(character),
+        }
+    }
+    let lines = plain.split('\n');
+    let lines = lines.map(|line| line.rsplit('\r').find(|state| !state.is_empty()));
+    let lines: Vec<&str> = lines.map(Option::unwrap_or_default).collect();
+    lines.join("\n")
+}
+
+/// The first line that is not blank, cut to so many characters.
+pub fn headline(text: &str, characters: usize) -> String {
+    let text = readable(text);
+    cut(text.trim().lines().next().unwrap_or_default(), characters)
+}
+
+/// Skips what follows an escape character (ECMA-48), but never a line break.
+fn skip_sequence(rest: &mut Chars<'_>) {
+    let text = rest.as_str();
+    let line = text.split('\n').next().unwrap_or_default();
+    let mut characters = line.char_indices();
+    let last = match characters.next() {
+        Some((_, '[')) => characters.find(|(_, c)| ('@'..='~').contains(c)),
+        Some((_, ']')) => characters.find(|(at, c)| *c == '\x07' || line[..*at].ends_with('\x1b')),
+        Some((_, ' '..='/')) => characters.next(),
+        other => other,
+    };
+    let end = last.map_or(0, |(at, c)| at + c.len_utf8());
+    *rest = text[end..].chars();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escape_sequences_vanish_and_a_rewritten_line_keeps_its_last_state() {
+        for (written, seen) in [
+            ("\x1b[1;31mrød\x1b[0m\x1b(B.", "rød."),
+            ("10%\r100%\r\nnext\n", "100%\nnext\n"),
+            ("\x1b]0;title\x07a\x1b]8;;http://h\x1b\\b", "ab"),
+            ("cut \x1b[3\nnext\x1b", "cut [3\nnext"),
+        ] {
+            assert_eq!(readable(written), seen);
+        }
+        assert_eq!(headline("\n first line\nsecond", 5), "first…");
+    }
+}
