@@ -1,7 +1,8 @@
-//! Acts on this server's host for the singleton holder: launches, checks and kills drivers (rule E10).
+//! Acts on this server's host for the singleton holder: launches, checks and kills drivers (rule
+//! E10).
 //!
-//! A request of a former holder does no harm. A launch names a recorded intent, and a driver that comes
-//! too late exits (E2). A kill names one process (E5).
+//! A request of a former holder does no harm. A launch names a recorded intent, and a driver that
+//! comes too late exits (E2). A kill names one process (E5).
 
 use super::purpose::NodeHandle;
 use crate::identity::{ContextId, Identity, Incarnation};
@@ -11,10 +12,10 @@ use crate::records::context::{ContextRecord, IntentKind, IntentNumber, Owner};
 use crate::wire::{Message, Placement};
 use std::collections::BTreeMap;
 
-/// Reports can get lost; beyond so many open requests all are forgotten. The holder asks again.
+/// Effect reports can get lost, so all open requests are dropped at this count. The holder retries.
 const REQUESTS_MAX: usize = 4_096;
 
-/// Who waits for the reports of which effects.
+/// The open requests: for each effect, the server that waits for its report.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Agent {
     requests: BTreeMap<(ContextId, Subject), Identity>,
@@ -27,7 +28,7 @@ enum Subject {
 }
 
 impl Agent {
-    /// Carries out a request; responses are not for the agent.
+    /// Carries out a placement request. Responses are ignored: the supervisor handles them.
     pub(super) fn requested(
         &mut self,
         node: &mut NodeHandle<'_>,

@@ -9,12 +9,12 @@ use crate::wire::Message;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Beyond so many drivers, those without a connection are forgotten.
+/// At this many known drivers, disconnected ones are forgotten.
 pub(crate) const DRIVERS_MAX: usize = 4_096;
-/// A server reports each driver to the holder at most so often.
+/// The minimum interval between two reports of the same driver to the holder.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Kept by every server; the holder decides from it.
+/// The known drivers. Every server tracks them; the holder uses them to detect lost drivers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contacts {
     drivers: BTreeMap<Incarnation, Contact>,
@@ -22,15 +22,15 @@ pub(crate) struct Contacts {
     owners: BTreeMap<ContextId, Identity>,
 }
 
-/// What is known of one driver.
+/// The liveness state of one driver.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contact {
-    /// Its last heartbeat, here or at another server.
+    /// When its last heartbeat arrived, here or at another server.
     pub(crate) heard: Time,
     pub(crate) linked: bool,
     /// When it was last reported, and to which holder.
     reported: Option<(Time, Incarnation)>,
-    /// What it last said of itself to this server.
+    /// The last heartbeat that it sent to this server.
     heartbeat: Option<Heartbeat>,
 }
 
@@ -58,8 +58,8 @@ impl Contacts {
         Some(&self.get(driver)?.heartbeat.as_ref()?.context)
     }
 
-    /// Records a heartbeat, and confirms it only if it reaches the holder, who could otherwise declare
-    /// the driver lost. True if the driver was unknown or disconnected before.
+    /// Records a heartbeat. Acknowledges it only if this server can reach the holder, which could
+    /// otherwise declare the driver lost. Returns true if the driver was unknown or disconnected.
     pub(super) fn heartbeat(&mut self, node: &mut NodeHandle<'_>, heartbeat: Heartbeat) -> bool {
         let (from, sequence) = (heartbeat.from.clone(), heartbeat.sequence);
         let linked = node.is_connected(&from);
@@ -84,7 +84,7 @@ impl Contacts {
         }
     }
 
-    /// True if the peer is a known driver.
+    /// Marks a driver as disconnected. Returns true if the peer is a known driver.
     pub(super) fn disconnected(&mut self, peer: &Identity) -> bool {
         let Some(contact) = self.drivers.get_mut(&peer.incarnation) else {
             return false;
@@ -121,7 +121,8 @@ impl Contacts {
     fn heard(&mut self, node: &NodeHandle<'_>, driver: Incarnation) -> &mut Contact {
         let now = node.now();
         if self.drivers.len() >= DRIVERS_MAX && !self.drivers.contains_key(&driver) {
-            // First the lost ones; those that only other servers hear go if that is not enough.
+            // Drop lost drivers first. If that is not enough, also drop those that are connected
+            // only to other servers.
             let lost_after = node.times().driver_lost_after;
             self.drivers
                 .retain(|_, contact| contact.linked || now.since(contact.heard) < lost_after);
@@ -136,8 +137,9 @@ impl Contacts {
 }
 
 impl Contact {
-    /// The holder counts from the last heartbeat that any server reports. So the pause between two
-    /// reports stays well below the fifth of `driver-lost-after` by which a driver gives up earlier.
+    /// Reports the driver to the holder, if a report is due. The holder's timeout runs from the
+    /// last heartbeat that any server reports. A driver gives up a fifth of `driver-lost-after`
+    /// earlier than the holder, so the report interval stays well below that margin.
     fn report(&mut self, node: &mut NodeHandle<'_>, driver: Incarnation) {
         let now = node.now();
         let pause = REPORT_INTERVAL.min(node.times().driver_lost_after / 10);

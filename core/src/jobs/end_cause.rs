@@ -1,4 +1,4 @@
-//! Why a context has ended, from what its record says.
+//! Derives from a context's record why the context ended.
 
 use super::settings::ContextSettings;
 use crate::records::context::{ContextRecord, ContextState};
@@ -20,13 +20,14 @@ pub enum EndCause {
     AdHoc,
     /// It had no job for this long.
     IdleTimeout(Duration),
-    /// It was idle and older than this.
+    /// It was idle and older than this maximum age.
     MaxAge(Duration),
     /// It was never ready. Its error says why.
     StartFailed,
     /// Its driver or engine died or was lost, or a job's error ended it. Its error says which.
     Failed,
-    /// It was stopped under a release that records no cause, or one that this release does not know.
+    /// It was stopped under a release that records no cause, or one that this release does not
+    /// know.
     Unknown,
 }
 
@@ -36,7 +37,7 @@ impl EndCause {
     pub fn of(context: &ContextRecord) -> Option<Self> {
         context.ended?;
         if context.state != ContextState::Finished {
-            // A policy that gives up also ends a context in `ERROR`.
+            // A context that exhausts its restart policy also ends in `ERROR`.
             let policy = context.restart_policy();
             let gave_up =
                 context.attempt() > 1 || policy.is_some_and(|p| p.max_restarts == Some(0));
@@ -59,8 +60,8 @@ impl EndCause {
     }
 }
 
-/// A driver does not report which limit it reached. Past its maximum age a context ends as soon as it
-/// is idle, so that limit comes first (E11).
+/// A driver does not report which limit it reached. Past its maximum age a context ends as soon as
+/// it is idle, so that limit comes first (E11).
 fn reached_limit(context: &ContextRecord) -> EndCause {
     let settings = ContextSettings::parse(&context.settings);
     let is_past = |age: Duration| context.ended >= Some(context.started.after(age));

@@ -1,8 +1,8 @@
 //! The job server: the first user of [`crate::cluster`].
 //!
-//! Every [`server`] runs a gateway, which writes clients' requests as records and answers from them.
-//! The holder of the singleton also runs the supervisor, which decides about contexts. A [`driver`] is a
-//! process of its own: it owns one context and runs its jobs.
+//! Every [`server`] runs a gateway, which writes clients' requests as records and answers from
+//! them. The holder of the singleton also runs the supervisor, which decides about contexts. A
+//! [`driver`] is a process of its own: it owns one context and runs its jobs.
 
 mod agent;
 pub mod application;

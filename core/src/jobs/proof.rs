@@ -1,6 +1,6 @@
-//! What proves, on a server's own host, that an attempt is over (rule E3).
+//! Decides whether the evidence on a server's own host proves that an attempt is over (rule E3).
 //!
-//! The server collects the [`Evidence`]. Whatever is missing, hidden or from another namespace
+//! The server collects the [`Evidence`]. Evidence that is missing, hidden or from another namespace
 //! proves nothing, and leaves the decision to the lease.
 
 use crate::input::Verdict;
@@ -9,13 +9,13 @@ use crate::input::Verdict;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Place {
-    /// In this server's PID namespace, so the server sees whatever is left of the attempt.
+    /// In this server's PID namespace, so the server sees all remaining processes of the attempt.
     Here,
     /// In another container on this kernel, whose main process has exited.
     EndedContainer,
     /// On a machine with this one's id and name, before its last boot, and not in a container.
     EarlierBoot,
-    /// Anywhere else, or nobody can tell.
+    /// Anywhere else, or unknown.
     Elsewhere,
 }
 
@@ -31,7 +31,7 @@ pub enum Lock {
     Unrelated,
 }
 
-/// What a server found of a driver that had taken its context.
+/// A server's observations about a driver that had taken its context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Evidence {
@@ -51,7 +51,8 @@ impl Evidence {
         }
     }
 
-    /// The lock covers driver, keeper and engine; the place covers the processes of jobs.
+    /// Judges the evidence. The lock covers driver, keeper and engine; the place covers the
+    /// processes of jobs.
     #[must_use]
     pub const fn verdict(self) -> Verdict {
         if self.has_processes {

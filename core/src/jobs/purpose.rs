@@ -21,7 +21,8 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// Rule A6. The clean-up has one operation at a time, and takes turns with new work.
+    /// The store priority (rule A6). The clean-up has one operation in flight at a time, and shares
+    /// its priority with new work.
     pub(crate) const fn priority(&self) -> Priority {
         match self {
             Self::Kill(_) => Priority::Stop,
@@ -41,9 +42,9 @@ impl Purpose {
 pub(crate) enum GatewayOp {
     /// The request's own transaction.
     Write(RequestId),
-    /// The removal of its record.
+    /// The removal of the request's record.
     Withdraw(RequestId),
-    /// A read for its quotas.
+    /// A read for the request's quota check.
     Admit(RequestId),
 }
 
@@ -61,7 +62,7 @@ pub(crate) enum SupervisorOp {
     /// An older page of `call/`.
     ReadCalls(Epoch),
     Refresh(Epoch),
-    /// A batch of overdue calls.
+    /// A batch that expires overdue context operations.
     Expire(Epoch),
     DeleteRefusals(Epoch),
     Call(Epoch, CallId),

@@ -100,7 +100,7 @@ impl JobService {
                 self.agent.requested(node, from, *placement);
                 false
             }
-            // The others are for drivers, or the cluster's own.
+            // The other messages are for drivers or for the cluster layer.
             _ => false,
         }
     }

@@ -1,4 +1,4 @@
-//! Reads the few settings of a context that core decides from.
+//! Reads the few context settings that core's decisions depend on.
 
 use crate::config::duration;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use std::time::Duration;
 pub(crate) struct ContextSettings(Value);
 
 impl ContextSettings {
-    /// From the JSON text of a context's record.
+    /// Parses the JSON text in a context's record.
     pub(crate) fn parse(text: &str) -> Self {
         Self(serde_json::from_str(text).unwrap_or_default())
     }

@@ -1,19 +1,20 @@
-//! The form of a server's background work: a state machine whose host carries out one step at a time.
+//! The interface of a server's background tasks: state machines whose host carries out one step at
+//! a time.
 //!
-//! The host calls [`Task::next`] with [`Reply::Resumed`], carries out the [`Step`], and calls it again
-//! with the result. A server does so on tokio, the simulator in its event loop.
+//! The host calls [`Task::next`] with [`Reply::Resumed`], carries out the [`Step`], and calls it
+//! again with the result. A server does so on tokio, the simulator in its event loop.
 
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
 use crate::time::Time;
 use std::time::Duration;
 
-/// Work that reads, decides and writes.
+/// Background work that reads, decides and writes.
 pub trait Task {
-    /// What it asks of a system other than the metadata store.
+    /// A request to a system other than the metadata store.
     type Request;
-    /// What that system responds.
+    /// That system's response.
     type Response;
-    /// How it ends.
+    /// The task's final result.
     type Outcome;
 
     /// Takes the result of the last step, and decides the next one.
@@ -46,15 +47,15 @@ pub enum Step<Request, Outcome> {
 pub enum Reply<Response> {
     /// The task begins, or its wait is over.
     Resumed,
-    /// Of [`Step::Read`].
+    /// The result of [`Step::Read`].
     Read(ReadOutcome),
-    /// Of [`Step::Commit`].
+    /// The result of [`Step::Commit`].
     Committed(CommitOutcome),
-    /// Of [`Step::Request`].
+    /// The result of [`Step::Request`].
     Response(Response),
 }
 
-/// What a read found, or why it failed.
+/// The snapshot of a successful read, or the reason for its failure.
 pub(super) fn found(outcome: ReadOutcome) -> Result<Snapshot, String> {
     match outcome {
         ReadOutcome::Snapshot(found) => Ok(found),
