@@ -1,5 +1,5 @@
-//! Which contexts a step evaluates. Most contexts of a large site only run, and a request about one
-//! of them must not cost a look at all the others.
+//! Selects the contexts that a step evaluates. Most contexts of a large site are simply running,
+//! and a request about one of them must not cost a scan of all the others.
 
 use super::{Contacts, Supervisor};
 use crate::identity::{CallId, ContextId};
@@ -9,13 +9,14 @@ use crate::records::context::ContextState;
 use crate::time::Time;
 use std::collections::BTreeSet;
 
-/// A context is on it from any news of it until it rests: it runs, and its driver is connected.
+/// The contexts to evaluate. Any change adds a context, and it stays until it is *resting*:
+/// running, with its driver connected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Agenda {
     contexts: BTreeSet<ContextId>,
-    /// The next step evaluates the resting ones too.
+    /// Whether the next step also evaluates the resting contexts.
     has_all: bool,
-    /// No resting context loses its driver by a timeout before then.
+    /// The earliest time at which the driver of a resting context can time out.
     rest_until: Option<Time>,
 }
 
@@ -73,7 +74,7 @@ impl Supervisor {
         }
     }
 
-    /// Whether a write or read under way may still bring a context that is not in the view.
+    /// Whether a write or read in flight may still add this context to the view.
     fn may_appear(&self, context: &ContextId, now: Time) -> bool {
         let awaited = self.busy_calls.contains_key(&CallId::new(context.as_str()));
         let local = self.locals.get(context);

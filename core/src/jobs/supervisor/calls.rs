@@ -1,5 +1,6 @@
-//! Decides open calls: accepts them with their intents, or refuses them under guards on everything
-//! that the refusal rests on (rules C2, C3, W3). One that is past its deadline is left to `expiry`.
+//! Decides open context operations (calls): accepts them and records their intents, or refuses them
+//! with guards on every record that the refusal depends on (rules C2, C3, W3). `expiry` handles
+//! those that are past their deadline.
 
 use super::{Supervisor, SupervisorOp};
 use crate::identity::{CallId, ContextId};
@@ -22,16 +23,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The settings of all live contexts together: they are read in one answer of the store.
+/// The limit on the total settings of all live contexts, which must fit one response of the store.
 const LIVE_SETTINGS_MIB_MAX: usize = 4;
-/// The decisions that are under way, or pause after a failure (C8).
+/// The limit on decisions that are in flight or wait for a retry (C8).
 const DECISIONS_MAX: usize = 64;
 
-/// What an open call leads to.
+/// The decision about an open call.
 enum Decision {
-    /// It is answered, and nothing else changes.
+    /// The call is settled, and nothing else changes.
     Settles(Transaction),
-    /// It is accepted, and its context changes.
+    /// The call is accepted, and its context changes.
     Changes(Transaction),
 }
 
@@ -56,7 +57,7 @@ impl Supervisor {
                 continue;
             }
             let name = call.value.operation.context_name();
-            // What follows from the change is decided when it is known.
+            // A change of this name is in flight. Decide this call once its outcome is known.
             if changing.contains(name) {
                 continue;
             }
@@ -65,7 +66,7 @@ impl Supervisor {
             };
             let (transaction, changes) = match decision {
                 Decision::Changes(transaction) => (transaction, Some(name.to_owned())),
-                // Each carries its guards, so that many of one name may be under way.
+                // Each has its own guards, so several for one name may be in flight.
                 Decision::Settles(transaction) => (transaction, None),
             };
             changing.extend(changes.clone());
@@ -88,7 +89,8 @@ impl Supervisor {
             return self.settles(transaction, &layout, call, outcome);
         }
         if call.remaining(node.store_time()).is_none() {
-            // Past its deadline, as far as we can tell: the store's next answer says for certain.
+            // Our estimate of the store's time is past the deadline. The store's next response will
+            // confirm that.
             self.wake(node.now().after(node.times().idle_barrier));
             return None;
         }
@@ -106,7 +108,7 @@ impl Supervisor {
             .cloned();
         match (&call.value.operation, known) {
             (CallOperation::CreateContext { name, .. }, Some(known)) => {
-                // The name's version starts over with each context, so its context is guarded too.
+                // The name record's version restarts with each context, so guard the context too.
                 let transaction = transaction
                     .check(layout.context_name(name), Version(0))
                     .check(layout.context(&known.value.id), known.version);
@@ -127,14 +129,15 @@ impl Supervisor {
                 let Some(other) = other else {
                     return self.stop(node, transaction, &layout, call, &known);
                 };
-                // C7. The guard fails if it is our view that is old.
+                // C7: the pinned context is not the live one. The guard fails if our view is stale.
                 let transaction = transaction.check_absent(layout.context(&other));
                 self.settles(transaction, &layout, call, CallOutcome::ContextNotFound)
             }
         }
     }
 
-    /// Decides a creation whose name is free: it gets a spare or a new context, unless a limit refuses it.
+    /// Decides a creation whose name is free: it gets a spare or a new context, unless a limit
+    /// refuses it.
     fn decide_creation(
         &mut self,
         node: &NodeHandle<'_>,
@@ -144,7 +147,7 @@ impl Supervisor {
     ) -> Option<Decision> {
         let creation = &call.value.operation;
         let spare = self.spare_for(creation);
-        // A spare is a live context already.
+        // A spare already counts as a live context.
         let limit = match spare {
             Some(_) => self.settings_limit_against(creation),
             None => self.limit_against(node, creation),
@@ -161,7 +164,7 @@ impl Supervisor {
         }))
     }
 
-    /// The limit of the cluster that one more context would pass, in words.
+    /// Describes the cluster-wide limit that one more context would exceed, if any.
     pub(super) fn limit_against(
         &self,
         node: &NodeHandle<'_>,
@@ -187,14 +190,15 @@ impl Supervisor {
             .then(|| format!("{LIVE_SETTINGS_MIB_MAX} MiB of settings in all live contexts"))
     }
 
-    /// The calls whose creation of a context is being committed.
+    /// The calls whose new context is being committed.
     fn being_made(&self) -> impl Iterator<Item = &CallId> {
         let busy = self.busy_calls.iter();
         busy.filter_map(|(id, name)| self.view.named(name.as_ref()?).is_none().then_some(id))
     }
 
-    /// Whether a call was accepted for a context that is gone: that ended while the call was known as
-    /// open, since a read of several records is no snapshot on every backend.
+    /// Whether a call was accepted for a context that is gone. The context can end while the view
+    /// still shows the call as open, because a read of several records is not a snapshot on every
+    /// backend.
     fn is_left_over(&self, call: &CallRecord) -> bool {
         matches!(&call.progress, CallState::Accepted { context, .. }
             if !self.view.contexts.contains_key(context))
@@ -211,7 +215,8 @@ impl Supervisor {
         Some(Decision::Settles(transaction))
     }
 
-    /// Adds the settling of a call to a transaction; a key that is gone is left alone.
+    /// Adds the settling of a call to a transaction. Skips an idempotency key that is already
+    /// deleted.
     pub(super) fn settle_call(
         &self,
         transaction: Transaction,
@@ -286,7 +291,7 @@ impl Supervisor {
     }
 }
 
-/// How an accepted call ends with its context.
+/// The outcome of an accepted call whose context has ended.
 pub(super) fn ended_with(
     operation: &CallOperation,
     context: &ContextId,
@@ -307,7 +312,7 @@ pub(super) fn ended_with(
     }
 }
 
-/// The context with the intent to stop it.
+/// The context's record in state `STOPPING`, with a stop intent.
 pub(super) fn stopping(
     node: &NodeHandle<'_>,
     context: &ContextRecord,
@@ -325,7 +330,7 @@ pub(super) fn stopping(
     }
 }
 
-/// The intent number after every one that this context has used.
+/// The next intent number: higher than all that this context has used.
 pub(super) fn next_intent(context: &ContextRecord, owner: &OwnerRecord) -> IntentNumber {
     let last = context
         .intent
@@ -379,7 +384,8 @@ fn create(
     accept_creation(node, transaction, layout, call, id)
 }
 
-/// Adds a context with its launch intent, its name, and empty records for owner and life.
+/// Adds the records of a new context: the context with its launch intent, its name, and empty owner
+/// and driver status records.
 pub(super) fn new_context(
     supervisor: &mut Supervisor,
     node: &NodeHandle<'_>,
@@ -409,7 +415,7 @@ pub(super) fn new_context(
         .create(layout.life(id), encode(&life))
 }
 
-/// Adds the acceptance of a creation that gets this context.
+/// Adds the write that accepts a creation and assigns it this context.
 pub(super) fn accept_creation(
     node: &NodeHandle<'_>,
     transaction: Transaction,
@@ -422,7 +428,8 @@ pub(super) fn accept_creation(
     transaction.put(layout.call(&call.value.id), encode(&record), call.version)
 }
 
-/// C3: by creating its record, so that of two that are decided at once one is refused (W3).
+/// C3: takes a name by creating its record, so the store refuses one of two concurrent decisions
+/// (W3).
 pub(super) fn take_name(transaction: Transaction, name: Key, context: &ContextId) -> Transaction {
     let record = encode(&NameRecord {
         context: context.clone(),
@@ -432,8 +439,7 @@ pub(super) fn take_name(transaction: Transaction, name: Key, context: &ContextId
     transaction.create(name, record)
 }
 
-/// A context has the id of the call that created it, so that whoever repeats the decision names
-/// the same one.
+/// A context has the id of the call that created it, so a repeated decision yields the same id.
 fn context_of(call: &CallId) -> ContextId {
     ContextId::new(call.as_str())
 }

@@ -1,14 +1,14 @@
-//! What becomes of each context: launches, readiness, loss of drivers (rules E, S9).
+//! Drives each context through launch, readiness and the loss of its driver (rules E, S9).
 //!
-//! | owner record | driver says | holder does |
+//! | owner record | driver status | the holder |
 //! |---|---|---|
-//! | not taken | – | launches, or supersedes a launch whose server is gone; gives up in time |
+//! | not taken | – | launches, or supersedes a launch whose server is gone; fails on timeout |
 //! | taken | starting | waits, at most `context-init-timeout` |
 //! | taken | ready | STARTED → RUNNING, settles the creation |
-//! | taken | ready and unclaimed | nothing: see `spares` |
+//! | taken | ready and unclaimed | does nothing: see `spares` |
 //! | taken | ended | ends the attempt |
-//! | taken | nothing, and nobody hears it | verifies; ends the attempt by proof or by time |
-//! | taken | no renewal of its lease | ends the attempt after the lease and its margin |
+//! | taken | unchanged, no heartbeats | verifies; ends the attempt on proof of death or timeout |
+//! | taken | lease not renewed | ends the attempt after the lease and its margin |
 //! | ended, to restart | – | see `restart` |
 //! | ended | – | ends its jobs, then the context: see `ending` |
 
@@ -50,8 +50,8 @@ impl ContextRecords {
         }
     }
 
-    /// What the owner has said of itself. A read of several records may show the status of its
-    /// predecessor.
+    /// The driver status, if the current owner wrote it. A read of several records may show the
+    /// status of the previous owner.
     fn status(&self) -> Option<&LifeRecord> {
         let owner = self.owner.value.owner.as_ref()?;
         Some(&self.life.value).filter(|life| life.driver == Some(owner.driver))
@@ -68,7 +68,8 @@ impl ContextRecords {
         self.status()?.lease()
     }
 
-    /// The same, with a note for whoever holds the singleton that the processes of this owner may live on.
+    /// Notes in the owner record, for this and later holders, that this owner's processes may still
+    /// be alive.
     fn given_up(mut self, owner: Owner) -> Self {
         let record = Arc::make_mut(&mut self.owner);
         let intent = record.value.intent;
@@ -105,7 +106,7 @@ impl Supervisor {
             life,
         };
         if records.context.value.ending.is_none() {
-            // What was to be told did not come to pass.
+            // The transaction behind the pending event was not committed.
             self.local(id).news = None;
         }
         self.note_since(node.now(), id, &records);
@@ -115,7 +116,7 @@ impl Supervisor {
                 let (intent, launcher) = (intent.clone(), launcher.clone());
                 self.untaken(node, id, &records, &intent, &launcher);
             }
-            // The attempt is over; or a stop came before any driver took it.
+            // The attempt is over, or a stop arrived before any driver took the context.
             (None, None) if records.context.value.ending.is_some() => {
                 self.kill_given_up(node, id, &records);
                 self.go_on_ending(node, id, &records);
@@ -128,8 +129,8 @@ impl Supervisor {
         }
     }
 
-    /// A driver that was stopped does not end its engine, and nobody else asks for it. Each holder does so
-    /// once.
+    /// Requests the kill of a driver that was declared lost, once for each holder. A paused driver
+    /// does not end its engine, and nothing else would.
     fn kill_given_up(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -144,7 +145,8 @@ impl Supervisor {
         }
     }
 
-    /// Times of intents and owners are counted by our own clock, from when we saw them.
+    /// Notes when the intent, owner or driver status changed. Timeouts run on our own clock, from
+    /// when we first saw the change.
     fn note_since(&mut self, now: Time, id: &ContextId, records: &ContextRecords) {
         let driver = records.owner.value.owner.as_ref().map(|owner| owner.driver);
         let number = records
@@ -158,7 +160,7 @@ impl Supervisor {
         if local.life.is_none_or(|(seen, _)| seen != life) {
             local.life = Some((life, now));
         }
-        // The start that a client waits for begins with the hand-out.
+        // For a spare, the start timeout runs from the hand-out, when a client begins to wait.
         let is_spare = records.context.value.is_spare();
         if std::mem::replace(&mut local.is_spare, is_spare) && !is_spare {
             local.since = now;
@@ -214,8 +216,9 @@ impl Supervisor {
         } else if let Some(until) = self.delegate(node, records, launcher) {
             self.wake(until);
         } else {
-            // E2: an intent that no driver took may be superseded; the late driver comes too late.
-            // Its server is gone, did not launch, or lost the singleton before it launched.
+            // E2: an intent that no driver took may be superseded, and a late driver then exits.
+            // The launching server is gone, did not launch, or lost the singleton before it
+            // launched.
             self.supersede(node, id, records);
         }
     }
@@ -284,7 +287,7 @@ impl Supervisor {
             return;
         }
         if stopping && self.is_forced(id) {
-            // E13: the driver is fenced now, and killed when it can be reached.
+            // E13: fence the driver at once, and kill it when it can be reached.
             let (state, error) = ended_as(&records.context.value, true, None);
             let records = records.clone().given_up(owner.clone());
             self.end_attempt(node, id, &records, state, error);
@@ -300,7 +303,7 @@ impl Supervisor {
             return;
         }
         self.wake(lost);
-        // A stopped process keeps its connections: they prove it neither alive nor dead.
+        // A paused process keeps its connections, so they prove it neither alive nor dead.
         if !linked {
             self.verify(node, id, Some(owner.clone()), local.verify_at);
         }
@@ -315,7 +318,7 @@ impl Supervisor {
         }
     }
 
-    /// Asks the host whether the attempt's processes are gone, now and then (E3).
+    /// Periodically asks the host whether the attempt's processes are gone (E3).
     fn verify(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -323,7 +326,7 @@ impl Supervisor {
         owner: Option<Owner>,
         verify_at: Option<Time>,
     ) {
-        // A driver that never was heard gets a moment to dial us before it is looked at.
+        // A driver that has not taken the context yet gets time to connect before the first check.
         let first = if owner.is_some() {
             node.now()
         } else {
@@ -382,7 +385,7 @@ impl Supervisor {
         self.commit_context(node, id, transaction);
     }
 
-    /// A start or a stop that takes too long. Returns whether something was decided.
+    /// Handles the timeout of a start or a stop. Returns whether it began a commit.
     fn time_out(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -394,7 +397,8 @@ impl Supervisor {
             return false;
         };
         if records.context.value.state == ContextState::Started {
-            // Without the store its driver cannot say that it is ready: it gets a moment once that is back.
+            // A driver cannot report readiness during a store outage, so it gets some time after
+            // the store is back.
             let back = node.store_reachable_since().unwrap_or(now);
             let timeout = local.since.after(node.times().context_init);
             let late = timeout.max(back.after(VERIFY_EVERY));
@@ -432,7 +436,8 @@ impl Supervisor {
             let CallState::Accepted { until, .. } = &call.value.progress else {
                 continue;
             };
-            // E13: it ends with its context, which a read may not show as `STOPPING` yet.
+            // E13: a forced deletion is settled when its context ends, and a read may not show that
+            // context as `STOPPING` yet.
             if call.value.is_forced() {
                 continue;
             }
@@ -460,7 +465,7 @@ impl Supervisor {
         false
     }
 
-    /// A driver that does not stop by itself is killed (E5).
+    /// Kills a driver that has not stopped within the stop timeout (E5).
     fn kill_if_overdue(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -502,14 +507,14 @@ impl Supervisor {
     }
 }
 
-/// When a driver is declared lost unless it gives another sign, and the reason for users.
+/// When a driver is declared lost unless it shows more activity, and the reason shown to users.
 fn loss_of(
     node: &NodeHandle<'_>,
     records: &ContextRecords,
     local: &Progress,
     heard: Option<Time>,
 ) -> (Time, &'static str) {
-    // From when `life` was seen to change, or from the take-over.
+    // Count from the last observed change of the driver status, or from the take-over.
     let known = local
         .life
         .map_or(local.since, |(_, at)| at.max(local.since));
@@ -523,7 +528,7 @@ fn loss_of(
             "Context's driver did not renew its lease",
         );
     }
-    // E8: or from the last heartbeat.
+    // E8: count from the last heartbeat, if that is later.
     let last = heard.map_or(known, |heard| heard.max(known));
     (
         last.after(node.times().driver_lost_after),
@@ -531,7 +536,7 @@ fn loss_of(
     )
 }
 
-/// How a context ends whose attempt is over.
+/// The terminal state and error of a context whose attempt is over.
 fn ended_as(
     context: &ContextRecord,
     asked: bool,

@@ -1,5 +1,5 @@
-//! The end of an attempt and of its context, in steps that any later holder can go on with
-//! (rules J5, S9): clear the owner; end the jobs; move the context to what is final.
+//! Ends an attempt and its context, in steps that any later holder can resume (rules J5, S9): clear
+//! the owner, end the jobs, move the context to the history.
 
 use super::calls::ended_with;
 use super::contexts::ContextRecords;
@@ -20,24 +20,24 @@ use crate::store::transaction::{Operation, Query, ReadOutcome, Snapshot, Transac
 use crate::store::{RecordError, Versioned, decode, encode};
 use std::sync::Arc;
 
-/// Jobs that one transaction ends, if they fit into it (W6).
+/// The most jobs that one transaction ends, if they fit into it (W6).
 const JOBS_AT_ONCE: usize = 16;
-/// Jobs that one read asks for.
+/// The number of jobs that one read requests.
 const JOBS_PER_READ: usize = 32;
 
-/// What is known of a context's leftovers.
+/// The state of the read of an ending context's remaining records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ending {
-    /// What the last read asked for.
+    /// The last query.
     asked: Query,
     read: Option<Snapshot>,
     reading: bool,
 }
 
 impl Supervisor {
-    /// J5: the owner is cleared and its intent number raised, guarded by the life that was seen, so
-    /// that nothing of this attempt is accepted any more. The context ends in `state`, unless its
-    /// policy restarts it (E12).
+    /// J5: clears the owner and raises its intent number, guarded by the driver status that was
+    /// read, so the store accepts no further write of this attempt. The context ends in `state`,
+    /// unless its policy restarts it (E12).
     pub(super) fn end_attempt(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -93,7 +93,7 @@ impl Supervisor {
             return;
         };
         let jobs = unended(node, &layout, id, &found);
-        // Those that were refused wait there for their gateways.
+        // Refused jobs stay in the folder for their gateways, so a page may hold only those.
         if jobs.is_empty()
             && let Some(more) = ending.asked.next_pages(&found)
         {
@@ -118,7 +118,8 @@ impl Supervisor {
         self.commit_context(node, id, transaction);
     }
 
-    /// The first jobs that may be left. None comes in before them: the owner is cleared (J1).
+    /// The query for the first page that may hold unfinished jobs. No job can be added before that
+    /// page, because the owner is cleared (J1).
     fn first_jobs(&mut self, layout: &Layout, id: &ContextId) -> Query {
         let jobs = layout.jobs(id);
         let mut query = Query::default().with_page(jobs.clone(), JOBS_PER_READ);
@@ -128,7 +129,7 @@ impl Supervisor {
         query
     }
 
-    /// Reads some of the jobs, and what else the last step needs.
+    /// Reads a page of jobs, and the other records that the last step needs.
     fn read_leftovers(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -170,7 +171,8 @@ impl Supervisor {
         self.has_changes = true;
     }
 
-    /// The last step; the output of its engine is left out where the record would not fit with it (W6).
+    /// Builds the last step. Omits the engine's output if the record would be too large with it
+    /// (W6).
     fn finish_within_bounds(
         &self,
         node: &mut NodeHandle<'_>,
@@ -195,7 +197,8 @@ impl Supervisor {
         self.finish(node, transaction.clone(), layout, &short, found)
     }
 
-    /// The last step: everything of the context moves to what is final, and its calls are settled.
+    /// The last step: moves the context to the history, deletes its live records and settles its
+    /// calls.
     fn finish(
         &self,
         node: &mut NodeHandle<'_>,
@@ -215,7 +218,7 @@ impl Supervisor {
         context.given_up.clone_from(&records.owner.value.given_up);
         let last = layout.last_context(&context.name);
         let known = found.records.get(&last);
-        // One that cannot be read has nothing that could be kept (W7).
+        // An unreadable record has no fields to preserve (W7).
         let kept = known.and_then(|known| decode::<NameRecord>(&last, "a last name", known).ok());
         if let Some(kept) = &kept {
             context.set_previous(&kept.value.context);
@@ -243,7 +246,7 @@ impl Supervisor {
             let outcome = ended_with(operation, id, context.error.as_ref());
             transaction = self.settle_call(transaction, layout, &call, outcome);
         }
-        // A creation that is settled here as failed frees its key by that.
+        // Settling a creation as failed, above, already frees its idempotency key.
         if created {
             free_key(node, transaction, layout, records, found)
         } else {
@@ -252,14 +255,14 @@ impl Supervisor {
     }
 }
 
-/// Where the key of an ad-hoc creation lies.
+/// The store key of an ad-hoc creation's idempotency key.
 fn key_of(layout: &Layout, records: &ContextRecords) -> Option<Key> {
     let digest = records.context.value.key.as_ref()?;
     Some(layout.idempotency(digest))
 }
 
-/// C5: the key of an ad-hoc creation goes with its context, which took one job or none; unless it
-/// was cleaned up, or belongs to a later creation.
+/// C5: deletes the idempotency key of an ad-hoc creation with its context, which ran at most one
+/// job. Skips a key that was cleaned up or belongs to a later creation.
 fn free_key(
     node: &mut NodeHandle<'_>,
     transaction: Transaction,
@@ -277,7 +280,7 @@ fn free_key(
     }
 }
 
-/// The jobs of a context that nobody has ended; damaged ones are reported and left.
+/// The context's jobs that are not in a terminal state. Damaged records are logged and skipped.
 fn unended(
     node: &mut NodeHandle<'_>,
     layout: &Layout,
@@ -301,8 +304,8 @@ fn unended(
     jobs
 }
 
-/// Ends as many of these jobs as fit into one transaction; one that does not fit alone loses what is
-/// large (W6). The others come next.
+/// Ends as many of these jobs as fit into one transaction; the rest follow in a later one. A job
+/// that does not fit on its own loses its large fields (W6).
 fn end_jobs(
     node: &NodeHandle<'_>,
     transaction: Transaction,
@@ -318,7 +321,8 @@ fn end_jobs(
         if index > 0 && over_bounds(&with).is_some() {
             break;
         }
-        // The class path goes first: its absence tells that the job cannot be run again as it was.
+        // Drop the class path before the configuration: a missing class path marks a job that
+        // cannot be rerun unchanged.
         for less in [without_stack, without_class_path, without_configuration] {
             if over_bounds(&with).is_some() {
                 less(&mut record);
@@ -344,13 +348,13 @@ fn without_class_path(job: &mut JobRecord) {
     job.class_path.clear();
 }
 
-/// A job ends with its attempt. One that was not acknowledged is refused, but only if it cannot have
-/// run: a refusal frees its idempotency key (J3).
+/// The record of a job that ends with its attempt. An unacknowledged job is refused, but only if it
+/// cannot have run, because a refusal frees its idempotency key (J3).
 fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> JobRecord {
     let mut record = job.clone();
     record.ended = Some(node.store_time());
-    // A job starts before its driver stores that it runs. A driver that reported its own end has
-    // stored that of every job it started, except those that it left to a restart (J6).
+    // A job starts before its driver stores it as running. A driver that reported its own end has
+    // stored every job that it started, except those that it left to a restart (J6).
     let driver_concluded = matches!(records.life.value.phase, DriverPhase::Ended { .. });
     let may_have_run = !driver_concluded || record.attempt().is_some();
     if !record.is_listed() && !may_have_run {
@@ -377,7 +381,7 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
     record
 }
 
-/// A refused job stays in its place, so that its gateway sees it.
+/// Moves an ended job to the history. A refused job stays in place, so that its gateway sees it.
 fn end_job(
     transaction: Transaction,
     layout: &Layout,

@@ -10,14 +10,16 @@ use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The wait of an operation that cannot be settled: it is too large, or has a settled record already.
+/// The retry delay of an operation that cannot be settled: it is too large, or already has a
+/// settled record.
 const DAMAGED_RETRY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Expiry {
-    /// The batch under way, by the index at which each operation begins in the transaction.
+    /// The batch in flight, keyed by the index at which each operation's writes begin in the
+    /// transaction.
     batch: BTreeMap<usize, CallId>,
-    /// Left out of the batches until then, so that they do not hold up the others.
+    /// Operations excluded from batches until the given time, so that they do not block the others.
     postponed: BTreeMap<CallId, Time>,
     not_before: Time,
 }
@@ -27,7 +29,7 @@ impl Expiry {
         self.postponed.len()
     }
 
-    /// Ends the batch. Returns the operation for which the store refused it, if any.
+    /// Handles the batch's outcome. Returns the operation that made the store refuse it, if any.
     pub(super) fn answered(
         &mut self,
         now: Time,

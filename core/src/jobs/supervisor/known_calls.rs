@@ -1,4 +1,4 @@
-//! The context operations that the holder has read, indexed so that no step looks at all of them.
+//! The context operations that the holder has read, indexed so that no step scans all of them.
 
 use crate::identity::CallId;
 use crate::records::call::{CallRecord, CallState};
@@ -48,7 +48,8 @@ impl KnownCalls {
         }
     }
 
-    /// Judges the deadlines by the store's clock, which may also have stepped back (C4).
+    /// Reclassifies operations as open or overdue by the store's clock, which may also step back
+    /// (C4).
     pub(super) fn set_time(&mut self, reached: Stamp) {
         while let Some((_, id)) = self.deadlines.first().filter(|(at, _)| *at <= reached) {
             self.open.remove(id);
@@ -76,7 +77,7 @@ impl KnownCalls {
         self.overdue.iter().filter_map(|(_, id)| self.get(id))
     }
 
-    /// The open operation with time left that follows `cursor`, which moves to it.
+    /// Returns the next open operation with time left after `cursor`, and advances `cursor` to it.
     pub(super) fn next_open(&self, cursor: &mut Bound<CallId>) -> Option<Call> {
         let id = self.open.range((cursor.clone(), Bound::Unbounded)).next()?;
         *cursor = Bound::Excluded(id.clone());
@@ -95,7 +96,7 @@ impl KnownCalls {
         self.overdue.len()
     }
 
-    /// What counts against `calls-max`: an overdue operation keeps no new one out.
+    /// The operations that count against `calls-max`. Overdue ones do not count.
     pub(super) fn live_count(&self) -> usize {
         self.open.len().saturating_add(self.accepted.len())
     }

@@ -1,10 +1,11 @@
-//! The context supervisor: what the holder of the singleton decides (rules C2, E, S9).
+//! The context supervisor: the singleton holder's decisions about contexts (rules C2, E, S9). A
+//! *call* in this module is a context operation: a stored request to create or stop a context.
 //!
-//! | phase | what is done |
+//! | phase | the supervisor |
 //! |---|---|
-//! | idle | the singleton is another's |
-//! | taking over | contexts and the newest calls are read (the barrier of S9 is the same round) |
-//! | serving | endings begun are finished, intents recovered, calls settled, as records change |
+//! | idle | does nothing: this server does not hold the singleton |
+//! | taking over | reads the contexts and the newest calls (the same round trip is S9's barrier) |
+//! | serving | finishes endings, recovers intents and settles calls, as records change |
 
 mod agenda;
 mod calls;
@@ -41,8 +42,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use view::View;
 
-/// A driver that nobody hears is looked at so often; and a launch of another server that no driver
-/// took is superseded after so long.
+/// The interval between checks of a disconnected driver. Also the timeout after which another
+/// server's launch is superseded if no driver has taken the context.
 const VERIFY_EVERY: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -54,7 +55,7 @@ enum Phase {
     Serving,
 }
 
-/// The holder's work.
+/// The supervisor's state. It is active only on the singleton holder.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Supervisor {
     phase: Phase,
@@ -62,30 +63,30 @@ pub(crate) struct Supervisor {
     view: View,
     locals: BTreeMap<ContextId, Progress>,
     agenda: agenda::Agenda,
-    /// Calls whose decision is under way; with their context's name if it changes the context.
+    /// Calls whose decision is being committed, with the context's name if the decision changes it.
     busy_calls: BTreeMap<CallId, Option<String>>,
-    /// Calls whose decision was not committed: not before then again.
+    /// Calls whose decision was not committed, with the earliest time of the retry.
     call_retries: BTreeMap<CallId, Time>,
-    /// Calls whose key is gone, so that settling them must not delete it.
+    /// Calls whose idempotency key is already deleted, so that settling must not delete it again.
     keyless: BTreeSet<CallId>,
     reads: reads::Reads,
     expiry: expiry::Expiry,
     refusals: refusals::Refusals,
     relist_at: Time,
-    /// Something changed since everything was last evaluated.
+    /// Whether something changed since the last evaluation.
     has_changes: bool,
     due: Option<Time>,
     cleanup: cleanup::Cleanup,
     placer: placement::Placer,
-    /// Of this server's configuration, and so kept from one tenure to the next.
+    /// The spare pools. They come from this server's configuration, so they outlast a tenure.
     pools: Arc<[Pool]>,
     spares: spares::Spares,
-    /// What cannot be read.
+    /// Errors of unreadable records that were already logged.
     warned: Once<String, 1_000>,
 }
 
 impl Supervisor {
-    /// S9: the singleton is ours under this epoch.
+    /// S9: starts the take-over, after this server has acquired the singleton in the current epoch.
     pub(crate) fn take_over(&mut self, node: &mut NodeHandle<'_>) {
         assert_eq!(node.holder(), Some(node.me()), "only the holder supervises");
         self.step_down();
@@ -96,7 +97,7 @@ impl Supervisor {
         self.refresh(node);
     }
 
-    /// The singleton is another's, or we stop.
+    /// Resets the state when this server loses the singleton or stops.
     pub(crate) fn step_down(&mut self) {
         *self = Self {
             pools: Arc::clone(&self.pools),
@@ -104,7 +105,8 @@ impl Supervisor {
         };
     }
 
-    /// We have slept: drivers may have slept with us, and get as long again as they had from the beginning.
+    /// Restarts the driver timeouts after this server was paused: the drivers may have been paused
+    /// too.
     pub(crate) fn restart_timers(&mut self, now: Time) {
         self.locals.values_mut().for_each(|local| local.since = now);
     }
@@ -124,14 +126,14 @@ impl Supervisor {
         self.refresh(node);
     }
 
-    /// A gateway says that it wrote a call (C1).
+    /// Handles a gateway's hint that it wrote a call (C1).
     pub(crate) fn hinted(&mut self, node: &mut NodeHandle<'_>, call: &CallId) {
         if let Some(layout) = node.layout().filter(|_| self.phase != Phase::Idle) {
             self.changed(node, &Change::Record(layout.call(call)));
         }
     }
 
-    /// Whether something changed that this server evaluates and has not evaluated yet.
+    /// Whether the supervisor is serving and has changes that it has not evaluated yet.
     pub(crate) fn needs_step(&self) -> bool {
         self.has_changes && self.phase == Phase::Serving
     }
@@ -292,8 +294,8 @@ impl Supervisor {
             | CommitOutcome::Unknown
             | CommitOutcome::NotSent { .. } => None,
         };
-        // An idempotency key or an index that is gone keeps no call from being settled, and no
-        // context from ending.
+        // An idempotency key or index entry that is already deleted must not keep a call from being
+        // settled, or a context from ending.
         let gone = refused.filter(|operation| matches!(operation, Operation::Delete { .. }));
         let gone_in = |part| {
             gone.map(Operation::key)
@@ -339,7 +341,8 @@ impl Supervisor {
         self.has_changes = true;
     }
 
-    /// Refused or unknown: the records that it was decided from are read again (W1, W4).
+    /// After a commit that was refused or has an unknown outcome, marks the records behind the
+    /// decision to be read again (W1, W4).
     fn not_committed(
         &mut self,
         layout: &Layout,
@@ -370,7 +373,7 @@ impl Supervisor {
             .is_some_and(|i| i.number == intent)
     }
 
-    /// Evaluates again at this time at the latest.
+    /// Schedules another evaluation no later than `at`.
     fn wake(&mut self, at: Time) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }

@@ -16,21 +16,21 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A server must confirm a launch within this time. One of release 0.1 never does.
+/// A server must confirm a launch within this time. Servers of release 0.1 never confirm.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// No driver is placed on a server for so long after its launch failed.
+/// How long no driver is placed on a server after one of its launches failed.
 const AVOID_FOR: Duration = Duration::from_secs(60);
 
-/// What the holder remembers for placing drivers.
+/// The holder's in-memory state for placing drivers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Placer {
-    /// The servers of creations that are being committed, so that a burst is spread too.
+    /// The servers chosen for creations that are being committed, so that a burst is spread too.
     pending: BTreeMap<ContextId, String>,
     /// Servers whose launch failed, and until when they are avoided.
     avoided: BTreeMap<Identity, Time>,
 }
 
-/// A launch that this holder asked of another server.
+/// A launch that this holder requested from another server.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delegation {
     intent: IntentNumber,
@@ -48,8 +48,8 @@ impl Supervisor {
     ) {
         let settings = ContextSettings::parse(&context.settings);
         let mut launcher = node.me().clone();
-        // A gateway of release 0.1 gives no placement; the holder launches such a driver itself.
-        // M1: so it does in cluster mode, where the cluster manager chooses the host.
+        // A gateway of release 0.1 sets no placement, so the holder launches such a driver itself.
+        // M1: it also does in cluster mode, where the cluster manager chooses the host.
         if let Some(placement) = settings.text("doyen.placement")
             && !is_cluster_mode(&context.settings)
         {
@@ -97,7 +97,7 @@ impl Supervisor {
                 && !node.is_leaving(member)
                 && !self.placer.avoided.contains_key(member)
         });
-        // Among equals the oldest server is chosen. Without any, the holder has no choice.
+        // Ties go to the oldest server. If no server is available, the holder chooses itself.
         let chosen = match placement {
             "local" if !node.is_leaving(node.me()) => None,
             "pack" => available.min_by_key(|member| Reverse(load(member))),
@@ -106,8 +106,8 @@ impl Supervisor {
         chosen.unwrap_or_else(|| node.me())
     }
 
-    /// Asks another server for a launch that no driver has taken yet. Returns how long to wait for that
-    /// driver; `None` if the launch is to be superseded.
+    /// Requests from another server a launch that no driver has taken yet. Returns the deadline for
+    /// that driver, or `None` if the launch must be superseded.
     pub(super) fn delegate(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -142,7 +142,7 @@ impl Supervisor {
         None
     }
 
-    /// Takes another server's response; requests are not for the supervisor.
+    /// Handles another server's placement response. Requests are ignored: the agent handles them.
     pub(crate) fn responded(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -187,8 +187,9 @@ impl Supervisor {
         }
     }
 
-    /// Has a driver checked, or with an intent killed: on this host, and by the server that launched it.
-    /// If that server is gone, all are asked, since another one may run on its host.
+    /// Checks a driver, or kills it if `kill` has an intent, both on this host and through the
+    /// server that launched it. If that server is gone, asks all servers, since another may run on
+    /// its host.
     pub(super) fn reach(
         &self,
         node: &mut NodeHandle<'_>,

@@ -1,4 +1,4 @@
-//! What the holder keeps in memory about a context. A new holder starts without it and loses nothing.
+//! The holder's in-memory state about a context. A new holder safely starts without it.
 
 use super::ending::Ending;
 use super::placement::Delegation;
@@ -11,13 +11,13 @@ use crate::store::transaction::{CommitOutcome, Page, Version};
 use crate::time::Time;
 use std::collections::BTreeSet;
 
-/// See the module.
+/// The holder's timers and pending work for one context.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
-    /// Since when the present intent or owner is known to this holder.
+    /// When this holder first saw the current intent or owner.
     pub(super) since: Time,
     pub(super) since_of: Option<(IntentNumber, Option<Incarnation>)>,
-    /// The version of `life` that was seen last, and since when (E8).
+    /// The latest version of the driver status, and when it was first seen (E8).
     pub(super) life: Option<(Version, Time)>,
     /// Whether it was a spare when it was last evaluated.
     pub(super) is_spare: bool,
@@ -27,22 +27,23 @@ pub(super) struct Progress {
     pub(super) delegation: Option<Delegation>,
     pub(super) verify_at: Option<Time>,
     pub(super) kill_at: Option<Time>,
-    /// The given-up driver whose kill this holder has requested.
+    /// The driver, declared lost, whose kill this holder has requested.
     pub(super) killed: Option<Incarnation>,
     /// The same driver, once a server has reported its death.
     pub(super) confirmed_dead: Option<Incarnation>,
-    /// Proof of the attempt's death, or the failure of its launch: why it is over.
+    /// Why the attempt is over: its death was proven, or its launch failed.
     pub(super) over: Option<JobError>,
-    /// What the launcher last said that the launch waits for (M1).
+    /// What the launch is waiting for, as last reported by the launcher (M1).
     pub(super) waiting: Option<String>,
     pub(super) busy: bool,
     pub(super) retry_at: Option<Time>,
     pub(super) ending: Option<Ending>,
-    /// What is told once the step under way is committed.
+    /// The event to emit once the step in flight is committed.
     pub(super) news: Option<ClusterEvent>,
-    /// The page of its jobs before which all are over.
+    /// The page of jobs at which to resume; all jobs before it have ended.
     pub(super) ended_to: Option<Page>,
-    /// Records that went without us: deleting them would refuse every step of its end.
+    /// Records that are already deleted. Deleting them again would make the store refuse every step
+    /// of the ending.
     pub(super) gone: BTreeSet<Key>,
 }
 
@@ -55,15 +56,15 @@ impl Progress {
             && now < self.since.after(super::VERIFY_EVERY)
     }
 
-    /// The step under way is over; returns what is to be told of it. After one that was not committed the next
-    /// one waits until `retry`.
+    /// Handles the outcome of the step in flight, and returns the event to emit. If the step was
+    /// not committed, the next one waits until `retry`.
     pub(super) fn answered(
         &mut self,
         outcome: &CommitOutcome,
         retry: Time,
     ) -> Option<ClusterEvent> {
         self.busy = false;
-        // What is left is read again after each step.
+        // The remaining records are read again after each step.
         self.ending = None;
         if matches!(outcome, CommitOutcome::Committed { .. }) {
             return self.news.take();

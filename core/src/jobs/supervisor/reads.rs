@@ -2,9 +2,9 @@
 //!
 //! | kind of read | when |
 //! |---|---|
-//! | all contexts, and the newest page of `call/` | at the take-over, and with every store heartbeat |
+//! | all contexts, and the newest page of `call/` | at take-over, and with every store heartbeat |
 //! | single records | after an event, a hint, or a commit that failed |
-//! | the next older page of `call/` | when the pages before it are worked off |
+//! | the next older page of `call/` | when the pages before it are processed |
 //!
 //! The kinds take turns, so neither a backlog nor a read that keeps failing blocks the others.
 
@@ -21,10 +21,11 @@ use crate::time::{Stamp, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-/// The operations that one read asks for. A failed read halves it, and a successful page doubles it.
+/// The most operations that one read requests. A failed read halves the page size, and a successful
+/// page doubles it.
 const PAGE_RECORDS_MAX: usize = 256;
 const PAGE_HALVINGS_MAX: u32 = 4;
-/// Beyond this the oldest events are dropped, and the pages find their operations.
+/// Beyond this count the oldest events are dropped; the page reads find their operations later.
 const ANNOUNCED_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,11 +36,11 @@ enum Kind {
     Page,
 }
 
-/// What is left to read.
+/// The pending reads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
     pub(super) wants_all: bool,
-    /// The contexts were read in this tenure.
+    /// Whether all contexts were read in this tenure.
     has_all: bool,
     /// Records that may have changed; they are read together.
     dirty: BTreeSet<Key>,
@@ -47,12 +48,12 @@ pub(super) struct Reads {
     announced: BTreeSet<Key>,
     /// The name in `call/` before which the next page begins.
     cursor: Option<String>,
-    /// One page is read with each store heartbeat, however many new operations wait.
+    /// Forces one page read with each store heartbeat, however many new operations wait.
     is_page_due: bool,
     halvings: u32,
     last: Kind,
     is_reading: bool,
-    /// Written by ourselves while a read was under way, so that its answer may be older.
+    /// Our own writes during the read in flight, whose result may be older than they are.
     newer: BTreeMap<Key, Option<Stored>>,
     /// When a failed read is repeated, unless an event comes sooner.
     pub(super) retry_at: Option<Time>,
@@ -82,7 +83,7 @@ impl Reads {
 }
 
 impl Supervisor {
-    /// Has a record of the view read again.
+    /// Marks a record of the view to be read again.
     pub(super) fn mark_changed(&mut self, layout: &Layout, key: Key) {
         let reads = &mut self.reads;
         let is_known = || self.view.calls.get(&CallId::new(key.name())).is_some();
@@ -93,7 +94,7 @@ impl Supervisor {
         }
     }
 
-    /// Has a context read again, with its owner and its driver's status.
+    /// Marks a context, its owner and its driver status to be read again.
     pub(super) fn mark_context(&mut self, layout: &Layout, id: &ContextId) {
         (self.reads.dirty).extend([layout.context(id), layout.owner(id), layout.life(id)]);
     }
@@ -180,8 +181,9 @@ impl Supervisor {
         self.refresh(node);
     }
 
-    /// A creation is settled together with a change of its context (C2), so it cannot wait for its
-    /// page. Returns whether any must be read.
+    /// Marks the unread creations of contexts that are not running, and returns whether there are
+    /// any. A creation is settled together with a change of its context (C2), so it cannot wait for
+    /// its page.
     fn mark_unread_creations(&mut self, layout: &Layout) -> bool {
         let contexts = self.view.contexts.values().map(|context| &context.value);
         let mut keys = contexts
@@ -216,7 +218,7 @@ impl Supervisor {
             errors.extend(self.view.replace_calls(layout, &names, found));
             let reads = &mut self.reads;
             reads.halvings = reads.halvings.saturating_sub(1);
-            // The newest page does not restart a walk through the older ones.
+            // Reading the newest page does not restart a scan of the older ones.
             if matches!(reads.last, Kind::Page) || reads.cursor.is_none() || next.is_none() {
                 reads.cursor = next;
             }
@@ -240,7 +242,7 @@ impl Supervisor {
         }
     }
 
-    /// Takes over what a committed transaction wrote.
+    /// Applies the writes of a committed transaction to the view.
     pub(super) fn absorb(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -252,7 +254,8 @@ impl Supervisor {
             if !View::holds(layout, &key) {
                 continue;
             }
-            // Events and reads may have overtaken the answer: the record may be gone again by now.
+            // Events and reads may have overtaken this response, so the record may already be
+            // deleted.
             let was_there =
                 key.is_in(&layout.calls()) || self.locals.contains_key(&ContextId::new(key.name()));
             if (self.view).is_past(layout, &key, stored.as_ref(), was_there) {

@@ -1,7 +1,7 @@
-//! Deletes the records of operations that changed nothing, long before the history (rule C9).
+//! Deletes the records of operations that changed nothing, long before other history (rule C9).
 //!
-//! The holder remembers those that it settled, so it needs no read. What it does not remember is
-//! left to `cleanup`.
+//! The holder remembers the operations that it settled, so it needs no read. `cleanup` deletes the
+//! others.
 
 use super::Supervisor;
 use crate::identity::CallId;
@@ -15,9 +15,9 @@ use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// For so long a record refuses a second write of its operation that was delayed on its way.
+/// How long a record is kept so that the store refuses a delayed second write of its operation.
 const LATE_WRITE_MAX: Duration = Duration::from_secs(15 * 60);
-/// The oldest record waits this much longer, so that others go with it.
+/// The oldest record waits this much longer, so that others are deleted in the same batch.
 const BATCH_DELAY: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 /// About 20 MiB.
@@ -25,9 +25,9 @@ const REMEMBERED_MAX: usize = 250_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Refusals {
-    /// When each may be deleted, the earliest first.
+    /// When each record may be deleted, earliest first.
     queue: VecDeque<(Time, CallId)>,
-    /// So many at the front are being deleted.
+    /// How many entries at the front of the queue are being deleted.
     deleting: usize,
     not_before: Time,
 }
@@ -35,7 +35,7 @@ pub(super) struct Refusals {
 impl Refusals {
     /// Remembers the refusals that a committed transaction has settled.
     pub(super) fn note(&mut self, node: &NodeHandle<'_>, layout: &Layout, done: &Transaction) {
-        // Its gateway may write and read until it has answered.
+        // The operation's gateway may still write and read it until the client's deadline.
         let due = (node.now().after(node.times().client_deadline)).after(LATE_WRITE_MAX);
         for operation in &done.operations {
             if let Operation::Create { key, value } = operation
@@ -52,7 +52,8 @@ impl Refusals {
     pub(super) fn answered(&mut self, now: Time, outcome: &CommitOutcome) {
         let count = std::mem::take(&mut self.deleting);
         match outcome {
-            // Refused: an earlier attempt was committed after all, or `cleanup` has reached them.
+            // A refusal means that an earlier attempt was committed after all, or that `cleanup`
+            // deleted them.
             CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => {
                 self.queue.drain(..count);
             }

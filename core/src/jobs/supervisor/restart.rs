@@ -2,8 +2,8 @@
 //!
 //! | the context's record | the holder |
 //! |---|---|
-//! | `RUNNING` or `RESTARTING`, and the attempt ends | clears the owner; `RESTARTING`, or gives up |
-//! | `RESTARTING`, no intent | waits for the back-off and a lost driver's kill, then records a launch |
+//! | `RUNNING` or `RESTARTING`; the attempt ends | clears the owner; `RESTARTING`, or gives up |
+//! | `RESTARTING`, no intent | awaits the back-off and a lost driver's kill; records a launch |
 //! | `RESTARTING`, a launch | as for a new context; `RUNNING` once the driver is ready |
 
 use super::Supervisor;
@@ -27,11 +27,11 @@ const LEASED_VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a restart waits for a reachable server to kill a driver that was declared lost.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What follows the end of an attempt.
+/// The decision after an attempt has ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Sequel {
     Restart(Restarts),
-    /// The policy's limit is reached, after so many consecutive restarts.
+    /// The policy's limit is reached, after this many consecutive restarts.
     GiveUp(u32),
 }
 
@@ -82,7 +82,8 @@ pub(super) fn conclude_attempt(
     }
 }
 
-/// The policy, if it covers this end. A first start that fails is answered to its client instead.
+/// The restart policy, if it covers this end. A failed first start is reported to its client
+/// instead.
 fn applicable_policy(records: &ContextRecords, end: ContextState) -> Option<RestartPolicy> {
     let context = &records.context.value;
     let has_run = matches!(
@@ -131,7 +132,7 @@ impl Supervisor {
         lease.map_or(super::VERIFY_EVERY, |_| LEASED_VERIFY_INTERVAL)
     }
 
-    /// Launches the next attempt once the back-off is over. A new holder waits it out anew.
+    /// Launches the next attempt once the back-off is over. A new holder restarts the back-off.
     pub(super) fn relaunch(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -159,7 +160,7 @@ impl Supervisor {
         let (Some(lost), Some(server)) = (&owner.given_up, context.server()) else {
             return false;
         };
-        // The record keeps a lost driver through later attempts.
+        // The owner record keeps a lost driver through later attempts.
         let is_last = owner.intent.0 <= lost.intent.0.saturating_add(1);
         let is_reachable = (node.members().iter())
             .any(|member| node.is_alive(member) && member.address.to_string() == server);

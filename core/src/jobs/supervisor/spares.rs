@@ -25,37 +25,39 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The back-off after a slot's first launch. It doubles with each further one.
+/// The back-off after a slot's first launch. It doubles with each further launch.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// A start takes processors from the first jobs of the spare that it replaces, so it waits for this long.
+/// The delay before a spare is replaced: a start would compete for CPU with that spare's first
+/// jobs.
 const REFILL_DELAY: Duration = Duration::from_secs(2);
-/// A new holder stops no spare for this long: a server that has just started may not have its pools yet.
+/// A new holder stops no spare for this long: a server that has just started may not have its pools
+/// yet.
 const GRACE: Duration = Duration::from_secs(5);
 /// A spare whose driver has missed this many heartbeats is not handed out.
 const HEARTBEATS_MISSED_MAX: u32 = 3;
 
 type Context = Arc<Versioned<ContextRecord>>;
 
-/// What the holder remembers of spares. A new holder starts without it.
+/// The holder's in-memory state about spares. A new holder starts without it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spares {
-    /// When this server got the singleton.
+    /// When this server acquired the singleton.
     pub(super) since: Time,
     slots: BTreeMap<String, Slot>,
     /// The spares that could be handed out when this step began, oldest first.
     ready: Vec<(Spare, Context)>,
-    /// What is reported once the decision of a creation is committed.
+    /// The event to emit once the decision about a creation is committed.
     news: BTreeMap<CallId, ClusterEvent>,
-    /// The last spare that was created, until it is read back or this time has passed.
+    /// The spare created last, until it is read back or the given time has passed.
     unread: Option<(ContextId, Time)>,
 }
 
-/// The back-off of one name of a pool.
+/// The back-off state of one slot (one spare name) of a pool.
 #[derive(Clone, Debug, Default)]
 struct Slot {
     fit: String,
-    /// Launches since a spare was handed out, or lived for long.
+    /// Launches since this slot's spare was last handed out or ran for a long time.
     launches: u32,
     not_before: Time,
 }
@@ -72,7 +74,7 @@ impl Slot {
 }
 
 impl Spares {
-    /// The decision of this call has its outcome. Returns what to report if it was committed.
+    /// Handles the outcome of this call's decision. Returns the event to emit if it was committed.
     pub(super) fn answered(&mut self, call: &CallId) -> Option<ClusterEvent> {
         self.news.remove(call)
     }
@@ -87,7 +89,8 @@ impl Spares {
         news.any(|event| matches!(event, ClusterEvent::SpareTaken { context, .. } if context == id))
     }
 
-    /// The spare of this name is replaced after a delay, and has not failed.
+    /// Resets the back-off of a slot whose spare did not fail, and delays its refill until
+    /// `not_before`.
     fn vacate(&mut self, name: &str, not_before: Time) {
         if let Some(slot) = self.slots.get_mut(name) {
             (slot.launches, slot.not_before) = (0, not_before);
@@ -96,7 +99,7 @@ impl Spares {
 }
 
 impl Supervisor {
-    /// The pools of this server's configuration. They count while it holds the singleton (P1).
+    /// Sets the pools of this server's configuration. They apply while it holds the singleton (P1).
     pub(crate) fn set_pools(&mut self, pools: Vec<Pool>) {
         self.pools = pools.into();
         self.has_changes = true;
@@ -224,7 +227,8 @@ impl Supervisor {
         }
     }
 
-    /// The oldest spare, if it is past its age. All others are ready then, so the pool keeps serving.
+    /// The oldest spare, if it is past the maximum age and the whole pool is ready, so that the
+    /// pool keeps serving.
     fn too_old(&self, node: &NodeHandle<'_>, pool: &Pool, kept: Vec<Context>) -> Option<Context> {
         let is_ready = |spare: &&Context| {
             (self.spares.ready.iter()).any(|(_, ready)| ready.value.id == spare.value.id)
@@ -234,7 +238,8 @@ impl Supervisor {
         (is_full && node.store_time() >= oldest.value.started.after(pool.max_age)).then_some(oldest)
     }
 
-    /// Creates a spare. One is created at a time, so that limits and placement see the one before.
+    /// Creates a spare. Only one is created at a time, so that limits and placement see the
+    /// previous one.
     fn fill(&mut self, node: &mut NodeHandle<'_>, pool: &Pool, name: &str) {
         let slot = self.spares.slots.entry(name.to_owned()).or_default();
         if slot.fit != pool.fit {
@@ -315,7 +320,8 @@ impl Supervisor {
     }
 }
 
-/// A spare is `RUNNING` only if a holder of an older release made it so; it may have had jobs then.
+/// Whether a spare matches its pool. A `RUNNING` spare does not: only a holder of an older release
+/// sets that state, and the spare may then have run jobs.
 fn is_of(pool: &Pool, context: &ContextRecord) -> bool {
     context.state != ContextState::Running
         && context.spare().is_some_and(|spare| spare.fit == pool.fit)

@@ -1,4 +1,4 @@
-//! What the holder knows of calls, contexts, owners and lives. `reads` keeps it current.
+//! The holder's view of calls, contexts, owners and driver statuses. `reads` keeps it current.
 
 use super::known_calls::KnownCalls;
 use crate::identity::{CallId, ContextId};
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Records as they were read, shared with whoever decides from them.
+/// Records as they were read, shared with the code that decides from them.
 type Records<K, T> = BTreeMap<K, Arc<Versioned<T>>>;
 
 /// The records that the holder decides from.
@@ -22,7 +22,7 @@ pub(super) struct View {
     pub(super) contexts: Records<ContextId, ContextRecord>,
     pub(super) owners: Records<ContextId, OwnerRecord>,
     pub(super) lives: Records<ContextId, LifeRecord>,
-    /// The unclaimed spares among the contexts, so that a step need not look at all of those.
+    /// The contexts that are unclaimed spares, so that a step need not scan all contexts.
     pub(super) spares: BTreeSet<ContextId>,
 }
 
@@ -35,14 +35,14 @@ impl View {
         }
     }
 
-    /// Whether a record is one of these.
+    /// Whether a key belongs to the view.
     pub(super) fn holds(layout: &Layout, key: &Key) -> bool {
         let mut folders = layout.decided_from().into_iter();
         folders.any(|folder| key.is_in(folder))
     }
 
-    /// Takes over the answer to [`Self::query`], and returns what cannot be read. What was known
-    /// already is not decoded again.
+    /// Replaces the contexts with the result of [`Self::query`], and returns the errors of
+    /// unreadable records. Unchanged records are not decoded again.
     pub(super) fn replace_contexts(
         &mut self,
         layout: &Layout,
@@ -57,7 +57,7 @@ impl View {
             .collect()
     }
 
-    /// The same for a page of `call/` that covers these names.
+    /// Like `replace_contexts`, for a page of `call/` that covers these names.
     pub(super) fn replace_calls(
         &mut self,
         layout: &Layout,
@@ -89,7 +89,7 @@ impl View {
         Ok(())
     }
 
-    /// Takes over one record as it is in the store now.
+    /// Updates one record to its current stored value.
     pub(super) fn absorb(
         &mut self,
         layout: &Layout,
@@ -99,8 +99,8 @@ impl View {
         self.take(&mut Self::default(), layout, key, stored)
     }
 
-    /// Whether a later write followed one that we learn of only now: the record is newer, or was there
-    /// and is gone.
+    /// Whether a write that we learn of late is already outdated: the view's record is newer, or it
+    /// existed and has been deleted.
     pub(super) fn is_past(
         &self,
         layout: &Layout,
@@ -153,7 +153,7 @@ impl View {
         }
     }
 
-    /// The live context of a name.
+    /// The live context with this name.
     pub(super) fn named(&self, name: &str) -> Option<&Versioned<ContextRecord>> {
         self.contexts
             .values()
@@ -166,7 +166,7 @@ fn version<K: Ord, T>(records: &Records<K, T>, id: &K) -> Option<Version> {
     records.get(id).map(|record| record.version)
 }
 
-/// Puts a record into the first of two maps, from the second one if that has this write of it.
+/// Puts a record into `map`. Reuses the decoded record in `old` if it is of the same write.
 fn put<K: Ord, T: Record>(
     (map, old): (&mut Records<K, T>, &mut Records<K, T>),
     id: K,

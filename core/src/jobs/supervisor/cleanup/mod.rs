@@ -1,22 +1,23 @@
-//! Deletes what is past: final jobs, final contexts and settled calls after `dao-cleanup-after`,
-//! their keys of idempotency a day after their end, and jobs that were refused in place and whose
+//! Deletes expired history: ended jobs, ended contexts and settled calls after `dao-cleanup-after`,
+//! their idempotency keys a day after their end, and jobs that were refused in place and whose
 //! gateway died (rules C5, J3).
 //!
-//! History lies in folders by hour (C1), so a pass walks the hours, the newest first: two minutes
-//! after a take-over and then every hour, once a day far back. Nothing of it is
-//! urgent: one store operation is under way at most, looks come a second apart, and an hour that cannot
-//! be read, in smaller pages neither, is left to a later pass. What lived for long lies in the hour of its
-//! id, far back: the hour of its end leads there ([`crate::records::long_lived`]).
+//! History is stored in one folder per hour (C1), so a pass scans the hours, newest first. Passes
+//! run two minutes after a take-over and then every hour; once a day a pass goes far back. None of
+//! this is urgent: at most one store operation is in flight, scans are a second apart, and an hour
+//! that cannot be read even in smaller pages is left to a later pass. A long-lived record is stored
+//! under the hour of its id, far back; an index under the hour of its end points to it
+//! ([`crate::records::long_lived`]).
 //!
-//! | stage | what is awaited |
+//! | stage | waits for |
 //! |---|---|
 //! | looking | a page of each folder of an hour |
-//! | linking | keys, last names and jobs that belong to some of what is past |
-//! | deleting | the commit of that, under the fence on the singleton (W2) |
-//! | doubting | whether a commit whose answer was lost was carried out (W4) |
+//! | linking | the idempotency keys, last names and jobs linked to a batch of expired records |
+//! | deleting | the commit that deletes the batch, under the singleton's fence (W2) |
+//! | doubting | a read that shows whether a commit with an unknown outcome was applied (W4) |
 //!
-//! Objects of the binary store that no record names are swept by the holder's host, which can list
-//! them: see [`crate::records::orphans`].
+//! The holder's host sweeps the objects of the binary store that no record references, because it
+//! can list them: see [`crate::records::orphans`].
 
 mod past;
 
@@ -38,13 +39,14 @@ use std::time::Duration;
 const FIRST_AFTER: Duration = Duration::from_secs(120);
 const EVERY: Duration = Duration::from_secs(3_600);
 const FAR_EVERY: Duration = Duration::from_secs(24 * 3_600);
-/// The pauses between two hours, and between two transactions.
+/// The pauses between the scans of two hours, and between two transactions.
 const LOOK_PACE: Duration = Duration::from_secs(1);
 const DELETE_PACE: Duration = Duration::from_millis(100);
-/// What one transaction deletes: three records each at most, below the bound of operations (W6).
+/// The items per transaction. Each deletes at most three records, which stays below the limit on
+/// operations (W6).
 const ITEMS_AT_ONCE: usize = 40;
 
-/// What is awaited of the store.
+/// The store operation in flight.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
@@ -55,20 +57,20 @@ enum Stage {
     Doubting(Vec<Item>),
 }
 
-/// Where the pass is.
+/// The progress of the current pass.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cleanup {
     next: Option<Time>,
     /// When the next pass is due, once one has begun.
     next_pass: Option<Time>,
     next_far: Option<Time>,
-    /// The hours that this pass has yet to look at.
+    /// The hours that this pass has yet to scan.
     hours: VecDeque<u64>,
-    /// The hour of which not all was read yet, and its next pages.
+    /// The partly read hour, and the query for its next pages.
     unread: Option<(u64, Query)>,
-    /// What is past of the pages that were looked at last: bounded as they are.
+    /// The expired items of the pages read last; the page size limits their number.
     items: VecDeque<Item>,
-    /// So many of them are deleted one by one, since a transaction with them was refused.
+    /// This many items are deleted one by one, because the store refused a transaction with them.
     alone: usize,
     stage: Stage,
 }
@@ -119,7 +121,7 @@ impl Supervisor {
         let stage = std::mem::take(&mut self.cleanup.stage);
         self.cleanup.rest(node.now(), LOOK_PACE);
         let (Some(layout), ReadOutcome::Snapshot(found)) = (node.layout(), outcome) else {
-            // The store is unavailable, or this was too much at once.
+            // The store is unavailable, or the pages were too large.
             if let Stage::Looking(hour, query) = stage {
                 self.cleanup.unread = in_smaller_pages(query).map(|query| (hour, query));
             }
@@ -141,7 +143,8 @@ impl Supervisor {
             }
             Stage::Linking(items) => self.delete(node, &layout, items, found),
             Stage::Doubting(mut items) => {
-                // The read says nothing about these. Their objects are left to the sweep.
+                // The read does not show whether expiries were applied. The sweep deletes their
+                // objects.
                 items.retain(|item| item.expiry.is_none());
                 let left = |item: &Item| removed(item).any(|key| found.records.contains_key(key));
                 if !items.iter().any(left) {
@@ -158,7 +161,8 @@ impl Supervisor {
         self.cleanup.rest(node.now(), DELETE_PACE);
         match outcome {
             CommitOutcome::Committed { .. } => {
-                // Nothing limits the rate of refusals but the store, so they are not paced either.
+                // Only the store limits how fast refusals are written, so delete them without a
+                // pause.
                 if items.iter().any(|item| item.is_refusal) {
                     self.cleanup.rest(node.now(), Duration::ZERO);
                 }
@@ -171,7 +175,7 @@ impl Supervisor {
                     self.read(node, query);
                 }
             }
-            // Something changed meanwhile: one by one, so that it keeps nothing else from going.
+            // A record changed meanwhile. Retry one by one, so that it does not block the others.
             CommitOutcome::Refused { operation } if *operation > 0 && items.len() > 1 => {
                 self.cleanup.alone = items.len();
                 for item in items.into_iter().rev() {
@@ -189,7 +193,7 @@ impl Supervisor {
         self.read(node, query);
     }
 
-    /// Reads what belongs to the next items, if anything does.
+    /// Reads the records linked to the next items, or deletes the items at once if there are none.
     fn link(&mut self, node: &mut NodeHandle<'_>) {
         let items = self.cleanup.take_some();
         let query = Query::keys(items.iter().flat_map(Item::links).cloned());
@@ -228,7 +232,7 @@ impl Supervisor {
                         self.cleanup.look_at(item.hour);
                         continue;
                     }
-                    // Its key is not read yet.
+                    // The job's idempotency key has not been read yet.
                     Some(placed) if placed.job.is_some() => {
                         self.cleanup.items.push_back(placed);
                         continue;
@@ -269,7 +273,7 @@ impl Cleanup {
         begins
     }
 
-    /// Looks at this hour, too, in this pass.
+    /// Adds this hour to the current pass.
     fn look_at(&mut self, hour: Option<u64>) {
         let new = hour.filter(|hour| !self.hours.contains(hour));
         self.hours.extend(new);
@@ -283,7 +287,7 @@ impl Cleanup {
     }
 }
 
-/// The same in pages of a quarter of the size; `None` when they are as small as is worth a try.
+/// The same query with pages of a quarter of the size; `None` if a page would be empty.
 fn in_smaller_pages(mut query: Query) -> Option<Query> {
     for page in query.pages.values_mut() {
         page.records /= 4;
@@ -293,7 +297,7 @@ fn in_smaller_pages(mut query: Query) -> Option<Query> {
 }
 
 fn rules(node: &NodeHandle<'_>) -> Rules {
-    // Whoever waits for an outcome reads it first, even if nothing is kept at all.
+    // A waiting client must be able to read its outcome, even if the retention time is zero.
     let keep = node.times().cleanup_after;
     Rules {
         now: node.store_time(),
@@ -307,7 +311,7 @@ fn removed(item: &Item) -> impl Iterator<Item = &Key> {
     both.map(|(key, _)| key)
 }
 
-/// Adds what an item deletes, each under the version that was read (W3).
+/// Adds an item's deletions, each guarded by the version that was read (W3).
 fn remove(mut transaction: Transaction, item: &Item, found: &Snapshot) -> Transaction {
     if let Some(place) = &item.place {
         transaction = transaction.check_absent(place.clone());
@@ -338,7 +342,7 @@ fn remove(mut transaction: Transaction, item: &Item, found: &Snapshot) -> Transa
     transaction
 }
 
-/// The records are gone, so nothing names their objects any more.
+/// Deletes the objects of deleted records, since nothing references them any more.
 fn delete_objects(node: &mut NodeHandle<'_>, items: Vec<Item>) {
     let names: Vec<String> = items.into_iter().flat_map(|item| item.objects).collect();
     if !names.is_empty() {

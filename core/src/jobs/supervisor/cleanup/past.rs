@@ -1,4 +1,4 @@
-//! What is past: which hours of history are looked at, and which of their records go. Pure.
+//! Pure functions that select the hours of history to scan, and the expired records in them.
 
 use crate::identity::{ContextId, JobId, hour_of};
 use crate::planted::planted;
@@ -17,54 +17,56 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
-/// Keys of idempotency are kept so long after their object's end (C5).
+/// How long idempotency keys are kept after their object's end (C5).
 pub(super) const KEYS_AFTER: Duration = Duration::from_secs(24 * 3_600);
-/// A job that was refused in place is left to its gateway for so long; the gateway removes it.
+/// How long a job that was refused in place is left for its gateway to remove.
 pub(super) const REFUSED_AFTER: Duration = HOUR;
 
-/// How far a pass looks back beyond what is past, for what earlier passes could not read or delete.
+/// How far a far pass scans beyond the retention time, for records that earlier passes could not
+/// read or delete.
 pub(super) const FAR_HOURS: u64 = 60 * 24;
-/// Records lie by the hour of their ids, and become past by their end. A pass comes every hour.
+/// How far an hourly pass scans beyond the retention time. Records are stored under the hour of
+/// their id, but expire by the time of their end.
 const NEAR_HOURS: u64 = LIFE_HOURS + 2;
-/// So many records of a folder are read at once: an hour may hold more than fits one answer.
+/// The page size for each folder: an hour may hold more records than fit one response.
 pub(super) const PAGE_RECORDS: usize = 1_000;
 
-/// What one pass may delete.
+/// The retention rules of one pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rules {
     /// The time, by the store's clock.
     pub(super) now: Stamp,
-    /// How long final records are kept.
+    /// How long records in a terminal state are kept.
     pub(super) keep: Duration,
 }
 
-/// One record that goes, or whose key does, with what must be read before.
+/// A record to delete, or whose idempotency key to delete, with the linked records to read first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Item {
-    /// The record that goes; `None` when only its key does.
+    /// The record to delete; `None` if it stays.
     pub(super) record: Option<(Key, Version)>,
-    /// Its key of idempotency; goes only while it belongs to this object: a call that was refused
-    /// freed its key, and another one may have it now (C5).
+    /// Its idempotency key, deleted only while it belongs to this object: a refused call freed its
+    /// key, and another call may have taken it (C5).
     pub(super) key: Option<(Key, KeyObject)>,
-    /// The last name, goes only while it names this context.
+    /// The name's last-context record, deleted only while it names this context.
     pub(super) last: Option<(Key, ContextId)>,
-    /// The pointer to an imported job, which goes with it.
+    /// The pointer to an imported job, deleted with the job.
     pub(super) pointer: Option<Key>,
     /// Objects of the binary store that the record owns.
     pub(super) objects: Vec<String>,
-    /// Where that lies to which the record points: a job of a `job-context`, or what lived for long.
+    /// The key that the record points to: the job of a `job-context`, or a long-lived record.
     pub(super) place: Option<Key>,
-    /// The hour of history in which that must go first.
+    /// The hour of history of that long-lived record, which must be deleted first.
     pub(super) hour: Option<u64>,
-    /// A refused job in its place.
+    /// A job that was refused in place.
     pub(super) job: Option<(Key, Version)>,
-    /// A job that has expired before its key.
+    /// A job that expires before its idempotency key.
     pub(super) expiry: Option<Expiry>,
-    /// An operation that changed nothing (C9).
+    /// Whether this is an operation that changed nothing (C9).
     pub(super) is_refusal: bool,
 }
 
-/// Replaces the record of a job with what its idempotency key needs.
+/// Replaces a job's record with the part that its idempotency key needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Expiry {
     pub(super) record: (Key, Version),
@@ -94,8 +96,8 @@ impl Rules {
         last_written(stored) <= self.ago(after)
     }
 
-    /// The hours of a pass, newest first: those whose keys or records became past lately, or, far
-    /// back, all in which something may be left.
+    /// The hours of a pass, newest first: those whose keys or records expired recently or, if
+    /// `far`, all in which records may be left.
     pub(super) fn hours(&self, far: bool) -> VecDeque<u64> {
         let back = if far { FAR_HOURS } else { NEAR_HOURS };
         let keys = self.ago(KEYS_AFTER.min(self.keep)).hour();
@@ -109,8 +111,8 @@ impl Rules {
         hours.into_iter().rev().collect()
     }
 
-    /// What is read of an hour first: its final records only if any may be past. The pages behind
-    /// these follow until the hour is read.
+    /// The query for an hour's first pages; further pages follow until the hour is read. It
+    /// includes records in a terminal state only if any of them may have expired.
     pub(super) fn look(&self, layout: &Layout, hour: u64) -> Query {
         let past = hour <= self.ago(KEYS_AFTER.min(self.keep)).hour();
         let finals = ["done", "ended", "settled", "long-lived"]
@@ -122,8 +124,8 @@ impl Rules {
         })
     }
 
-    /// What of an hour's records goes. A record that cannot be read stays where it is; the first
-    /// one is named.
+    /// The expired items among an hour's records. Unreadable records are left in place, and the
+    /// first one's error is returned.
     pub(super) fn past(
         &self,
         layout: &Layout,
@@ -161,7 +163,8 @@ impl Rules {
         (items, error)
     }
 
-    /// A record that has a key goes no sooner than that: nothing else leads to its key.
+    /// A record with an idempotency key is kept at least as long as the key, because nothing else
+    /// references the key.
     fn item(
         &self,
         key: &Key,
@@ -191,7 +194,8 @@ impl Rules {
     ) -> Option<Item> {
         let job = job.value;
         if job.imported().is_some() {
-            // Its record is younger than its end, and passes look only at the hours near its end.
+            // An imported job's record was written after its end, and passes scan only the hours
+            // near its end.
             let is_past = job.ended.unwrap_or(job.started) <= self.ago(self.keep);
             return is_past.then(|| Item {
                 record: Some((key.clone(), stored.version)),
@@ -266,7 +270,7 @@ impl Rules {
         stored: &Stored,
         place: &Versioned<JobContextRecord>,
     ) -> Option<Item> {
-        // A job's id is of letters, digits and dashes, so it is its own name in the path.
+        // A job's id consists of letters, digits and dashes, so its name in the path equals the id.
         let job = JobId::new(key.name());
         self.is_past(stored, REFUSED_AFTER).then(|| Item {
             record: Some((key.clone(), stored.version)),
@@ -275,7 +279,8 @@ impl Rules {
         })
     }
 
-    /// It goes after the record that it names, which a look at that one's hour finds.
+    /// An index entry is deleted after the record that it points to, which a scan of that record's
+    /// hour finds.
     fn long_lived(
         &self,
         key: &Key,
@@ -291,8 +296,9 @@ impl Rules {
         })
     }
 
-    /// That was read to which a record points: the job of a `job-context` goes if it was refused long
-    /// ago, and what points to nothing goes too. `None`: it stays.
+    /// Decides about a pointer once its target was read. A pointer without a target is deleted, and
+    /// so is a `job-context` with its job if the job was refused long ago. `None` means that it
+    /// stays.
     pub(super) fn placed(&self, layout: &Layout, item: &Item, found: &Snapshot) -> Option<Item> {
         let place = item.place.clone()?;
         let Some(stored) = found.records.get(&place) else {
@@ -320,7 +326,7 @@ fn job_key(layout: &Layout, job: &JobRecord) -> Option<(Key, KeyObject)> {
     Some((layout.idempotency(digest), object))
 }
 
-/// The sweep deletes the rest of a very large result.
+/// A job's objects, up to a limit. The sweep deletes the rest of a very large result.
 fn objects(job: &JobRecord) -> Vec<String> {
     const OBJECTS_MAX: usize = 8_192;
     payloads(job).take(OBJECTS_MAX).collect()
@@ -346,7 +352,7 @@ mod tests {
             (72, true, 1, 72 + 60 * DAY, 72 + 60 * DAY),
             (1, false, 1, 7, 7),
             (0, false, 0, 6, 7),
-            // What is kept for longer than a far pass looks back is found all the same.
+            // Records are found even if they are kept for longer than a far pass looks back.
             (200 * DAY, true, 1, 260 * DAY, 24 + 2 * 60 * DAY + 1),
         ] {
             let rules = rules(keep);
