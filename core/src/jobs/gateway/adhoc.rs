@@ -1,9 +1,9 @@
-//! The context of its own that a job without a context gets (rule C5).
+//! Creates the ad-hoc context of a job that was submitted without a context (rule C5).
 //!
-//! With a key, both steps are under it: the context's creation carries a key that is derived from
-//! the job's, and is written only while no job has the job's key. So a repeated request finds the
-//! context or the job of the first one, whichever server is asked. The derived key is freed with
-//! the context (see `supervisor::ending`), the job's as that of every job.
+//! An idempotency key covers both steps: the context's creation carries a key derived from the
+//! job's, and is written only while no job has the job's key. So a repeated request, on any server,
+//! finds the context or the job of the first request. The derived key is freed with the context
+//! (see `supervisor::ending`); the job's key is freed like that of any job.
 
 use super::Next;
 use super::calls::CallRequest;
@@ -19,18 +19,18 @@ use crate::time::Time;
 #[derive(Clone, Debug)]
 pub(super) struct Creation {
     new: NewCall,
-    /// The job's key; while it is taken, no context is made.
+    /// The job's idempotency key. No context is created while it is taken.
     job_key: Option<RequestKey>,
     call: Box<CallRequest>,
     /// The context that our own call got. A spare has an id of its own (P2).
     own: Option<ContextId>,
 }
 
-/// What a creation wants next.
+/// A creation's next action.
 pub(super) enum CreationStep {
-    /// The context is there: the one of our call, or of the call that our key belongs to.
+    /// The context exists. Our call created it, or the call that our idempotency key belongs to.
     Context(ContextId),
-    /// Not yet, or not at all.
+    /// The creation is still in progress, or has failed.
     Next(Next),
 }
 
@@ -60,13 +60,13 @@ impl Creation {
         self.call
     }
 
-    /// Whether another request made this context.
+    /// Whether another request created this context.
     pub(super) fn is_anothers(&self, context: &ContextId) -> bool {
         self.new.id.as_str() != context.as_str() && self.own.as_ref() != Some(context)
     }
 
-    /// The context that was found is no more: begins again with our call, unless that made it. Returns
-    /// whether it does.
+    /// Restarts our call after the context that was found has ended, unless the call's id is
+    /// already used. Returns whether it restarted.
     pub(super) fn start_over(&mut self, deadline: Time) -> bool {
         let may = !self.call.is_used();
         if may {
@@ -113,7 +113,7 @@ impl Creation {
     }
 }
 
-/// The key of the creation, of the same request: no digest of a request's key has this end.
+/// Derives the creation's idempotency key from the job's. No client key's digest has this suffix.
 fn key_of_context(job: &RequestKey) -> RequestKey {
     RequestKey {
         digest: format!("{}-context", job.digest),

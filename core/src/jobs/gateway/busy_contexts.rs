@@ -1,20 +1,21 @@
 //! Limits the jobs that are written for a driver that does not keep up (rule A8).
 //!
-//! A job that its driver refuses costs the store as much as one that runs. Without a limit, such jobs
-//! slow the store down, each slot is held for longer, and ever fewer jobs run.
+//! A job that its driver refuses costs the store as much as one that runs. Without a limit, such
+//! jobs slow the store down, each slot is held for longer, and ever fewer jobs run.
 
 use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A limit ends when it has kept no job out for so long.
+/// A limit is lifted when it has refused no job for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(2);
 /// A smaller limit would save the store little.
 const LIMIT_MIN: usize = 8;
-/// Each slot may hold a job that is slow to validate. But more slots than this make no driver faster.
+/// Each slot may hold a job that is slow to validate, but slots beyond this count do not make a
+/// driver faster.
 const SLOTS_COUNTED_MAX: usize = 16;
 
-/// The contexts that this gateway has lately had jobs for, by name.
+/// The contexts to which this gateway has recently submitted jobs, by name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BusyContexts {
     contexts: BTreeMap<String, Context>,
@@ -23,7 +24,7 @@ pub(super) struct BusyContexts {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Context {
-    /// The unacknowledged jobs that each user may have here, and when that last mattered.
+    /// The limit on each user's unacknowledged jobs, and when it was last set or enforced.
     limit: Option<(usize, Time)>,
     /// The start of the current measurement, and the jobs that were acknowledged in it.
     round: (Time, usize),
@@ -43,13 +44,13 @@ impl BusyContexts {
 }
 
 impl Context {
-    /// The driver has refused a job for lack of slots, or is behind.
+    /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
         self.limit = Some((slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX), now));
     }
 
-    /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that arrived
-    /// before a time.
+    /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that
+    /// arrived before a time.
     pub(super) fn acknowledged(
         &mut self,
         now: Time,
@@ -57,7 +58,7 @@ impl Context {
         slots: usize,
         waiting_since: impl FnOnce(Time) -> usize,
     ) {
-        // A driver that was silent had a fault or nothing to do, which says nothing about its rate.
+        // A silent driver had a fault or was idle, which says nothing about its rate.
         if now.since(std::mem::replace(&mut self.last_acknowledged, now)) >= round {
             self.round = (now, 0);
         }
@@ -74,14 +75,14 @@ impl Context {
         }
     }
 
-    /// The limit that keeps out one more job of a user who has `unacknowledged` ones.
+    /// Returns the limit if it refuses another job of a user with `unacknowledged` jobs.
     pub(super) fn refuse(
         &mut self,
         now: Time,
         unacknowledged: impl FnOnce() -> usize,
     ) -> Option<usize> {
         let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
-        // Only a working driver keeps the limit up. For one with a fault, jobs wait.
+        // The limit is renewed only while the driver works. If it has a fault, jobs wait instead.
         if now.since(self.last_acknowledged) < FORGET_AFTER / 2 {
             self.limit = Some((limit, now));
         }
@@ -102,7 +103,7 @@ mod tests {
         Time::from_millis(millis)
     }
 
-    /// One job every 100 ms in this range, while so many older ones wait.
+    /// Acknowledges one job every 100 ms in this range, while `left` older jobs wait.
     fn acknowledge(context: &mut Context, from: u64, until: u64, left: usize) {
         for at in (from..=until).step_by(100) {
             context.acknowledged(ms(at), Duration::from_millis(800), 12, |_| left);

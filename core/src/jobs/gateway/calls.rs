@@ -1,4 +1,4 @@
-//! A call that changes contexts: written, watched, answered from its record (rules C).
+//! Writes a context operation (a call), watches its record, and answers from it (rules C).
 
 use super::{KeyAnswer, LOOK_AGAIN, Next, RETRY_FIRST, create_key, read_key, watch};
 use crate::identity::{CallId, ContextId};
@@ -17,8 +17,8 @@ use crate::wire::Message;
 enum Stage {
     Writing,
     Waiting,
-    /// Our own time is over: expired by us under its version, once the store's clock is past its
-    /// deadline too (C4).
+    /// The local deadline has passed. We expire the call, guarded by its version, once the store's
+    /// clock is past its deadline too (C4).
     Expiring,
 }
 
@@ -27,16 +27,16 @@ pub(super) struct CallRequest {
     call: NewCall,
     /// The only context that it may delete (C7).
     pin: Option<ContextId>,
-    /// Not written while this key is taken.
+    /// The call is not written while this idempotency key is taken.
     unless: Option<RequestKey>,
-    /// The call of another request that has our key: what became of it was asked for.
+    /// Another request's call that holds our idempotency key, and whose outcome we have queried.
     others: Option<CallId>,
     /// The call whose record is watched: ours, or the one that our key belongs to.
     watched: CallId,
     stage: Stage,
-    /// By when it must be decided, by our own clock: the record names what is left of it.
+    /// The deadline for the decision, by the local clock. The record stores the remaining time.
     deadline: Time,
-    /// How far its record was when we looked last.
+    /// The state of the record at the last read.
     progress: Option<CallState>,
     /// A write of our call had an unknown outcome, and may still arrive (W4).
     in_doubt: bool,
@@ -57,8 +57,8 @@ impl CallRequest {
         }
     }
 
-    /// A call that is written only while a key of another request is free; whoever gives it must
-    /// look at that key itself, in what `looked` is given.
+    /// A call that is written only while another request's idempotency key is free. The caller must
+    /// check that key itself, in the snapshot that it passes to `looked`.
     pub(super) fn unless(call: NewCall, deadline: Time, taken: Option<RequestKey>) -> Self {
         Self {
             unless: taken,
@@ -70,12 +70,12 @@ impl CallRequest {
         &self.call.user
     }
 
-    /// Whether the store has, or had, this very call: its id is used up.
+    /// Whether the store has or had this very call, so that its id cannot be reused.
     pub(super) fn is_used(&self) -> bool {
         self.stage != Stage::Writing && self.is_own()
     }
 
-    /// Whether its answer is that of this very call, and not of another one with its key.
+    /// Whether the watched call is ours, and not another one with the same idempotency key.
     pub(super) fn is_own(&self) -> bool {
         self.watched == self.call.id
     }
@@ -104,7 +104,7 @@ impl CallRequest {
                 return Next::Answer(Answer::Call(CallOutcome::Expired)));
             return match outcome {
                 CommitOutcome::Committed { .. } => self.answer(CallOutcome::Expired),
-                // Somebody changed it meanwhile: look once more, then answer as it stands.
+                // The record changed meanwhile: read it once more, then answer from its state.
                 CommitOutcome::Refused { .. } => Next::Look(self.records(&layout)),
                 CommitOutcome::Unknown | CommitOutcome::NotSent { .. } => {
                     Next::Answer(Answer::Unknown)
@@ -121,7 +121,7 @@ impl CallRequest {
                 }
                 Next::Watch(self.records(&layout))
             }
-            // Either it was committed by an attempt whose answer was lost, or its key is taken.
+            // An attempt whose response was lost may have committed it, or its key is taken.
             CommitOutcome::Refused { .. } | CommitOutcome::Unknown => {
                 Next::Look(self.records_and_keys(&layout))
             }
@@ -168,9 +168,10 @@ impl CallRequest {
                 self.stage = Stage::Waiting;
                 Next::Watch(self.records(&layout))
             }
-            // It was not committed, and cannot be settled while it is guarded by its absence.
+            // Not committed. A retry is safe: the write is guarded by the absence of a settled
+            // record.
             (None, Stage::Writing) => Next::Again,
-            // Cleaned up: its key outlived it.
+            // The call was cleaned up, and its idempotency key outlived it.
             (None, Stage::Waiting | Stage::Expiring) => Next::Answer(Answer::Unknown),
         }
     }
@@ -183,18 +184,18 @@ impl CallRequest {
         self.refuse_for_key(Answer::Call(outcome))
     }
 
-    /// Refuses because another request has, or had, our key. Once the key is free, a write in doubt
-    /// can still arrive and be carried out (C5). A job's own context that is created so late runs
-    /// no job, so that job's refusal holds.
+    /// Refuses because another request has or had our idempotency key, unless a write of ours has
+    /// an unknown outcome: once the key is free, it can still arrive and be carried out (C5). An
+    /// ad-hoc context that is created so late runs no job, so that job's refusal stays valid.
     fn refuse_for_key(&self, refusal: Answer) -> Next {
         planted!(RefusesInDoubt => return Next::Answer(refusal));
         let may_arrive = self.in_doubt && self.unless.is_none();
         Next::Answer(if may_arrive { Answer::Unknown } else { refusal })
     }
 
-    /// Our key belongs to another request. That of a job's own context does so until the context ends,
-    /// though the job was refused and the job's key, at which our giver looks, is free: then the end is
-    /// waited for (C5).
+    /// Handles an idempotency key that belongs to another request. An ad-hoc context holds its key
+    /// until it ends, even if its job was refused and the job's key, which our caller checks, is
+    /// free. In that case we wait for the context to end (C5).
     fn taken(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -208,7 +209,7 @@ impl CallRequest {
         let settled = layout.settled(&call);
         let was_asked_for = self.others.replace(call.clone()) == Some(call);
         match node.decode::<CallRecord>(found, &settled, "a settled call") {
-            // The last read before the deadline: the context has outlasted our client's patience.
+            // This is the last read before the deadline, and the context has not ended in time.
             Some(_) if node.now().after(LOOK_AGAIN) >= self.deadline => {
                 Next::Answer(Answer::KeyMismatch)
             }
@@ -218,8 +219,9 @@ impl CallRequest {
         }
     }
 
-    /// Our own time is over. What was seen accepted is answered so; an open call is looked at once
-    /// more, and what cannot be settled by now stays open for others to settle (C4).
+    /// Handles the local deadline. A call that was seen accepted is answered as in progress. An
+    /// open call is read once more; if it cannot be settled then, it stays open for others to
+    /// settle (C4).
     pub(super) fn expired(&mut self, node: &NodeHandle<'_>) -> Next {
         if let Some(CallState::Accepted { context, .. }) = &self.progress {
             let context = context.clone();
@@ -230,13 +232,13 @@ impl CallRequest {
                 self.stage = Stage::Expiring;
                 Next::Look(self.records(&layout))
             }
-            // Whether it is in the store, or what became of it there, is not known.
+            // We do not know whether the call is in the store, or what its outcome is.
             _ => Next::Answer(Answer::Unknown),
         }
     }
 
-    /// C4: an open call is expired under its version, past its deadline by the store's clock; an
-    /// accepted one is only answered.
+    /// C4: expires an open call, guarded by its version, once the store's clock is past its
+    /// deadline. An accepted call is only answered.
     fn expire(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -254,7 +256,7 @@ impl CallRequest {
                 Some(remaining) => Next::AgainAfter(remaining.max(RETRY_FIRST)),
                 None => {
                     let mut record = known.value.clone();
-                    // One that is gone must not keep its call from being settled.
+                    // A key that is already deleted must not keep its call from being settled.
                     record.key = record.key.filter(|digest| {
                         let key = layout.idempotency(digest);
                         found.records.contains_key(&key)
@@ -267,7 +269,8 @@ impl CallRequest {
         }
     }
 
-    /// The records that tell how far the call is; while it expires its key too, which goes with it.
+    /// The records that show the call's state. While it expires, also its idempotency key, which is
+    /// deleted with it.
     fn records(&self, layout: &Layout) -> Query {
         let mut query = watch([layout.call(&self.watched), layout.settled(&self.watched)]);
         if self.stage == Stage::Expiring {
@@ -277,7 +280,7 @@ impl CallRequest {
         query
     }
 
-    /// The same with what may keep the call from being written.
+    /// Like `records`, plus the records that may keep the call from being written.
     fn records_and_keys(&self, layout: &Layout) -> Query {
         let mut query = self.records(layout);
         let keys = [&self.call.key, &self.unless].into_iter().flatten();
@@ -315,8 +318,8 @@ impl CallRequest {
     }
 }
 
-/// Adds to a transaction what settles a call: the record moves to `settled/`, and a refusal or an
-/// expiry frees its key (C1, C5).
+/// Adds the settling of a call to a transaction: the record moves to `settled/`, and a refusal or
+/// an expiry frees its idempotency key (C1, C5).
 pub(crate) fn settle(
     transaction: Transaction,
     layout: &Layout,

@@ -1,5 +1,5 @@
-//! What a gateway writes of a job, what it removes, and how it answers a final one (rules J1
-//! to J3).
+//! The gateway's transactions that write and withdraw a job, and its answer for a job in a terminal
+//! state (rules J1 to J3).
 
 use super::known_contexts::KnownContext;
 use super::{Contacts, create_key};
@@ -14,9 +14,9 @@ use crate::store::encode;
 use crate::store::transaction::{Transaction, Version};
 use crate::wire::Message;
 
-/// Writes a job for the attempt whose owner was seen, with its key (J1, C5). Gives the job too when it
-/// is queued with that, so that nobody need decide about it before it is acknowledged (J2). Only what is
-/// written once more may have ended already.
+/// The transaction that writes a job and its idempotency key, guarded by the owner that was read
+/// (J1, C5). Also returns the record if this write queues the job, which acknowledges it without a
+/// decision of the driver (J2). Only a rewritten job can have ended already.
 pub(super) fn submission(
     job: &NewJob,
     rewritten: bool,
@@ -25,7 +25,7 @@ pub(super) fn submission(
     known: &mut KnownContext,
 ) -> (Transaction, Option<Box<JobRecord>>) {
     let context = known.context.clone();
-    // Whoever waits for its result, or for a context of its own, is answered by the driver's writes.
+    // A synchronous or ad-hoc job is never queued here: its answer comes from the driver's writes.
     let queued = !job.sync && job.adhoc.is_none() && known.take_room();
     let value = JobRecord {
         class_path: job.class_path.clone(),
@@ -58,8 +58,10 @@ pub(super) fn submission(
     (transaction, queued.then(|| Box::new(value)))
 }
 
-/// Removes a refused job: nothing of it is listed, and its key is free again (J3, C5). Its place
-/// stays until the cleanup, so that no submission whose answer was lost makes the job again; unless the request writes the job again itself, in another context.
+/// Removes a refused job, so that it is in no job list and its idempotency key is free (J3, C5).
+/// Its `job-context` record stays until the cleanup, so that a submission whose response was lost
+/// cannot create the job again. If `comes_again`, that record is deleted too, because the request
+/// itself rewrites the job in another context.
 pub(super) fn withdraw(
     node: &mut NodeHandle<'_>,
     layout: &Layout,
@@ -79,8 +81,9 @@ pub(super) fn withdraw(
     }
 }
 
-/// A job is acknowledged only if its validation has passed (J2): one that failed or was killed
-/// before is answered as it ended, also to a client that does not wait.
+/// The answer for a job in a terminal state. A job is acknowledged only if its validation has
+/// passed (J2). One that failed or was killed before is answered with its outcome, even to an
+/// asynchronous client.
 pub(super) fn over(job: &NewJob, record: JobRecord) -> Answer {
     if job.sync || record.never_ran {
         Answer::JobDone(Box::new(record))

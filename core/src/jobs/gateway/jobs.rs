@@ -1,5 +1,5 @@
-//! Jobs as a gateway sees them: written beside the driver it saw, watched, answered from the record
-//! (rules J1 to J3, J7).
+//! The gateway's side of a job: writes it for the driver that owns the context, watches its record,
+//! and answers from it (rules J1 to J3, J7).
 
 use super::adhoc::{Creation, CreationStep};
 use super::job_writes::{hint, over, submission, withdraw};
@@ -22,17 +22,18 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
-    /// For the context of the name, or for the job of the key.
+    /// Looking up the context by its name, or the job by its idempotency key.
     Naming,
-    /// For a context of its own.
+    /// Creating the job's ad-hoc context.
     Creating,
-    /// For that context's records.
+    /// Reading the context's records.
     Placing(ContextId),
     Writing(ContextId),
-    /// The key belongs to another job: for its context.
+    /// The idempotency key belongs to another job: looking up that job's context.
     Following,
     Waiting(ContextId),
-    /// A write of the job may have been carried out: looked for once more before it is denied so.
+    /// A write of the job may have been committed: looking for it once more before giving this
+    /// answer.
     Denied(Answer),
 }
 
@@ -49,31 +50,32 @@ enum Overdue {
 #[derive(Clone, Debug)]
 pub(super) struct JobRequest {
     job: NewJob,
-    /// The only context that it may run in (C7).
+    /// The only context that the job may run in (C7).
     pin: Option<ContextId>,
     watched: JobId,
     stage: Stage,
     refusal: Option<JobRefusal>,
-    /// The job as it is being written, if it is acknowledged with that (J2).
+    /// The record being written, if that write queues and so acknowledges the job (J2).
     queues: Option<Box<JobRecord>>,
-    /// What became of a write of it was not known: it may still come.
+    /// A write of the job had an unknown outcome, and may still arrive.
     in_doubt: bool,
-    /// The context of its own, if it wants one.
+    /// The creation of its ad-hoc context, if it needs one.
     creation: Option<Creation>,
-    /// The context of another request that takes no job any more: its end is waited for.
+    /// Another request's context that accepts no more jobs. We wait for it to end.
     spent: Option<ContextId>,
-    /// The answer at the deadline, if the context was not ready when we looked.
+    /// The answer at the deadline, if the context was not ready at the last read.
     not_ready: Option<Answer>,
-    /// False once it is known that the job is acknowledged, or that its context has no restart policy.
+    /// False once it is known that the job is acknowledged, or that its context has no restart
+    /// policy.
     may_await_restart: bool,
     /// Its record was seen queued or running.
     is_acknowledged: bool,
     overdue: Overdue,
-    /// The job was in neither of its places when we looked last.
+    /// The last read found neither a live nor an ended record of the job.
     missed: bool,
-    /// Until when its client waits: for a context of its own first, then for the job.
+    /// The client's deadline: first for the ad-hoc context, then for the job.
     deadline: Time,
-    /// How long from when that context is there; taken then, once.
+    /// The job's timeout, which starts once, when the ad-hoc context exists.
     then_waits: Option<Duration>,
 }
 
@@ -107,7 +109,7 @@ impl JobRequest {
         &self.job.user
     }
 
-    /// The name of its context, unless it has one of its own.
+    /// The name of its context, unless that is ad hoc.
     pub(super) fn shared_context(&self) -> Option<&str> {
         self.creation.is_none().then_some(&self.job.context_name)
     }
@@ -116,12 +118,12 @@ impl JobRequest {
         self.is_acknowledged
     }
 
-    /// Until when its client waits.
+    /// The client's deadline.
     pub(super) const fn deadline(&self) -> Time {
         self.deadline
     }
 
-    /// The same from now on, if a context of its own was just found.
+    /// Starts the job's timeout and returns the new deadline, if the ad-hoc context was just found.
     pub(super) fn next_deadline(&mut self, now: Time) -> Option<Time> {
         match self.stage {
             Stage::Naming | Stage::Creating => None,
@@ -163,7 +165,7 @@ impl JobRequest {
             .unwrap_or_else(|| Next::Look(self.records(&layout)))
     }
 
-    /// The creation of its own context, if that is under way.
+    /// The creation of its ad-hoc context, if that is in progress.
     pub(super) fn into_creation(self) -> Option<Creation> {
         self.creation.filter(|_| self.stage == Stage::Creating)
     }
@@ -178,7 +180,7 @@ impl JobRequest {
         self.creation.as_mut().filter(|_| creating)
     }
 
-    /// A context of its own is there, or what it takes.
+    /// Continues after a step of the ad-hoc context's creation.
     fn made(&mut self, layout: &Layout, made: CreationStep) -> Next {
         match made {
             CreationStep::Next(next) => next,
@@ -205,12 +207,12 @@ impl JobRequest {
         planted!(UnwrittenAcknowledged if matches!(self.stage, Stage::Writing(_)) =>
             return Next::Answer(Answer::JobWaiting { job: self.watched.clone() }));
         Next::Answer(match &self.stage {
-            // Nothing of the job was written; what became of the context is not known.
+            // The job was not written, and the outcome of the context's creation is unknown.
             Stage::Naming | Stage::Creating if self.creation.is_some() => Answer::Unknown,
             Stage::Placing(context) if self.is_anothers(context) => Answer::Unknown,
-            // Seen until now, and not ready for jobs in all that time.
+            // The context exists, but never became ready for jobs.
             Stage::Placing(_) if !self.in_doubt => self.not_ready.take().unwrap_or(Answer::Unknown),
-            // A context that is not there is answered at once: the store did not tell.
+            // A missing context is answered at once, so here the store did not respond.
             Stage::Naming
             | Stage::Creating
             | Stage::Placing(_)
@@ -230,8 +232,8 @@ impl JobRequest {
         }
     }
 
-    /// The context of another request of this key ended without our job, or the job of the key was
-    /// refused and is gone: the key is free, so this request is the first one now.
+    /// Restarts this request as the first one with its idempotency key. The key is free because the
+    /// other request's context ended without our job, or the key's job was refused and removed.
     fn start_over(&mut self) -> Next {
         self.watched = self.job.id.clone();
         self.refusal = None;
@@ -242,8 +244,8 @@ impl JobRequest {
         let deadline = self.deadline;
         let creation = self.creation.as_mut();
         if creation.is_some_and(|creation| !creation.start_over(deadline)) {
-            // The client repeats it, with ids that are not used up. A write in doubt may still arrive
-            // now that the key is free (W4).
+            // The client must repeat the request, to get fresh ids. A write in doubt may still
+            // arrive now that the key is free (W4).
             return Next::Answer(if self.in_doubt {
                 Answer::Unknown
             } else {
@@ -253,26 +255,27 @@ impl JobRequest {
         Next::Again
     }
 
-    /// The store did not tell what was looked at: the context may be ready by now.
+    /// Handles a failed read: the context may have become ready meanwhile.
     pub(super) fn read_failed(&mut self) {
         planted!(SilenceIsNotFound => return);
         self.not_ready = None;
     }
 
-    /// The write is guarded by this context's record, so the job cannot land in a later one.
+    /// Whether the pin allows this context. The write is guarded by this context's record, so the
+    /// job cannot land in a later one.
     fn may_reach(&self, context: &ContextId) -> bool {
         planted!(SubmitsUnpinned => return true);
         self.pin.as_ref().is_none_or(|pin| pin == context)
     }
 
-    /// Whether this context was made by another request of our key, for one job.
+    /// Whether another request with our idempotency key created this ad-hoc context.
     fn is_anothers(&self, context: &ContextId) -> bool {
         let creation = self.creation.as_ref();
         creation.is_some_and(|one| one.is_anothers(context))
     }
 
-    /// Whether the job, which was refused, is written again: another request's context ended, or our own one
-    /// under the job of another request.
+    /// Whether a refused job is written again. It is if its context ended, and either that context
+    /// or the job belongs to another request.
     fn comes_again(&self, context: &ContextId) -> bool {
         let ended = [JobRefusal::ContextStopping, JobRefusal::ContextGone];
         let refusal = self.refusal.as_ref();
@@ -326,7 +329,7 @@ impl JobRequest {
                         self.missed = false;
                         Next::Look(self.records(&layout))
                     }
-                    // It was refused, and is gone.
+                    // The job was refused and removed.
                     (None, None) => self.missed(&layout).unwrap_or_else(|| self.start_over()),
                 }
             }
@@ -356,7 +359,7 @@ impl JobRequest {
         }
         if withdrawn {
             if let Stage::Waiting(context) = self.stage.clone()
-                // Another request of this key may have removed it first.
+                // Another request with this idempotency key may have removed it first.
                 && matches!(
                     outcome,
                     CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. }
@@ -366,8 +369,8 @@ impl JobRequest {
                 self.spent = Some(context);
                 return self.start_over();
             }
-            // W4: the refused job was another request's, and its key is free now. Our own write
-            // may still arrive and run, so that refusal is not ours to pass on.
+            // W4: the refused job was another request's, and its key is free now. Our own write may
+            // still arrive and run, so we must not answer with that refusal.
             if self.in_doubt && self.watched != self.job.id {
                 return self.start_over();
             }
@@ -403,7 +406,8 @@ impl JobRequest {
                 Next::Look(self.records(&layout))
             }
             CommitOutcome::NotSent { .. } => {
-                // The next try then reads first. A store that takes no writes may have the key's job.
+                // Make the retry read first: a store that rejects writes may still hold the key's
+                // job.
                 if self.job.key.is_some() {
                     contexts.forget(&self.job.context_name);
                 }
@@ -413,7 +417,7 @@ impl JobRequest {
         }
     }
 
-    /// Where the context is decided again: by its name, or, for a context of its own, by that itself.
+    /// The stage in which the context is looked up again: by name, or by id if it is ad hoc.
     fn before_placing(&self, context: ContextId) -> Stage {
         match self.creation {
             Some(_) => Stage::Placing(context),
@@ -421,7 +425,7 @@ impl JobRequest {
         }
     }
 
-    /// Writes the job for a context that takes jobs.
+    /// Writes the job for a context that accepts jobs.
     fn write(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -449,7 +453,7 @@ impl JobRequest {
         let record = node.decode::<ContextRecord>(found, &layout.context(context), "a context");
         let owner = node.decode::<OwnerRecord>(found, &layout.owner(context), "an owner");
         let (Some(record), Some(owner)) = (record, owner) else {
-            // It ended between the two looks.
+            // The context ended between the two reads.
             return if self.is_anothers(context) {
                 self.start_over()
             } else {
@@ -460,7 +464,7 @@ impl JobRequest {
             self.spent = Some(context.clone());
         }
         match record.value.state {
-            // It ends, and frees its key then.
+            // The context is ending, which will free its idempotency key.
             _ if self.spent.as_ref() == Some(context) => Next::Watch(self.records(layout)),
             ContextState::Running if owner.value.owner.is_some() => {
                 let life =
@@ -472,7 +476,7 @@ impl JobRequest {
                 }
                 next
             }
-            // Not ready yet: look again when it changes.
+            // Not ready yet: read again when it changes.
             ContextState::Started | ContextState::Restarting | ContextState::Running => {
                 self.not_ready = Some(match record.value.state {
                     ContextState::Restarting => restarting(context),
@@ -489,7 +493,8 @@ impl JobRequest {
         }
     }
 
-    /// C5: the key may belong to a job already, whatever has become of the context since.
+    /// C5: follows the idempotency key if it already belongs to a job, regardless of the context's
+    /// current state.
     fn follow_key(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -525,7 +530,8 @@ impl JobRequest {
             if let Some(again) = self.missed(layout) {
                 return again;
             }
-            // Neither live nor done: refused or overdue, and withdrawn by whoever saw it first.
+            // Neither live nor done: it was refused or overdue, and the first request to see that
+            // withdrew it.
             return if self.overdue != Overdue::No && !self.may_still_write() {
                 Next::Answer(restarting(context))
             } else if self.overdue != Overdue::No {
@@ -597,15 +603,16 @@ impl JobRequest {
     }
 }
 
-/// No job is stored, because the context has no driver that takes it.
+/// The answer that no job is stored, because the context has no driver to accept it.
 fn restarting(context: &ContextId) -> Answer {
     let context = context.clone();
     Answer::CallInProgress { context }
 }
 
-/// When the deadline has passed, and no driver has acknowledged the job (J7).
+/// Handles a job that no driver has acknowledged by the deadline (J7).
 impl JobRequest {
-    /// Whether a write of our own job may arrive once the other request's job has freed the key (W4).
+    /// Whether a write of our own job may arrive once the other request's job has freed the key
+    /// (W4).
     fn may_still_write(&self) -> bool {
         self.in_doubt && self.watched != self.job.id
     }
@@ -630,7 +637,7 @@ impl JobRequest {
                 Next::Answer(restarting(context))
             }
             (CommitOutcome::Committed { .. }, _) => Next::Look(self.records(layout)),
-            // With a pause, in which the request can reach its last deadline.
+            // Retry after a pause, in which the request can reach its last deadline.
             _ => {
                 if withdrawn && *outcome == CommitOutcome::Unknown {
                     self.overdue = Overdue::InDoubt;
@@ -641,10 +648,10 @@ impl JobRequest {
     }
 }
 
-/// When the outcome of the job's write is unknown (W4).
+/// Handles an unknown outcome of the job's write (W4).
 impl JobRequest {
-    /// Answers that the job is not taken, since its context takes none; but a write whose outcome is not
-    /// known may have come before that, and the job with it.
+    /// Refuses the job because its context accepts none. If an earlier write had an unknown
+    /// outcome, first checks whether that write created the job.
     fn deny(&mut self, layout: &Layout, answer: Answer) -> Next {
         planted!(RefusesInDoubt => return Next::Answer(answer));
         if !self.in_doubt {
@@ -655,8 +662,8 @@ impl JobRequest {
         Next::Look(self.records(layout))
     }
 
-    /// The key belongs to a different request. A refusal of that one frees the key, and then a write
-    /// in doubt can still arrive and run (C5).
+    /// The key belongs to a different request. A refusal of that one frees the key, and then a
+    /// write in doubt can still arrive and run (C5).
     fn key_mismatch(&self) -> Answer {
         planted!(RefusesInDoubt => return Answer::KeyMismatch);
         if self.in_doubt {
@@ -666,7 +673,8 @@ impl JobRequest {
         }
     }
 
-    /// The context changed, so that no write of the job can come any more: it is there, or never will be.
+    /// Decides from the last read before a refusal. The context changed, so no write of the job can
+    /// still commit: the job exists already, or never will.
     fn looked_once_more(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -689,7 +697,8 @@ impl JobRequest {
         }
     }
 
-    /// The transaction was refused by what is there already, or its outcome is not known.
+    /// Decides from the read after a write that an existing record refused, or whose outcome is
+    /// unknown.
     fn after_lost_answer(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -705,7 +714,7 @@ impl JobRequest {
         let is_there = |key| found.records.contains_key(&key);
         let is_known =
             is_there(layout.job(context, &self.watched)) || is_there(layout.done(&self.watched));
-        // It may lie in the context that had the name before.
+        // The job may be in an earlier context of the same name.
         let written = place.map(|place| place.value.context);
         if let Some(written) = written.or_else(|| is_known.then(|| context.clone())) {
             self.stage = Stage::Waiting(written);
@@ -716,8 +725,9 @@ impl JobRequest {
         Next::Again
     }
 
-    /// A job that is in neither of its places is looked for once more: a read of several records is no
-    /// snapshot on every backend, and may miss in both a job that becomes final meanwhile.
+    /// Reads once more if neither a live nor an ended record of the job was found. A read of
+    /// several records is not a snapshot on every backend, and may miss both if the job ends
+    /// meanwhile.
     fn missed(&mut self, layout: &Layout) -> Option<Next> {
         planted!(MissedOnceIsGone => return None);
         self.missed = !self.missed;

@@ -1,4 +1,4 @@
-//! A request to kill a job: written into its record, answered when the job is over.
+//! Kills a job: writes the request into the job's record, and answers when the job has ended.
 
 use super::job_writes::hint;
 use super::{Contacts, Next, watch};
@@ -19,7 +19,7 @@ pub(super) struct KillRequest {
     user: Option<String>,
     context: Option<ContextId>,
     asked: bool,
-    /// The job was in neither of its places when we looked last.
+    /// The last read found neither a live nor an ended record of the job.
     missed: bool,
 }
 
@@ -34,7 +34,7 @@ impl KillRequest {
         }
     }
 
-    /// Its client has waited long enough. Only a kill that is written goes on.
+    /// The answer at the deadline. The kill is in progress only if it was written.
     pub(super) fn expired(&self) -> Answer {
         if self.asked {
             let job = self.job.clone();
@@ -106,15 +106,16 @@ impl KillRequest {
             return Next::Watch(watch(self.records(&layout)));
         }
         match outcome {
-            // It changed since it was read.
+            // The job's record changed since it was read.
             CommitOutcome::Refused { .. } => Next::Look(watch(self.records(&layout))),
-            // The store may say so at once, again and again.
+            // Back off: the store may fail each retry at once.
             _ => Next::Again,
         }
     }
 
-    /// A job that is in neither of its places is looked for once more: a read of several records is no
-    /// snapshot on every backend, and may miss in both a job that becomes final meanwhile.
+    /// Reads once more if neither a live nor an ended record of the job was found. A read of
+    /// several records is not a snapshot on every backend, and may miss both if the job ends
+    /// meanwhile.
     fn missed(&mut self, layout: &Layout) -> Next {
         self.missed = !self.missed;
         if self.missed {

@@ -1,5 +1,6 @@
-//! Contexts that took jobs of this server lately: the next job is written at once, under guards on
-//! what was read then (rules J1, W3). A guard that fails costs a read, as does an event.
+//! A cache of the contexts to which this server recently submitted jobs. The next job is written
+//! without a read, guarded by the cached versions (rules J1, W3). A failed guard or a change event
+//! costs one read.
 
 use crate::identity::ContextId;
 use crate::records::context::{ContextRecord, LifeRecord, OwnerRecord};
@@ -9,11 +10,11 @@ use crate::store::key::Key;
 use crate::store::transaction::{Change, Transaction, Version};
 use std::collections::BTreeMap;
 
-/// Contexts that are remembered, more than there are by default; beyond them all are forgotten, and with
-/// them what was taken of their room.
+/// The cache's capacity, above the default limit on contexts. When it is full it is cleared,
+/// including the counts of used queue credits.
 const KNOWN_MAX: usize = 1_024;
 
-/// A context that takes jobs, as it was read.
+/// A context that accepts jobs, as it was read.
 #[derive(Clone, Debug)]
 pub(super) struct KnownContext {
     pub(super) context: ContextId,
@@ -22,7 +23,7 @@ pub(super) struct KnownContext {
     version: Version,
     owner: Version,
     life: Version,
-    /// How many jobs this server may still queue by itself.
+    /// The remaining queue credits: how many jobs this server may still queue by itself.
     room: u32,
 }
 
@@ -43,14 +44,15 @@ impl KnownContext {
         }
     }
 
-    /// Takes a place in the queue, if there is one of ours.
+    /// Uses one queue credit, if any is left.
     pub(super) const fn take_room(&mut self) -> bool {
         let is_there = self.room > 0;
         self.room = self.room.saturating_sub(1);
         is_there
     }
 
-    /// Adds the guards on what the job is written for: the attempt and the context, and the room.
+    /// Adds a job's guards: on the owner, on the context and, if the job is queued, on the driver
+    /// status that gave the credit.
     pub(super) fn guard(
         &self,
         transaction: Transaction,
@@ -72,7 +74,7 @@ impl KnownContext {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownContexts {
     by_name: BTreeMap<String, KnownContext>,
-    /// The names by the records that they were read from.
+    /// For each record that was read, the name of its context.
     names: BTreeMap<Key, String>,
 }
 
@@ -100,7 +102,7 @@ impl KnownContexts {
         }
     }
 
-    /// What changed is read again.
+    /// Evicts the contexts that a change affects, so that they are read again.
     pub(super) fn changed(&mut self, change: &Change) {
         match change {
             Change::Everything => *self = Self::default(),

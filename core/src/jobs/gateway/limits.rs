@@ -1,5 +1,5 @@
-//! How many requests a gateway holds (rules C6, A8). Beyond each limit lies a reserve for users who hold
-//! little, so that one user's requests never keep out another's, or a kill.
+//! Limits the requests that a gateway holds (rules C6, A8). Beyond each limit there is a reserve
+//! for users with few requests, so one user's requests never lock out another user or a kill.
 
 use super::{Gateway, HeldRequest, Next, Request};
 use crate::jobs::purpose::NodeHandle;
@@ -7,16 +7,16 @@ use crate::output::Answer;
 use crate::planted::planted;
 use crate::records::job::JobRefusal;
 
-/// The settings of contexts in all held requests together: the holder keeps the operations of all
+/// The limit on the total context settings in held requests: the holder keeps the operations of all
 /// gateways in memory.
 const HELD_SETTINGS_MIB_MAX: usize = 1;
-/// The reserve, as a divisor of its limit.
+/// The reserve is the limit divided by this.
 const RESERVE_DIVISOR: usize = 4;
-/// What a user who takes of the reserve may hold, as a divisor of the limit.
+/// A user may use the reserve while holding at most the limit divided by this.
 const SHARE_DIVISOR: usize = 20;
 
 impl Gateway {
-    /// The limit that one more request would pass, in words.
+    /// Describes the limit that one more request would exceed, if any.
     pub(super) fn limit_against(
         &mut self,
         node: &NodeHandle<'_>,
@@ -27,7 +27,7 @@ impl Gateway {
         planted!(OneHeldTooMany => let limit = max.saturating_add(1));
         planted!(FullTooSoon => let limit = max.saturating_sub(1));
         let creates = new.settings_bytes > 0;
-        // Abandoned creations keep out only further creations.
+        // Abandoned creations count only against further creations.
         if !self.fits(new, limit, |held| usize::from(creates || !held.abandoned)) {
             return Some(format!("{max} requests held by this server"));
         }
@@ -103,7 +103,7 @@ impl Request {
         }
     }
 
-    /// Kills count as one user of their own.
+    /// The request's user. All kills together count as one separate user.
     fn user(&self) -> Option<&str> {
         match self {
             Self::Call(call) => Some(call.user()),

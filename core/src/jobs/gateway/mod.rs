@@ -3,12 +3,12 @@
 //!
 //! | a request is | until |
 //! |---|---|
-//! | looking (jobs: for its context) | the records are read |
-//! | creating (jobs: a context of its own) | that runs, see `adhoc` |
+//! | looking (a job, for its context) | the records are read |
+//! | creating (a job's ad-hoc context) | the context runs, see `adhoc` |
 //! | being admitted (with an account) | its transaction fits the quotas, see `quotas` |
-//! | writing | its transaction is answered |
-//! | waiting | its record is where the route wants it, or its time is over |
-//! | expiring (an open call) | the store's clock is past its deadline, or a bound of our own |
+//! | writing | the store responds to its transaction |
+//! | waiting | its record reaches the state that the route waits for, or it times out |
+//! | expiring (an open call) | the store's clock is past its deadline, or a local timeout |
 //! | withdrawing (an open call past its deadline, a refused job) | its record is gone |
 //! | overdue (a job that no driver has acknowledged) | it is withdrawn or queued, see `overdue` |
 
@@ -49,7 +49,7 @@ use shared_reads::SharedReads;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A lost event costs at most this long: every request looks again by itself.
+/// The poll interval of every request, so a lost change event delays it by at most this long.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 const KILL_HOLD: Duration = Duration::from_secs(3);
 const RETRY_FIRST: Duration = Duration::from_millis(25);
@@ -62,39 +62,40 @@ enum Request {
     Kill(KillRequest),
 }
 
-/// What a request wants next.
+/// A request's next action.
 #[derive(Clone, Debug)]
 enum Next {
-    /// Look at these records when they change, and now if asked to.
+    /// Read these records when they change, and at once if the query is new or one changed
+    /// meanwhile.
     Watch(Query),
-    /// Look at these records at once.
+    /// Read these records at once.
     Look(Query),
     /// Commit this.
     Write(Transaction),
     /// Commit this removal.
     Withdraw(Transaction),
-    /// Do it again after a pause.
+    /// Retry after a back-off.
     Again,
-    /// Do it again after this pause.
+    /// Retry after this pause.
     AgainAfter(Duration),
-    /// It is over.
+    /// Answer the client and finish.
     Answer(Answer),
 }
 
 #[derive(Clone, Debug)]
 struct HeldRequest {
     asked: Request,
-    /// Of the context that it asks for, if any.
+    /// The size of the settings of the context that it creates, if any.
     settings_bytes: usize,
     deadline: Time,
     /// When it arrived, while it is a job that its driver has neither acknowledged nor refused.
     unacknowledged_since: Option<Time>,
-    /// What it looks at when something changes.
+    /// The records that it reads again when they change.
     watches: Query,
     busy: bool,
-    /// Something of it was sent to the store.
+    /// Whether a write of this request was sent to the store.
     wrote: bool,
-    /// Its client is gone. Its call is only followed until that is settled or expired.
+    /// Whether its client is gone. Its call is then only tracked until it is settled or expired.
     abandoned: bool,
     dirty: bool,
     look_at: Time,
@@ -112,7 +113,7 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// Takes a request of the host, or refuses it at once (C6).
+    /// Accepts a request from the host, or refuses it at once (C6).
     pub(crate) fn take(
         &mut self,
         node: &mut NodeHandle<'_>,
@@ -178,8 +179,8 @@ impl Gateway {
         self.go_on(node, request);
     }
 
-    /// The client is gone. A call with settings that may be in the store stays held, and counts against the
-    /// limits: while there is no holder, nobody else bounds or expires it (C6).
+    /// Handles a client that is gone. A call with settings that may be in the store stays held and
+    /// counts against the limits: while there is no holder, nothing else limits or expires it (C6).
     fn abandon(&mut self, request: RequestId) {
         let Some(held) = self.held.remove(&request) else {
             return;
@@ -207,8 +208,8 @@ impl Gateway {
         self.held.values().filter(|held| !held.abandoned).count()
     }
 
-    /// This server is left out or stops: every request is answered with 503 first (R6). What was
-    /// written may be carried out without us.
+    /// Answers every request with 503 before this server stops, or after it was downed (R6).
+    /// Requests that were written may still be carried out by other servers.
     pub(crate) fn give_up(&mut self, node: &mut NodeHandle<'_>, reason: &str) {
         let all = std::mem::take(&mut self.held).into_iter();
         for (request, held) in all.filter(|(_, held)| !held.abandoned) {
@@ -336,7 +337,7 @@ impl Gateway {
         }
     }
 
-    /// Begins, or does again what failed.
+    /// Starts a request, or retries its failed step.
     fn go_on(&mut self, node: &mut NodeHandle<'_>, request: RequestId) {
         let Some(mut held) = self.held.remove(&request) else {
             return;
@@ -358,7 +359,7 @@ impl Gateway {
             Request::Job(one) => one.expired(node),
             Request::Kill(one) => Next::Answer(one.expired()),
         };
-        // Whatever is left to do about it must be done soon: one look and one commit.
+        // The remaining work has a short timeout: enough for one read and one commit.
         let bound = node.times().store_call.saturating_mul(2);
         held.deadline = node.now().after(bound);
         self.carry_out(node, request, held, next);
@@ -418,7 +419,7 @@ impl Gateway {
                 held.look_at = node.now().after(pause);
             }
             Next::Again => {
-                // What was watched belongs to what failed: the next try asks for its own.
+                // The watches belong to the failed step; the retry sets its own.
                 held.watches = Query::default();
                 held.look_at = node.now().after(held.pause);
                 held.pause = held.pause.saturating_mul(2).min(RETRY_MAX);
@@ -435,7 +436,7 @@ fn answer(node: &mut NodeHandle<'_>, request: RequestId, answer: Answer) {
     node.emit(Output::Answer { request, answer });
 }
 
-/// Adds the key of a request to the transaction that makes its call or job (C5).
+/// Adds a request's idempotency key to the transaction that creates its call or job (C5).
 fn create_key(
     transaction: Transaction,
     layout: &Layout,
@@ -451,7 +452,7 @@ fn create_key(
     transaction.create(layout.idempotency(&key.digest), encode(&value))
 }
 
-/// What a record of a key of idempotency tells a request that came with it (C5).
+/// The meaning of an existing idempotency key for a request that carries the same key (C5).
 enum KeyAnswer {
     Mismatch,
     Object(KeyObject),
@@ -469,7 +470,7 @@ fn watch(keys: impl IntoIterator<Item = Key>) -> Query {
     Query::keys(keys)
 }
 
-/// Bytes of the settings of the context that a request asks for.
+/// The size in bytes of the settings of the context that a request creates.
 fn settings_bytes(command: &Command) -> usize {
     match command {
         Command::Call { call, .. } => call.operation.settings_bytes(),

@@ -1,5 +1,6 @@
-//! A job that its driver has not acknowledged by the client's deadline, in a context with a restart
-//! policy (rule J7). The driver may be dead, and the next one a lease away.
+//! Settles a job that its driver has not acknowledged by the client's deadline, in a context with a
+//! restart policy (rule J7). The driver may be dead, and the next one may start only after its
+//! lease.
 
 use super::job_writes::withdraw;
 use crate::identity::ContextId;
@@ -16,8 +17,8 @@ use crate::store::{Versioned, encode};
 pub(super) enum Settlement {
     /// No attempt of the job has begun, so it is removed.
     Withdraw(Transaction),
-    /// An attempt may have begun, or another request may have said that the job goes on. So it
-    /// stays for the next driver, and is acknowledged.
+    /// An attempt may have begun, or another request may have reported the job as in progress. So
+    /// it stays for the next driver, and is acknowledged.
     Queue(Transaction),
 }
 
@@ -30,8 +31,8 @@ pub(super) fn context_records(layout: &Layout, context: &ContextId) -> [Key; 3] 
     ]
 }
 
-/// `None` if the job can only be reported as in progress. `is_own`: this request wrote it, and not
-/// another one with its key.
+/// Decides how to settle an overdue job; `None` if it can only be reported as in progress. `is_own`
+/// is true if this request wrote the job, and not another one with its idempotency key.
 pub(super) fn settle(
     node: &mut NodeHandle<'_>,
     layout: &Layout,
@@ -64,7 +65,8 @@ pub(super) fn settle(
         let transaction = node.transaction().put(key, encode(&queued), job.version);
         return Some(Settlement::Queue(transaction));
     }
-    // Only a driver with a lease numbers a job before it starts it (J6); one of release 0.1 has none.
+    // Only a driver with a lease numbers a job before it starts it (J6); one of release 0.1 has
+    // none.
     let lessee = life.value.lease().map(|lease| lease.driver);
     let numbers_first = (owner.value.owner).is_none_or(|owner| Some(owner.driver) == lessee);
     numbers_first.then(|| {

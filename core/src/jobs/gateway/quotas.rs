@@ -1,7 +1,8 @@
 //! Holds back a request's transaction until it fits its user's quotas (rules Q).
 //!
 //! The request counts as busy meanwhile, and learns of a failure as if the store had reported it.
-//! Admissions that write the same quota's record take turns, oldest first: all but one would conflict.
+//! Admissions that write the same quota's record take turns, oldest first: all but one would
+//! conflict.
 
 use super::{Contacts, Gateway, Next};
 use crate::input::RequestId;
@@ -20,11 +21,11 @@ pub(super) type Charges = BTreeMap<RequestId, Charge>;
 pub(super) struct Charge {
     account: Account,
     admission: Option<Admission>,
-    /// Its admission reads or commits.
+    /// Whether its admission is reading or committing.
     has_turn: bool,
     /// An admitted transaction had an unknown outcome, and may still arrive (W4).
     is_in_doubt: bool,
-    /// Until when it waits for contexts that are ending (Q9).
+    /// The deadline of its wait for contexts that are ending (Q9).
     waits_until: Option<Time>,
 }
 
@@ -39,7 +40,8 @@ impl Charge {
         }
     }
 
-    /// It waits for a third of the time that it had left. The rest is for the start of its context.
+    /// Whether the request may still wait. It waits for a third of the time that it had left, and
+    /// keeps the rest for the start of its context.
     fn may_wait(&mut self, now: Time, deadline: Time) -> bool {
         let wait = deadline.since(now).checked_div(3).unwrap_or_default();
         now < *self.waits_until.get_or_insert(now.after(wait))
@@ -47,7 +49,7 @@ impl Charge {
 }
 
 impl Gateway {
-    /// Whether this transaction now waits for its admission.
+    /// Holds a transaction back if it needs admission, and returns whether it does.
     pub(super) fn holds_back(
         &mut self,
         node: &NodeHandle<'_>,
@@ -141,8 +143,8 @@ impl Gateway {
         }
     }
 
-    /// Ends the request's turn. Returns true if another server's admission has overtaken it: it then
-    /// begins again, and the request learns nothing.
+    /// Ends the request's turn. Returns true if another server's admission has overtaken it: the
+    /// admission then restarts, and the request sees no failure.
     pub(super) fn is_overtaken(&mut self, request: RequestId, outcome: &CommitOutcome) -> bool {
         let Some(charge) = self.charges.get_mut(&request) else {
             return false;
@@ -170,7 +172,7 @@ impl Gateway {
             id: TransactionId(String::new()),
             operations: admission.operations().to_vec(),
         });
-        // No driver is told of a job that was not written.
+        // The job was not written, so no driver needs a hint.
         let (drivers, write) = (Contacts::default(), GatewayOp::Write(request));
         self.committed(node, &drivers, &write, transaction.as_ref(), outcome);
     }

@@ -1,5 +1,5 @@
 //! Held requests share their reads, so that many of them cost the store little more than a few
-//! (rule A7). A request joins only a read that is sent after it asked, which keeps rule B2.
+//! (rule A7). A request joins only a read that has not been sent yet, which preserves rule B2.
 
 use super::{Gateway, Request};
 use crate::input::RequestId;
@@ -9,16 +9,16 @@ use crate::store::transaction::{Query, ReadOutcome, Snapshot};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// While so many reads are in flight, further requests wait to share one.
+/// With this many reads in flight, further requests wait to share one.
 const READS_MAX: usize = 2;
-/// The same for reads that are full.
+/// The higher limit on reads in flight that applies to full reads.
 const FULL_READS_MAX: usize = 8;
-/// The requests of one read. Each has a few records, of which one may be large.
+/// The most requests that share one read. Each has a few records, of which one may be large.
 const READERS_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedReads {
-    /// Held requests, each at most once.
+    /// The requests that wait for a read, each at most once.
     waiting: VecDeque<RequestId>,
     in_flight: usize,
 }
@@ -55,7 +55,8 @@ impl Gateway {
     ) {
         let mut readers = readers.to_vec();
         if node.store_reachable_since().is_none() {
-            // The waiting ones would fail too, one read after another, and miss their deadlines.
+            // The waiting requests would fail too, one read after another, and miss their
+            // deadlines.
             readers.extend(self.reads.waiting.drain(..));
         }
         for request in readers {
@@ -63,7 +64,7 @@ impl Gateway {
                 self.was_read(node, request, &part_of(outcome, &held.watches));
             }
         }
-        // Only now, so that the readers that read again share the next read.
+        // Decrement only after the loop, so that the requests that read again share the next read.
         self.reads.in_flight -= 1;
         self.send_reads(node);
     }
@@ -89,7 +90,7 @@ impl Gateway {
     }
 }
 
-/// The outcome that this query would have had alone.
+/// The part of a shared read's outcome that this query asked for.
 fn part_of(outcome: &ReadOutcome, query: &Query) -> ReadOutcome {
     let ReadOutcome::Snapshot(found) = outcome else {
         return outcome.clone();
