@@ -30,8 +30,8 @@ impl Jobs {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
                 Err(error) => {
-                    // The record is unreadable but exists: a known job continues, and its next write
-                    // repairs the record.
+                    // The record is unreadable but exists: a known job continues, and its next
+                    // write repairs the record.
                     let id = JobId::new(key.name());
                     if let Some(job) = self.table.get_mut(&id) {
                         job.version = job.version.max(stored.version);
@@ -125,7 +125,7 @@ impl Jobs {
         true
     }
 
-    /// A job's record is gone: its end was stored, or another process removed it.
+    /// Handles a job whose record is gone: its end was stored, or another process removed it.
     fn absent(&mut self, id: &JobId, done: bool, env: &mut Env) {
         let asked = self.asked.contains(id);
         let Some(job) = self.table.get_mut(id) else {
@@ -167,7 +167,7 @@ impl Jobs {
         }
     }
 
-    /// The waiting jobs that get those of so many slots that are free.
+    /// The waiting jobs that get the free slots, out of `slots` in total.
     fn next_to_start(&mut self, slots: usize) -> BTreeSet<JobId> {
         planted!(SlotTooMany if slots > 0 => let slots = slots.saturating_add(1));
         let free = slots.saturating_sub(self.engaged());

@@ -29,17 +29,17 @@ pub(super) enum Engine {
     Starting,
     /// It accepts jobs.
     Ready {
-        /// Since when.
+        /// When it became ready.
         at: Time,
     },
     /// It was asked to stop.
     Stopping {
-        /// Since when.
+        /// When it was asked to stop.
         since: Time,
     },
     /// It has exited.
     Ended {
-        /// The listing that shows every job that was submitted before.
+        /// The number of the read of all jobs that shows every job submitted before the exit.
         listing: u64,
     },
 }
@@ -64,7 +64,7 @@ pub(super) enum AttemptEnd {
     Done,
 }
 
-/// The attempt.
+/// The state of a driver while it owns its context.
 #[derive(Clone, Debug)]
 pub(super) struct Attempt {
     pub(super) jobs: Jobs,
@@ -162,8 +162,8 @@ impl Attempt {
         self.soften(fate)
     }
 
-    /// The holder ends an attempt once it has read the driver's last status, so nothing is left to
-    /// write.
+    /// Treats a lost fence as a normal end if the driver is reporting its own end. The holder ends
+    /// an attempt once it has read that status, so nothing is left to write.
     fn soften(&self, fate: Option<AttemptEnd>) -> Option<AttemptEnd> {
         fate.map(|fate| {
             if self.life.says_ended() {
@@ -174,7 +174,8 @@ impl Attempt {
         })
     }
 
-    /// If a read shows that the fence is lost, it is: every read is a barrier (W1, B2).
+    /// Checks the fence. A read that shows it lost is conclusive, because every read is a barrier
+    /// (W1, B2).
     fn fence(&mut self, found: &Snapshot, env: &mut Env) -> Option<AttemptEnd> {
         let standing = standing(&env.launch, &env.keys.owner, found);
         planted!(DriverIgnoresFence if matches!(standing, Ok(Ownership::Free(_) | Ownership::Lost(_))) =>
@@ -393,9 +394,10 @@ impl Attempt {
         self.life.written_at().max(heard.unwrap_or_default())
     }
 
-    /// Nobody could confirm its heartbeats while it was paused, so it first gets a moment to reach the
-    /// store and the servers. That moment is no longer than the fifth of the timeout by which it gives
-    /// up before the holder does.
+    /// When the driver gives up for lack of confirmation. Its heartbeats could not be confirmed
+    /// while it was paused, so after a pause it gets a grace period to reach the store and the
+    /// servers. That period is at most a fifth of the timeout, the margin by which it gives up
+    /// before the holder does.
     fn isolated_at(&self, heard: Option<Time>, env: &Env) -> Time {
         let fifth = env.config.times().driver_lost_after / 5;
         let alone = self.last_confirmed(heard).after(fifth.saturating_mul(4));
@@ -461,8 +463,8 @@ fn end_of(written: WriteResult) -> Option<AttemptEnd> {
     (written == WriteResult::Ended).then_some(AttemptEnd::Done)
 }
 
-/// A context that is in a terminal state or deleted has no attempt any more. `Env` has the context of
-/// this snapshot, unless it is unreadable.
+/// Ends the attempt if the context is deleted or in a terminal state. `Env` already has the context
+/// of this snapshot, unless it is unreadable.
 fn context_over(found: &Snapshot, env: &Env) -> Option<AttemptEnd> {
     let key = &env.keys.context;
     let Some(stored) = found.records.get(key) else {

@@ -17,7 +17,7 @@ const NAME_CHARS_MAX: usize = 64;
 /// `driver-lost-after` at the default interval. The confirmation of an older one is ignored.
 const HEARTBEATS_MAX: usize = 1_024;
 
-/// What a driver knows of the servers.
+/// A driver's connections to the servers, and its heartbeats.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contact {
     links: BTreeSet<Identity>,

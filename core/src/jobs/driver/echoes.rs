@@ -1,8 +1,8 @@
-//! Postpones the read after a notification that probably brings no news (rule B1).
+//! Postpones the read after an echo: a notification that probably reports nothing new (rule B1).
 //!
-//! A new job is announced twice, by a hint and by an event, and each of the driver's own commits causes
-//! another event. Events may be merged, so such an echo is never dropped: its job is read a little
-//! later, unless it has ended by then.
+//! A new job is announced twice, by a hint and by an event, and each of the driver's own commits
+//! causes another event. Events may be merged, so such an echo is never dropped: its job is read a
+//! little later, unless it has ended by then.
 
 use crate::identity::JobId;
 use crate::time::Time;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// How long an echo is expected, and how long its read waits.
 const DELAY: Duration = Duration::from_secs(1);
-/// Beyond so many, a notification is read at once.
+/// Beyond this many echoes, a notification causes a read at once.
 const ECHOES_MAX: usize = 1_024;
 
 /// How a driver learns that a job has changed.
@@ -32,7 +32,7 @@ impl Notification {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Echoes {
-    /// Until when each is expected.
+    /// The expected echoes, each with its deadline.
     expected: BTreeMap<(JobId, Notification), Time>,
     /// When each job is read, the earliest first.
     queue: VecDeque<(Time, JobId)>,

@@ -12,7 +12,7 @@ use crate::records::job::{JobError, JobRefusal};
 /// Why a context ends.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Reason {
-    /// The holder's intent is to stop it.
+    /// The holder recorded an intent to stop it.
     Asked,
     /// Ad-hoc: its job has ended, or none arrived.
     AdhocDone,

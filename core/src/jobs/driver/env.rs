@@ -1,4 +1,5 @@
-//! What every part of a driver works with: its launch, the layout, the outbox and the store's health.
+//! The state that all parts of a driver share: its launch, the layout, the outbox and the store's
+//! health.
 
 use super::DriverLaunch;
 use super::listing::Listing;
@@ -24,7 +25,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// The longest back-off.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// What the parts share.
+/// The shared state of a driver's parts.
 #[derive(Clone, Debug)]
 pub(super) struct Env {
     pub(super) config: ValidConfig,
@@ -37,7 +38,7 @@ pub(super) struct Env {
     /// When this process last resumed after a pause.
     pub(super) woke: Option<Time>,
     pub(super) store: StoreLink,
-    /// The commits about jobs.
+    /// The window that limits the commits about jobs in flight.
     pub(super) window: Window,
     /// Reads of the context, its owner, the driver status and the cluster.
     pub(super) records: Reader,
@@ -49,7 +50,7 @@ pub(super) struct Env {
     pub(super) read: Option<Versioned<ContextRecord>>,
     /// The context's restart policy.
     pub(super) policy: Option<RestartPolicy>,
-    /// Damaged records.
+    /// The damaged records that were already logged.
     warned: Once<Key, 1_000>,
 }
 
@@ -79,7 +80,8 @@ impl Keys {
         [cluster_key(), context.clone(), owner.clone(), life.clone()]
     }
 
-    /// Whether this is one of those records. The driver status is not: the driver writes it itself.
+    /// Whether a change of this key requires a new read of those records. The driver status does
+    /// not: the driver writes it itself.
     pub(super) fn are_standing(&self, key: &Key) -> bool {
         *key == self.context || *key == self.owner || *key == cluster_key()
     }
@@ -140,7 +142,7 @@ impl Env {
         }
     }
 
-    /// The store's time now, for users.
+    /// The current time by the store's clock, as shown to users.
     pub(super) fn stamp(&self) -> Stamp {
         self.store.clock.now(self.now)
     }
@@ -256,7 +258,7 @@ impl StoreLink {
         self.retry_at.take_if(|at| *at <= now).is_some()
     }
 
-    /// Whether something may be sent.
+    /// Whether a store operation may be sent: no back-off is running.
     pub(super) const fn is_open(&self) -> bool {
         self.retry_at.is_none()
     }

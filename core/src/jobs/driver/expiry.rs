@@ -1,8 +1,8 @@
 //! Ends a context after `doyen.idle-timeout` without a job or a Spark Connect client, or when it is
 //! idle and older than `doyen.max-age` (rule E11).
 //!
-//! Servers may acknowledge jobs by themselves while they hold queue credits. So the driver first takes
-//! the credits back, then reads its jobs once more, and stops only if there is none.
+//! Servers may acknowledge jobs by themselves while they hold queue credits. So the driver first
+//! takes the credits back, then reads its jobs once more, and stops only if there is none.
 
 use super::env::Env;
 use crate::jobs::settings::ContextSettings;
@@ -16,14 +16,14 @@ pub(super) struct Expiry {
     idle_timeout: Option<Duration>,
     /// When the maximum age is reached, by this driver's clock.
     too_old_at: Option<Time>,
-    /// When the context ends unless a job comes.
+    /// When the context ends unless a job arrives.
     due: Option<Time>,
-    /// The read of the jobs that decides.
+    /// The number of the last read of the jobs, which must find none.
     listing: Option<u64>,
 }
 
-/// How long a context past its maximum age still waits for another job, so that it ends neither before
-/// its first job nor between two jobs of a sequence.
+/// How long a context past its maximum age still waits for another job, so that it ends neither
+/// before its first job nor between two jobs of a sequence.
 const GRACE: Duration = Duration::from_secs(1);
 
 impl Expiry {

@@ -120,7 +120,7 @@ impl Jobs {
     }
 }
 
-/// The job's record with the start of this attempt, which has no write of its own.
+/// The job's record with this attempt's start time, which is stored with the job's next write.
 fn with_start(job: &Job) -> JobRecord {
     let mut record = job.record.clone();
     if let Some(at) = job.slot_taken {
@@ -151,7 +151,8 @@ fn refuse(job: &Job, fence: Version, env: &mut Env) -> Transaction {
     put(&refused, JobState::Refused { refusal }, fence, env)
 }
 
-/// Moves the job's record to `done/`, with its outcome. What does not fit is dropped and reported (W6).
+/// Moves the job's record to `done/`, with its outcome. Fields that do not fit are dropped, with a
+/// warning (W6).
 fn end(id: &JobId, job: &Job, fence: Version, env: &mut Env) -> Transaction {
     let outcome = match &job.stage {
         Stage::Ending(outcome) => outcome.clone(),

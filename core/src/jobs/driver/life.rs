@@ -1,5 +1,5 @@
-//! The driver status: the record `life/<context>`, written under the driver's fence. Each write is a
-//! store heartbeat, and renews the lease of a context with a restart policy (rules E7, E8).
+//! The driver status: the record `life/<context>`, written under the driver's fence. Each write is
+//! a store heartbeat, and renews the lease of a context with a restart policy (rules E7, E8).
 
 use super::env::Env;
 use super::queue::{Queue, QueueCredits};
@@ -52,7 +52,7 @@ pub(super) struct DriverStatus {
 }
 
 impl DriverStatus {
-    /// The record as the taking transaction wrote it.
+    /// The status as it was written by the transaction that took the context.
     pub(super) fn taken(record: LifeRecord, version: Version, sent: Time, env: &Env) -> Self {
         Self {
             wanted: record.phase.clone(),

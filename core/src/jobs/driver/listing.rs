@@ -1,8 +1,8 @@
 //! Reads of the context's jobs: those that events name, and all of them at the start, after a lost
 //! session, and whenever events may have been missed (rule B1).
 //!
-//! All jobs are read in pages, since a response is limited in size and their number is not. A page with
-//! more jobs than the driver keeps is read again before the next one.
+//! All jobs are read in pages, since a response is limited in size and their number is not. A page
+//! with more jobs than the driver keeps is read again before the next one.
 
 use super::reader::{Answered, Reader};
 use crate::identity::JobId;
@@ -18,7 +18,7 @@ const PAGE_RECORDS: usize = 128;
 /// The minimum size of a page, after failed reads.
 const PAGE_MIN: usize = 16;
 
-/// Which jobs a read asks for.
+/// The jobs that a read requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     /// The next page of all jobs.
@@ -32,7 +32,7 @@ pub(super) enum Scope {
 pub(super) enum Rest {
     /// Nothing.
     Nothing,
-    /// This page.
+    /// The pages from this one on.
     Behind(Page),
     /// Part of the same page: there was no room for all of its jobs.
     OfPage,
@@ -42,11 +42,11 @@ pub(super) enum Rest {
 #[derive(Clone, Debug)]
 struct Round {
     page: Page,
-    /// Its first page was asked for.
+    /// Whether its first page was requested.
     is_begun: bool,
     /// The read that began it.
     began: Option<Answered>,
-    /// Its page waits for [`Listing::go_on`].
+    /// Whether its next read waits for [`Listing::go_on`].
     pauses: bool,
 }
 
@@ -66,16 +66,16 @@ impl Round {
     }
 }
 
-/// See [`Reader`]: at most one read is outstanding here too.
+/// The reads of jobs. As with [`Reader`], at most one is outstanding.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listing {
     reader: Reader,
     /// The jobs of the next read by name.
     named: BTreeSet<JobId>,
     round: Option<Round>,
-    /// Anything may have changed since the round began: another one follows.
+    /// Whether another round follows, because anything may have changed since this one began.
     again: bool,
-    /// What the outstanding read asks for, or the last one asked for.
+    /// The scope of the outstanding read, or of the last one.
     asked: Option<Scope>,
     answered: Option<Answered>,
 }

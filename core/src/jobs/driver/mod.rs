@@ -2,12 +2,12 @@
 //!
 //! | phase | until | then |
 //! | --- | --- | --- |
-//! | `Taking` | the context is its own, or it comes too late (E2) | `Owning`, stop |
-//! | `Owning` | all is stored; the fence is lost (W1); no server confirms it (E8) | stop, `Fenced` |
+//! | `Taking` | it owns the context, or is too late (E2) | `Owning`, stop |
+//! | `Owning` | all is stored; the fence is lost (W1); it is isolated (E8) | stop, `Fenced` |
 //! | `Fenced` | the engine is gone, at most 5 s (E4) | stop |
 //!
-//! In `Owning`, handlers only update the state. After each input, `Attempt::pump` does whatever is due,
-//! so a lost response, a duplicate event and a store that comes back all take the same path.
+//! In `Owning`, handlers only update the state. After each input, `Attempt::pump` does whatever is
+//! due, so a lost response, a duplicate event and a store that comes back all take the same path.
 
 mod admit;
 mod attempt;
@@ -55,10 +55,10 @@ use take::{Taken, Taking};
 /// ends the engine (E4).
 const FENCED_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a driver is launched with.
+/// The parameters of a driver's launch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DriverLaunch {
-    /// Its identity: host name and port 0, since it listens nowhere.
+    /// Its identity: host name and port 0, since a driver does not listen.
     pub identity: Identity,
     /// The cluster.
     pub cluster: ClusterId,
@@ -122,7 +122,7 @@ impl DriverProcess {
             self.env.woke = Some(now);
         }
         self.env.now = self.env.now.max(now);
-        // Inputs that only trigger a read or a look at the clock decide nothing about jobs.
+        // These inputs only trigger a read or a timer check, and decide nothing about jobs.
         let is_quiet = matches!(input, Input::StoreChanged(_) | Input::Message { .. });
         match input {
             Input::Message { from, message } => self.message(&from, message),
@@ -146,7 +146,8 @@ impl DriverProcess {
         self.outbox().pop()
     }
 
-    /// See [`crate::process::Process::poll_timeout`]. Deadlines in the past are waiting for a response.
+    /// See [`crate::process::Process::poll_timeout`]. Deadlines in the past are waiting for a
+    /// response.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let heard = self.contact.confirmed();
@@ -187,7 +188,7 @@ impl DriverProcess {
             Message::DriverHeard { sequence, servers } => {
                 self.contact.heard(from, sequence, &servers, &self.env);
             }
-            // Between servers.
+            // These messages are for servers.
             Message::Contact { .. }
             | Message::ContactAck { .. }
             | Message::ContactNack { .. }
@@ -214,7 +215,7 @@ impl DriverProcess {
         });
     }
 
-    /// The process got a termination signal: the context ends although nobody deleted it.
+    /// Handles a termination signal: the context ends although it was not deleted.
     fn leave(&mut self) {
         match &mut self.phase {
             Phase::Taking(_) => self.lose("it was told to end before it took its context".into()),
@@ -285,7 +286,8 @@ impl DriverProcess {
         }
     }
 
-    /// This driver does not own the context: its engine is stopped, and it writes nothing more (W1).
+    /// This driver does not own the context: its engine is stopped, and it writes nothing more
+    /// (W1).
     fn lose(&mut self, what: String) {
         let engine = match &self.phase {
             Phase::Owning(attempt) => attempt.engine,
@@ -309,7 +311,8 @@ impl DriverProcess {
         self.phase = Phase::Stopped;
     }
 
-    /// Does whatever is due. `is_quiet`: there is no news of jobs, the engine or store operations.
+    /// Does whatever is due. `is_quiet` means that the input changed nothing about jobs, the engine
+    /// or store operations.
     fn pump(&mut self, is_quiet: bool) {
         let is_quiet = !self.env.store.tick(self.env.now) && is_quiet;
         match &mut self.phase {

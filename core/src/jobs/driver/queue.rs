@@ -1,13 +1,14 @@
-//! The job queue, and the credits with which servers fill it themselves, so that a queued job is
+//! The job queue, and the credits with which servers add to it themselves, so that a queued job is
 //! acknowledged by its own write (rule J2).
 //!
-//! The driver status says how many jobs each member may queue; the version of that record guards each
-//! of them. While no job waits, and near the queue's limit, the driver decides about every job.
+//! The driver status says how many jobs each member may queue, and its version guards each such
+//! write. While no job waits, and near the queue's limit, the driver decides about every job.
 
 use super::env::Env;
 use crate::records::job::JobRecord;
 
-/// The limit of the size of all queued jobs: they are read at once, and a response is limited in size.
+/// The limit of the size of all queued jobs: they are read at once, and a response is limited in
+/// size.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The size that is reserved for each queue credit.
 const JOB_BYTES: usize = 32 * 1024;
@@ -46,7 +47,7 @@ impl Queue {
 pub(super) struct QueueCredits {
     /// The number of servers at the last offer.
     servers: usize,
-    /// The most credits that all of them together may have left.
+    /// An upper limit on the credits that all servers together have left.
     left: usize,
 }
 
@@ -61,9 +62,9 @@ impl QueueCredits {
         u32::try_from(queue.free(env) / env.servers.max(1)).unwrap_or(u32::MAX)
     }
 
-    /// Whether this offer should replace the last one. It must if a new server would use credits that
-    /// were not counted for it. Otherwise small differences are ignored, and so is an offer that is
-    /// mostly unused.
+    /// Whether this offer should replace the last one. It must if a new server would use credits
+    /// that were not counted for it. Otherwise small differences are ignored, and so is an offer
+    /// that is mostly unused.
     pub(super) fn is_past(self, places: u32, env: &Env) -> bool {
         let offered = all(places, env);
         let shares_more = (1..env.servers).contains(&self.servers);

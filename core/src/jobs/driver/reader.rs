@@ -1,4 +1,5 @@
-//! One kind of read: at most one outstanding, and a flag for what changed meanwhile (B1).
+//! Coalesces reads of one kind: at most one is outstanding, and a flag records changes meanwhile
+//! (B1).
 
 use crate::input::Ticket;
 use crate::time::Time;

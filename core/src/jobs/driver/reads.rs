@@ -85,8 +85,8 @@ impl DriverProcess {
         }
     }
 
-    /// The roster names the servers to dial, and the secret proves membership. Neither ends a driver
-    /// (E9, R6).
+    /// The roster names the servers to dial, and the secret proves membership. Neither ends a
+    /// driver (E9, R6).
     fn observe_cluster(&mut self, found: &Snapshot) {
         let key = cluster_key();
         match follow(&mut self.cluster, found, &key, "the cluster") {
@@ -133,7 +133,8 @@ impl DriverProcess {
         }
     }
 
-    /// A job is read again, unless its end was stored: then its leftovers are removed.
+    /// Requests a new read of a changed job. A job whose end was stored is skipped: its change only
+    /// reports the removal of its live record.
     pub(super) fn job_changed(&mut self, id: &JobId, kind: Notification) {
         if let Phase::Owning(attempt) = &mut self.phase {
             let jobs = &mut attempt.jobs;

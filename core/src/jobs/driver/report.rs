@@ -1,4 +1,4 @@
-//! The engine's reports about jobs (rule J2). The first end that is reported counts.
+//! Handles the engine's reports about jobs (rule J2). A job's first reported end wins.
 
 use super::attempt::{Attempt, Engine};
 use super::ending::{Reason, stopped_by};
@@ -38,13 +38,13 @@ impl Attempt {
                     return;
                 }
                 let outcome = match &self.reason {
-                    // The engine's exit killed it; nobody asked to kill this job.
+                    // The engine's exit killed the job; no kill was requested.
                     Some(reason) if !asked => Outcome::failed(reason.job_error(env), env.stamp()),
                     Some(_) | None => Outcome::killed(&job, &rung, env.stamp()),
                 };
                 self.over(&job, outcome);
             }
-            // Reports to a server.
+            // These reports are for servers.
             EffectReport::Launched { .. }
             | EffectReport::LaunchWaiting { .. }
             | EffectReport::Verified { .. } => {}
@@ -66,7 +66,7 @@ impl Attempt {
         let stage = self.jobs.table.get(id).map(|job| &job.stage);
         match stage {
             Some(Stage::Started) => {}
-            // It can no longer be hidden from job lists (J3).
+            // The job can no longer be hidden from job lists (J3).
             Some(Stage::Running) => {
                 let text = format!("The engine refused job {id} after it had said that it runs");
                 return self.failed(id, JobError::new("doyen.EngineError", text), env);

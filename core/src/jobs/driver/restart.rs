@@ -41,8 +41,8 @@ impl Attempt {
         reason.is_some_and(|reason| reason.is_restartable(env))
     }
 
-    /// Reports a renewed lease to the keeper. Returns why this driver must exit without another write,
-    /// if it must.
+    /// Reports a renewed lease to the keeper. Returns why this driver must exit without another
+    /// write, if it must.
     pub(super) fn keep_lease(&mut self, env: &mut Env) -> Option<String> {
         let until = self.life.expiry()?;
         if env.now >= until {
@@ -62,8 +62,8 @@ impl Attempt {
             .then(|| "the engine does not end: the keeper will end it".to_owned())
     }
 
-    /// The deadline for the engine's start after a restart. The holder times only the first start, for
-    /// which a client waits.
+    /// The deadline for the engine's start after a restart. The holder times only the first start,
+    /// for which a client waits.
     pub(super) fn restart_deadline(&self, env: &Env) -> Option<Time> {
         let restarts = env.context()?.state == ContextState::Restarting;
         (restarts && self.engine == Engine::Starting)
@@ -86,7 +86,8 @@ impl Attempt {
 }
 
 impl Job {
-    /// Lets a job that the engine had wait for the next attempt, unless it is synchronous.
+    /// Makes a job that was in the engine wait for the next attempt, unless it is synchronous.
+    /// Returns whether it waits.
     pub(super) fn interrupt(&mut self) -> bool {
         let resumes = matches!(self.stage, Stage::Started | Stage::Running) && !self.record.sync;
         if resumes {

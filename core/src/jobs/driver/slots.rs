@@ -41,7 +41,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// It returned.
+    /// The job returned a result.
     pub(super) const fn finished(result: Payload, ended: Stamp) -> Self {
         Self {
             state: JobState::Finished,
@@ -51,7 +51,8 @@ impl Outcome {
         }
     }
 
-    /// It failed, or its attempt ended. Long texts are cut, so that the record fits (W6).
+    /// The job failed, or its attempt ended. Long texts are truncated, so that the record fits
+    /// (W6).
     pub(super) fn failed(error: JobError, ended: Stamp) -> Self {
         Self {
             state: JobState::Error,
@@ -61,7 +62,7 @@ impl Outcome {
         }
     }
 
-    /// It was killed; `rung` is the step of the escalation that ended it.
+    /// The job was killed; `rung` is the step of the escalation that ended it.
     pub(super) fn killed(id: &JobId, rung: &str, ended: Stamp) -> Self {
         let error = JobError {
             message: format!("Job {id} killed"),
@@ -75,7 +76,8 @@ impl Outcome {
     }
 }
 
-/// Truncates an error's texts to their limits: keeps the head of the message and the tail of the stack.
+/// Truncates an error's texts to their limits: keeps the head of the message and the tail of the
+/// stack.
 pub(super) fn cut(mut error: JobError) -> JobError {
     for text in [&mut error.message, &mut error.error_class] {
         let end = text.floor_char_boundary(MESSAGE_BYTES_MAX.min(text.len()));
@@ -127,9 +129,10 @@ pub(super) struct Job {
     pub(super) stage: Stage,
     /// The engine reported that it runs, to this driver or to an earlier one.
     pub(super) ran: bool,
-    /// An earlier attempt may have run it: it waits for a slot like a queued job, and is never refused.
+    /// An earlier attempt may have run it: it waits for a slot like a queued job, and is never
+    /// refused.
     pub(super) resumes: bool,
-    /// The number of the attempt that this driver makes of it.
+    /// The number of the job's attempt under this driver.
     pub(super) attempt: u32,
     /// When that attempt got its slot.
     pub(super) slot_taken: Option<Stamp>,
@@ -169,7 +172,7 @@ impl Job {
         }
     }
 
-    /// What is to be committed now.
+    /// The next commit that this job needs, if any.
     pub(super) fn step(&self) -> Option<Step> {
         if self.write.is_some() || self.await_read.is_some() {
             return None;
@@ -179,7 +182,8 @@ impl Job {
             Stage::Numbering => (!self.is_numbered()).then_some(Step::Number),
             Stage::Started | Stage::Vanished => None,
             Stage::Running => (self.record.state == JobState::Submitted).then_some(Step::Run),
-            // Its client already got the response that it will run.
+            // The job was acknowledged to its client, so it ends with an error instead of a
+            // refusal.
             Stage::Refusing(_) if self.record.queued || self.resumes => Some(Step::End),
             Stage::Refusing(_) => Some(Step::Refuse),
             Stage::Ending(_) => Some(Step::End),
@@ -214,12 +218,12 @@ pub(super) struct Jobs {
     pub(super) queue: Queue,
     /// The credits with which servers add to the queue.
     pub(super) room: QueueCredits,
-    /// Whose job gets the next slot.
+    /// The order in which users get slots.
     pub(super) turns: Turns,
     pub(super) echoes: Echoes,
-    /// A job was seen.
+    /// Whether this driver has seen any job.
     pub(super) seen: bool,
-    /// The store has a job in a terminal state, or a refused one.
+    /// Whether any job was stored as refused or in a terminal state.
     pub(super) settled: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Taking the context: whether this driver comes in time, and the transaction (rule E2).
+//! Takes ownership of the context, unless this driver is too late (rule E2).
 //!
 //! | found | then |
 //! | --- | --- |
@@ -21,7 +21,7 @@ use crate::store::transaction::{CommitOutcome, Snapshot, Version};
 use crate::store::{RecordError, Versioned, encode};
 use crate::time::Time;
 
-/// What a read says of this driver and its context.
+/// The ownership of the context, as a read shows it.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Ownership {
     /// This driver owns it; the version is its fence.
@@ -35,7 +35,7 @@ pub(super) enum Ownership {
 /// Reads the ownership from the owner record.
 ///
 /// # Errors
-/// The record cannot be read: it neither gives nor takes the fence.
+/// The record cannot be decoded, which neither grants nor revokes the fence.
 pub(super) fn standing(
     launch: &DriverLaunch,
     key: &Key,
@@ -85,7 +85,7 @@ enum Decision {
         owner: Box<Versioned<OwnerRecord>>,
         life: Box<Versioned<LifeRecord>>,
     },
-    /// It is taken already.
+    /// This driver has already taken it.
     Mine(Version, Box<Versioned<LifeRecord>>),
     /// Too late.
     Lost(String),
@@ -94,7 +94,7 @@ enum Decision {
 /// Decides from what was read.
 ///
 /// # Errors
-/// A record that the decision rests on cannot be read.
+/// A record that the decision depends on cannot be decoded.
 fn decide(launch: &DriverLaunch, keys: &Keys, found: &Snapshot) -> Result<Decision, RecordError> {
     let key = &keys.context;
     let Some(context) = look::<ContextRecord>(found, key, "a context")? else {
@@ -128,7 +128,7 @@ pub(super) struct Taking {
     first_sent: Option<Time>,
 }
 
-/// The taking transaction under way.
+/// The transaction in flight that takes the context.
 #[derive(Clone, Debug)]
 struct Write {
     ticket: Ticket,
@@ -142,7 +142,7 @@ struct Write {
 pub(super) enum Taken {
     /// Not yet.
     NotYet,
-    /// The context is this driver's under this fence.
+    /// This driver owns the context, under this fence.
     Mine(Version, Box<DriverStatus>),
     /// Too late.
     Lost(String),
@@ -227,8 +227,8 @@ impl Taking {
         });
     }
 
-    /// Handles the outcome of the taking transaction. If it is refused or unknown, reads and decides
-    /// again (W4).
+    /// Handles the outcome of the transaction that takes the context. If it was refused or its
+    /// outcome is unknown, reads and decides again (W4).
     pub(super) fn committed(
         &mut self,
         ticket: Ticket,

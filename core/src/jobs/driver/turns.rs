@@ -1,12 +1,12 @@
-//! The order in which waiting jobs get slots: the users take turns, and each user's oldest job is first
-//! (rule Q6).
+//! The order in which waiting jobs get slots: the users take turns, and each user's oldest job is
+//! first (rule Q6).
 
 use crate::identity::JobId;
 use crate::planted::planted;
 use crate::records::job::JobRecord;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The users whose jobs have waited lately. The next one is first, and the one served last is last.
+/// The users whose jobs have waited recently, in the order of their next turn.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Turns(VecDeque<String>);
 
@@ -22,7 +22,7 @@ impl Turns {
             return chosen;
         }
         planted!(QueueIgnoresUsers => return waiting.take(free).map(|job| job.id.clone()).collect());
-        // A new user goes behind all who wait already, but before the one who has just had a turn.
+        // A new user goes behind all waiting users, but before the user who was served last.
         let served_last = self.0.pop_back();
         let mut queues: BTreeMap<&str, VecDeque<&JobId>> = BTreeMap::new();
         for job in waiting {

@@ -1,4 +1,4 @@
-//! What a driver knows of the cluster: itself, and the servers that it is connected with.
+//! A driver's view of the cluster: itself, and the servers that it is connected with.
 
 use super::{DriverProcess, Phase};
 use crate::gossip::Status;

@@ -1,4 +1,5 @@
-//! E8, E9: servers are dialled and told; alone for too long is the end.
+//! E8, E9: a driver dials servers and sends them heartbeats, and exits if it is isolated for too
+//! long.
 
 use super::world::{Answers, World, context, context_id, job, server};
 use crate::config::Config;
@@ -125,7 +126,8 @@ fn a_server_that_hears_it_keeps_it_alive_without_the_store() {
         let last = last_beat(&world);
         heard(&mut world, 1, last);
     }
-    // The sending of the confirmed heartbeat counts, not the hearing; one that was never sent is none.
+    // The timeout runs from when the confirmed heartbeat was sent, not from its confirmation. The
+    // confirmation of a heartbeat that was never sent is ignored.
     world.pass(Duration::from_secs(10));
     let last = last_beat(&world);
     world.pass(Duration::from_secs(100));
@@ -159,7 +161,7 @@ fn the_store_alone_keeps_it_alive_and_reads_of_it_do_not() {
     world.pass(Duration::from_secs(600));
     assert_eq!(world.stop, None);
     assert_eq!(world.life().count - before, 10, "a stamp every 60 s");
-    // No stamp is answered any more; reads go on, and prove nothing.
+    // Store heartbeats get no more responses. Reads still succeed, but confirm nothing.
     let reads = world.reads;
     world.answers = Answers::Held;
     world.pass(Duration::from_secs(239));
@@ -203,7 +205,7 @@ fn it_dials_servers_that_came_after_it_started() {
         .map(crate::identity::Address::port)
         .collect();
     assert_eq!(ports, BTreeSet::from([1, 2, 3]));
-    // A new roster says more than what was heard from a server that it does not list.
+    // A new roster overrides the server list from a server that is not a member any more.
     world.change_cluster(|cluster| {
         cluster.roster.generation = cluster.roster.generation.next();
         cluster.roster.listed = vec![server(2)];

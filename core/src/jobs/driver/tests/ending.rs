@@ -31,7 +31,7 @@ fn a_stop_ends_running_jobs_with_the_right_words() {
     let refusal = JobRefusal::ContextStopping;
     let refused = JobState::Refused { refusal };
     assert_eq!(world.open(3).unwrap().state, refused);
-    // What its end makes a job report is not why the job ended.
+    // An error that the engine's shutdown causes in a job is not recorded as the job's error.
     let error = JobError::new("py4j.Py4JNetworkError", "Answer from Java side is empty");
     world.report(EffectReport::JobFailed {
         job: job_id(1),
@@ -284,7 +284,7 @@ fn a_fence_that_a_write_finds_lost_is_confirmed_by_a_read() {
     let (_, outcome) = world.commits.last().unwrap();
     assert_eq!(*outcome, CommitOutcome::Refused { operation: 0 });
     assert_eq!(world.count(&Effect::StopEngine), 1);
-    // One that was written by somebody, but still names this driver, is no loss.
+    // An owner record that was rewritten but still names this driver does not lose the fence.
     let mut world = World::ready(&context());
     world.submit(&job(1));
     world.watched = false;
@@ -338,7 +338,8 @@ fn the_bound_of_slots_is_the_contexts() {
     assert_eq!(world.open(2).unwrap().state, JobState::Refused { refusal });
 }
 
-/// J4, J5: the holder clears the owner once `life` says so, and no end of a job is accepted then.
+/// J4, J5: the holder clears the owner once the driver status is `Ended`, and the store then
+/// accepts no end of a job.
 #[test]
 fn a_driver_says_that_it_has_ended_only_after_a_job_that_it_was_not_told_of() {
     let mut world = World::ready(&context());

@@ -25,12 +25,12 @@ fn a_job_runs_and_its_result_is_stored_before_it_is_finished() {
     assert_eq!(world.open(1), None);
     let index = world.layout.job_context(&job_id(1));
     assert!(world.store.records().all(|(key, _)| *key != index));
-    // One transaction: nobody sees it finished without its result, or twice, or not at all.
+    // One transaction, so no reader sees the job finished without its result, twice, or not at all.
     let (last, _) = world.commits.last().unwrap();
     assert_eq!(last.operations.len(), 4);
 }
 
-/// Its record lies by the hour of its id: whoever looks for what ended lately finds it all the same.
+/// The record is stored under the hour of its id; the index lets a scan of recent ends find it.
 #[test]
 fn a_job_that_ran_for_hours_is_named_in_the_hour_of_its_end() {
     let made = hour_of(job_id(1).as_str()).unwrap();
@@ -147,8 +147,8 @@ fn a_job_that_ends_before_it_is_known_to_run_is_stored_all_the_same() {
     assert_eq!(world.done(2).unwrap().error, Some(error));
 }
 
-/// J2: what was reported to run is acknowledged, whatever was committed of it; what was not is told
-/// as it ended.
+/// J2: a job that was reported as running is acknowledged, whether or not that state was committed.
+/// Any other job is answered with its outcome.
 #[test]
 fn a_record_says_whether_its_job_ended_before_it_ran() {
     let failed = |number| EffectReport::JobFailed {
@@ -168,7 +168,7 @@ fn a_record_says_whether_its_job_ended_before_it_ran() {
     world.running(4);
     world.report(failed(4));
     world.release();
-    // Nothing of its run was stored before its end.
+    // Job 5 ends before it is stored as running.
     world.answers = Answers::Away;
     world.running(5);
     world.report(failed(5));

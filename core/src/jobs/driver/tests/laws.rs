@@ -1,4 +1,4 @@
-//! Laws that hold whatever a driver is told, in whatever order.
+//! Invariants that hold for any inputs of a driver, in any order.
 
 use super::world::{Answers, World, context, context_id, job, job_id, launch, server};
 use crate::config::Config;
@@ -26,7 +26,7 @@ enum Step {
     Watched(bool),
     Submit(u16),
     Kill(u16),
-    /// Somebody writes or removes a record: 0 context, 1 owner, 2 life, else a job.
+    /// Another process rewrites a record: 0 context, 1 owner, 2 driver status, otherwise a job.
     Touch(u16),
     Remove(u16),
     Damage(u16),
@@ -100,19 +100,20 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the laws need to know of what happened.
+/// A run, with the history that the invariants need.
 struct Run {
     world: World,
     seen_effects: usize,
     /// Jobs that the engine has.
     open: BTreeSet<JobId>,
-    /// How jobs ended first, for those whose record nobody else touched.
+    /// The first reported end of each job. It is checked only if no other process removed or
+    /// damaged the record.
     results: BTreeMap<JobId, JobState>,
     spoilt: BTreeSet<JobId>,
     submitted: BTreeSet<u16>,
     fence_lost: bool,
     engine_gone: bool,
-    /// When the engine was told to end: after 60 s the driver goes on without it.
+    /// When the engine was asked to stop. After 60 s the driver continues without it.
     told_to_end: Option<Time>,
     before: Time,
 }
@@ -275,7 +276,8 @@ impl Run {
         }
     }
 
-    /// Store answers and events come twice; reports do not, since they would be other reports.
+    /// Repeats a past input. Reports and commands are not repeated, since they would count as new
+    /// ones.
     fn again(&mut self, index: prop::sample::Index) {
         let past: Vec<&Input> = self.world.past.iter().collect();
         if past.is_empty() {
@@ -312,7 +314,8 @@ impl Run {
         let stop = |one: &Effect| *one == Effect::StopEngine;
         if let Some(at) = world.effects.iter().position(stop) {
             assert_eq!(at + 1, world.effects.len(), "after StopEngine: nothing");
-            // Seen after the step: it may have been told earlier within a step that took time.
+            // Use the step's start: the stop may have been requested early in a step that took
+            // time.
             self.told_to_end.get_or_insert(before);
         }
         if world.stop.is_some() {
@@ -320,7 +323,7 @@ impl Run {
         }
     }
 
-    /// Every write but the taking one carries the fence, and lands only while it holds.
+    /// Checks that every write, except the one that takes the context, is guarded by the fence.
     fn check_writes(&self) {
         let layout = &self.world.layout;
         let owner = layout.owner(&context_id());
@@ -344,7 +347,8 @@ impl Run {
         }
     }
 
-    /// The store is back, the engine returns what it has: nothing is left open, no result is lost.
+    /// Restores the store and lets the engine finish its jobs, then checks that no job is left open
+    /// and no result is lost.
     fn settle(&mut self) {
         self.world.watched = true;
         self.world.release();
@@ -387,7 +391,8 @@ impl Run {
         }
     }
 
-    /// Nobody confirmed it for too long: what it had is lost to the holder's clean-up (E8).
+    /// Whether the driver exited for lack of confirmation, which leaves its jobs to the holder's
+    /// clean-up (E8).
     fn alone(&self) -> bool {
         let fenced = |one: &crate::output::StopReason| match one {
             crate::output::StopReason::DriverFenced { what } => what.contains("confirmed"),

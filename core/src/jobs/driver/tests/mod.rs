@@ -1,4 +1,4 @@
-//! Stories of one driver, and laws that hold whatever it is told.
+//! Scenario tests of one driver, and invariants that hold for any input.
 
 mod contact;
 mod ending;

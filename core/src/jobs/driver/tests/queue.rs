@@ -10,7 +10,7 @@ use crate::records::layout::cluster_key;
 use crate::store::transaction::Change;
 use std::time::Duration;
 
-/// A ready driver with one slot and room for so many jobs behind it.
+/// A ready driver with one slot and a queue of this size.
 fn world(queue: u32) -> World {
     let mut config = Config::new(Vec::new());
     config.limits.jobs_per_context = 1;
@@ -45,7 +45,7 @@ fn jobs_queue_in_order_and_the_one_beyond_the_bound_is_refused() {
     assert_eq!(world.started(), all);
 }
 
-/// Servers went on taking jobs while it was away.
+/// Servers kept accepting jobs while the driver received no events.
 #[test]
 fn b1_a_driver_that_was_away_finds_more_jobs_than_one_answer_holds() {
     for queue in [0, 5_000] {
@@ -65,7 +65,7 @@ fn b1_a_driver_that_was_away_finds_more_jobs_than_one_answer_holds() {
     }
 }
 
-/// J3: its client was told that it will run, so it does not vanish.
+/// J3: the job was acknowledged to its client, so it must not vanish.
 #[test]
 fn a_queued_job_that_its_validation_refuses_ends_with_the_error() {
     let mut world = world(1);
@@ -101,7 +101,7 @@ fn a_queued_job_ends_with_its_context_and_can_be_killed() {
     assert_eq!(message, "Context (etl) for this job was terminated");
 }
 
-/// The slot frees while the store has not yet said that the job is queued.
+/// The slot becomes free before the store has confirmed that the job is queued.
 #[test]
 fn a_job_that_starts_while_it_is_being_queued_runs() {
     let mut world = world(1);
@@ -117,7 +117,7 @@ fn a_job_that_starts_while_it_is_being_queued_runs() {
     assert_eq!(world.done(2).unwrap().state, JobState::Finished);
 }
 
-/// What `life` offers to each of the two servers.
+/// The queue credits that the driver status offers to each of the two servers.
 fn room(world: &World) -> u32 {
     world.life().room
 }
@@ -150,8 +150,8 @@ fn submit_queued(world: &mut World, number: u16) {
     world.submit(&queued);
 }
 
-/// While jobs queue, servers add to them by themselves; the offer is renewed when little of
-/// it is left, and taken back with a stamp when nothing waits any more.
+/// While jobs are queued, servers add to the queue by themselves. The offer is renewed when few
+/// credits are left, and revoked with a store heartbeat once no job waits.
 #[test]
 fn servers_get_room_while_jobs_queue() {
     let mut world = world(100);
@@ -180,7 +180,8 @@ fn a_server_that_comes_gets_its_share_of_the_room_and_no_more() {
     assert_eq!(room(&world), 33);
 }
 
-/// Near its bound the driver decides about each job, and takes what servers added beyond it.
+/// Near the queue's limit the driver decides about each job, and keeps the jobs that servers added
+/// beyond the limit.
 #[test]
 fn a_full_queue_offers_nothing_and_loses_nothing() {
     let mut world = world(16);
@@ -209,7 +210,7 @@ fn a_context_that_ends_offers_no_room() {
     assert_eq!(room(&world), 0);
 }
 
-/// A host need not tell a driver of what it does not heed.
+/// A host need not deliver the changes that a driver ignores.
 #[test]
 fn a_driver_heeds_its_own_context_and_the_roster() {
     use crate::identity::ContextId;
@@ -234,7 +235,7 @@ fn a_driver_heeds_its_own_context_and_the_roster() {
     assert!(heeded.has(&Change::Everything));
 }
 
-/// Jobs that servers queued by that offer would be acknowledged, and never run.
+/// Otherwise jobs that servers queued with these credits would be acknowledged, and never run.
 #[test]
 fn an_offer_that_is_being_written_when_the_context_ends_is_taken_back() {
     for answers in [Answers::Held, Answers::Lost] {
@@ -322,7 +323,7 @@ fn q6_users_take_turns_and_each_users_jobs_keep_their_order() {
     submit(&mut world, 7, "carol");
     world.finish(1, "1");
     world.finish(5, "5");
-    // New users wait behind those who waited before them, so nobody starves.
+    // New users go behind the users who already wait, so no user starves.
     submit(&mut world, 8, "dave");
     for number in [7, 2, 6, 8, 3] {
         world.finish(number, "0");

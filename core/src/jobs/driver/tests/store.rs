@@ -71,7 +71,7 @@ fn the_store_is_away_for_a_minute() {
         .count();
     assert!((50..=150).contains(&tries), "{tries} tries in a minute");
     assert_eq!(world.stop, None);
-    // It is back, but what it says first is not yet that the end is stored.
+    // The store is back, but has not confirmed yet that the end is stored.
     world.answers = Answers::Held;
     world.submit(&job(3));
     world.pass(Duration::from_secs(1));
@@ -103,7 +103,7 @@ fn a_burst_of_events_makes_one_more_read() {
     let before = world.reads;
     let jobs = world.layout.jobs(&super::world::context_id());
     let key = jobs.child("x");
-    // The first starts a read; the others arrive before its answer is told.
+    // The first event starts a read; the others arrive before its response.
     let driver = &mut world.driver;
     for _ in 0..20 {
         let change = Change::Record(key.clone());
@@ -183,8 +183,8 @@ fn a_transaction_that_never_arrives_is_sent_again() {
     assert_eq!(world.done(1).unwrap().state, JobState::Finished);
 }
 
-/// B1: all jobs are read at the start, after a lost session and every ten seconds; else those that
-/// events name.
+/// B1: all jobs are read at the start, after a lost session and every ten seconds. Otherwise only
+/// the jobs that events name are read.
 #[test]
 fn only_jobs_that_changed_are_read() {
     let mut world = World::ready(&context());
@@ -212,7 +212,8 @@ fn w4_a_last_word_that_never_arrived_is_said_again_before_the_driver_exits() {
     assert!(world.stop.is_some());
 }
 
-/// E8: the driver that hears no server would give up after four minutes without one.
+/// E8: a driver that reaches no server would give up after four minutes without a confirmed store
+/// heartbeat.
 #[test]
 fn w4_a_sign_of_life_whose_answer_was_lost_counts_once_it_is_read() {
     let mut world = World::ready(&context());

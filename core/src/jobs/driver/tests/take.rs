@@ -1,4 +1,4 @@
-//! E2: who comes in time, who comes too late.
+//! E2: a driver takes its context, unless it is too late.
 
 use super::world::{Answers, DRIVER, World, context, launch, server};
 use crate::identity::{Address, Incarnation};
@@ -150,7 +150,8 @@ fn a_read_from_before_it_took_its_context_does_not_fence_it() {
     let mut world = World::launched(&context());
     world.slow_reads = true;
     world.run();
-    // The first read is answered; a second one begins before the taking transaction is.
+    // The first read is answered. A second one begins before the response to the transaction that
+    // takes the context.
     world.answers = Answers::Held;
     world.tell(Input::StoreChanged(Change::Everything));
     let (reads, commits) = world.split_held();
@@ -165,7 +166,7 @@ fn a_read_from_before_it_took_its_context_does_not_fence_it() {
     let (mut later, mut taken) = world.split_held();
     assert_eq!((later.len(), taken.len()), (1, 1));
     assert_eq!(world.owner().owner.unwrap().driver, DRIVER);
-    // It was made before the commit landed.
+    // The second read was served before the commit was applied.
     let Input::Read { ticket, .. } = later[0] else {
         panic!("{later:?}")
     };
@@ -181,7 +182,7 @@ fn a_read_from_before_it_took_its_context_does_not_fence_it() {
     assert_eq!(world.effects.len(), 1, "{:?}", world.effects);
 }
 
-/// Rule W7: what a newer release added survives the driver's writes.
+/// Rule W7: fields that a newer release added survive the driver's writes.
 #[test]
 fn unknown_fields_of_owner_life_and_job_are_kept() {
     let newer = || [("newer".to_owned(), serde_json::json!([1]))].into();

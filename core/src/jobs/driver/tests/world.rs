@@ -1,4 +1,5 @@
-//! A driver with a store model, an engine that only writes down what it is told, and time to pass.
+//! The test harness: a driver with a store model, an engine that only records its effects, and a
+//! simulated clock.
 
 use crate::config::Config;
 use crate::identity::{Address, ClusterId, ContextId, Identity, Incarnation, JobId};
@@ -29,11 +30,11 @@ use std::time::Duration;
 pub(super) enum Answers {
     /// At once.
     AtOnce,
-    /// It is out of reach.
+    /// The store is unreachable.
     Away,
-    /// Commits are carried out, their answer is lost.
+    /// Commits are applied, and their responses are lost.
     Lost,
-    /// Commits are carried out, their answer waits for [`World::release`].
+    /// Commits are applied, and their responses wait for [`World::release`].
     Held,
     /// The outcome of commits is unknown; they are carried out at [`World::release`], late.
     Late,
@@ -46,17 +47,17 @@ pub(super) struct World {
     pub(super) store: StoreModel,
     pub(super) layout: Layout,
     pub(super) now: Time,
-    /// What the store's clock showed at the start.
+    /// The store's time at the start.
     pub(super) store_clock: u64,
     pub(super) answers: Answers,
-    /// Reads are carried out when they are sent, their answers wait for [`World::release`].
+    /// Reads are served when they are sent, and their responses wait for [`World::release`].
     pub(super) slow_reads: bool,
-    /// Whether the watch says what changed.
+    /// Whether the driver receives change events.
     pub(super) watched: bool,
     pub(super) effects: Vec<Effect>,
     pub(super) commits: Vec<(Transaction, CommitOutcome)>,
     pub(super) reads: usize,
-    /// How many of them were pages of all jobs.
+    /// How many of the reads were pages of all jobs.
     pub(super) listings: usize,
     pub(super) events: Vec<ClusterEvent>,
     pub(super) dials: Vec<BTreeSet<Address>>,
@@ -66,7 +67,7 @@ pub(super) struct World {
     queue: VecDeque<Input>,
     held: VecDeque<Input>,
     late: VecDeque<Transaction>,
-    /// What the driver was told, to tell it again.
+    /// The driver's past inputs, so that a test can repeat them.
     pub(super) past: Vec<Input>,
     others: u64,
 }
@@ -131,7 +132,7 @@ pub(super) fn job(number: u16) -> JobRecord {
 }
 
 impl World {
-    /// A driver that has not taken its context, whose first outputs wait.
+    /// A driver that has not taken its context. Its first outputs are not polled yet.
     pub(super) fn launched(context: &ContextRecord) -> Self {
         Self::with(context, Config::new(Vec::new()))
     }
@@ -209,7 +210,7 @@ impl World {
         Stamp(self.store_clock + self.now.as_millis())
     }
 
-    /// Carries out what the driver wants, and tells it the answers, until it is quiet.
+    /// Carries out the driver's outputs and delivers the responses, until no input is left.
     pub(super) fn run(&mut self) {
         for _ in 0..10_000 {
             while let Some(output) = self.driver.poll_output() {
@@ -237,7 +238,7 @@ impl World {
         self.tell(Input::EffectReport(report));
     }
 
-    /// Lets time pass, with every timeout at its time.
+    /// Advances the clock, and fires each timeout at its time.
     pub(super) fn pass(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         while let Some(at) = self.driver.poll_timeout().filter(|at| *at <= end) {
@@ -315,7 +316,7 @@ impl World {
         }
     }
 
-    /// The answers that were held arrive, and the transactions that are late.
+    /// Applies the late transactions, and delivers the held responses.
     pub(super) fn release(&mut self) {
         self.answers = Answers::AtOnce;
         self.slow_reads = false;
@@ -328,7 +329,7 @@ impl World {
         self.run();
     }
 
-    /// The answers that are held: of reads, and of commits.
+    /// Removes the held responses, and returns those of reads and those of commits.
     pub(super) fn split_held(&mut self) -> (Vec<Input>, Vec<Input>) {
         let is_read = |input: &Input| matches!(input, Input::Read { .. });
         self.held.drain(..).partition(is_read)
@@ -367,7 +368,7 @@ impl World {
         self.other(|transaction| transaction.put_any(key, encode(&record)));
     }
 
-    /// Somebody removes a job's record by hand.
+    /// Removes a job's record, as an operator might by hand.
     pub(super) fn remove(&mut self, number: u16) {
         let key = self.layout.job(&context_id(), &job_id(number));
         let version = self.get::<JobRecord>(&key).unwrap().version;
@@ -417,13 +418,13 @@ impl World {
         self.get(&self.layout.life(&context_id())).unwrap().value
     }
 
-    /// The job, where it lies while it is not final.
+    /// The job's live record.
     pub(super) fn open(&self, number: u16) -> Option<JobRecord> {
         let key = self.layout.job(&context_id(), &job_id(number));
         self.get(&key).map(|found| found.value)
     }
 
-    /// The job, where it lies once it is final.
+    /// The job's record in `done/`.
     pub(super) fn done(&self, number: u16) -> Option<JobRecord> {
         let key = self.layout.done(&job_id(number));
         self.get(&key).map(|found| found.value)
