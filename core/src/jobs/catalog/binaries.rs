@@ -12,16 +12,16 @@ use crate::store::transaction::{Query, Snapshot, Transaction, Version};
 use crate::store::{decode, encode};
 use crate::time::Stamp;
 
-/// Contexts, and the jobs of each, that one read asks for.
+/// The page sizes for contexts, and for the jobs of each context.
 const CONTEXTS_PER_READ: usize = 32;
 const JOBS_PER_READ: usize = 200;
 
 #[derive(Debug)]
 pub(super) struct Upload {
     name: String,
-    /// As its last try wrote it.
+    /// The version as the last try wrote it.
     version: BinaryVersion,
-    /// As the tries with an unknown outcome wrote it.
+    /// The versions that tries with an unknown outcome wrote.
     in_doubt: Vec<BinaryVersion>,
     /// `None` without a login.
     pub(super) requester: Option<Requester>,
@@ -58,7 +58,7 @@ impl Decide for Upload {
                 ..BinaryRecord::default()
             },
         };
-        // A later upload may lie on top of it already, and must stay the newest.
+        // Search all versions: a later upload may have followed ours, and must stay the newest.
         let candidates = record.versions.len();
         planted!(UploadsAgain => let candidates = 1);
         let user = self.requester.as_ref().map(Requester::user_name);
@@ -108,7 +108,7 @@ pub(super) struct Deletion {
 #[derive(Debug)]
 struct UserSearch {
     binary: Version,
-    /// The reads that are left, the next one last.
+    /// The remaining reads, as a stack.
     reads: Vec<Query>,
     users: Vec<(JobId, String)>,
 }
@@ -202,7 +202,7 @@ impl Decide for Deletion {
             return Ok(Decision::ReadMore);
         }
         if !search.users.is_empty() {
-            // A refusal would say that nothing is deleted.
+            // `InUse` would claim that nothing was deleted, but the try in doubt may still commit.
             if self.is_in_doubt {
                 return Err(ChangeError::Uncommitted(
                     "a job uses it after a try in doubt".to_owned(),

@@ -11,12 +11,12 @@ use crate::time::Stamp;
 
 #[derive(Debug)]
 pub(super) struct Addition {
-    /// With the prefix as its name.
+    /// The record, with only the prefix as its name.
     file: DataRecord,
     instant: fn(Stamp) -> String,
-    /// Where its last try wrote, and the index that it was based on.
+    /// The key that the last try wrote, and the index that it was based on.
     last: Option<(Key, DataIndex)>,
-    /// The same of the tries with an unknown outcome.
+    /// The keys and indexes of the tries with an unknown outcome.
     in_doubt: Vec<(Key, DataIndex)>,
 }
 
@@ -53,7 +53,8 @@ impl Decide for Addition {
         let index = DataIndex::read(layout, found)?;
         for (key, _) in &self.in_doubt {
             let Some(stored) = found.records.get(key) else {
-                // A read is no snapshot: it may show the index after a try, and not that try's file.
+                // A read is not a snapshot: it may show the index after a try, but not that try's
+                // file.
                 transaction = transaction.check_absent(key.clone());
                 continue;
             };

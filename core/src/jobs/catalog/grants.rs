@@ -32,9 +32,9 @@ pub enum Shareable {
 pub struct GrantChange {
     /// The owner or an administrator.
     pub principal: Box<dyn Principal>,
-    /// Whose right changes.
+    /// The user or role whose right changes.
     pub grantee: Grantee,
-    /// `None` revokes it.
+    /// The new right; `None` revokes the grant.
     pub right: Option<Right>,
 }
 
@@ -51,7 +51,7 @@ struct Sharing {
     principal: Box<dyn Principal>,
     grantee: Grantee,
     action: Action,
-    /// When the binary that it has read first was created.
+    /// The creation time of the binary at the first read.
     created: Option<Stamp>,
     obsolete: ObsoleteGrants,
     is_in_doubt: bool,
@@ -65,7 +65,8 @@ impl Edit {
         Self::share(object, change.principal, change.grantee, action)
     }
 
-    /// Makes a user or a role the owner of an object. The principal is its owner or an administrator.
+    /// Makes a user or a role the owner of an object. The principal is its owner or an
+    /// administrator.
     #[must_use]
     pub fn hand_over(object: Shareable, principal: Box<dyn Principal>, owner: Grantee) -> Self {
         Self::share(object, principal, owner, Action::HandOver)
@@ -104,8 +105,8 @@ fn read<T: Record>(
 }
 
 impl Sharing {
-    /// Commits what `write` makes of the changed grants. They are written even if they are no change,
-    /// so that no earlier try can land on top of them.
+    /// Commits the transaction that `write` builds from the changed grants. They are written even
+    /// if unchanged, so that an earlier try cannot overwrite them later.
     fn apply(
         &self,
         creator: Option<&str>,

@@ -1,8 +1,9 @@
 //! Changes the records of binaries, data files and grants. Any server does so, without a fence.
 //!
-//! A [`Change`] reads, decides and commits under the versions that it read. After a refusal or an
-//! unknown outcome it reads and decides again, until its timeout (rules W3, W4). An object is stored
-//! before the record that names it and deleted after it; what a failure leaves behind is swept.
+//! A [`Change`] reads, decides and commits, guarded by the versions that it read. After a refusal
+//! or an unknown outcome it reads and decides again, until its timeout (rules W3, W4). An object is
+//! stored before the record that references it and deleted after it; the sweep deletes the orphans
+//! that a failure leaves.
 
 mod binaries;
 mod data;
@@ -31,18 +32,18 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// The pause after a commit that did not go through.
+/// The pause after a commit that failed or had an unknown outcome.
 const COMMIT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause after a read that failed.
 const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is to be changed.
+/// A requested change of the catalog.
 #[derive(Debug)]
 pub struct Edit(Box<dyn Decide>);
 
 /// The decisions of one kind of [`Edit`].
 trait Decide: Debug + Send + Sync {
-    /// What it needs to read next.
+    /// The next read.
     fn query(&self, layout: &Layout) -> Query;
 
     /// Decides on the result of [`Self::query`]. `transaction` is empty.
@@ -53,24 +54,24 @@ trait Decide: Debug + Send + Sync {
         transaction: Transaction,
     ) -> Result<Decision, ChangeError>;
 
-    /// Its last transaction may have committed, or may yet.
+    /// Notes that the last transaction had an unknown outcome: it may have committed, or still may.
     fn doubt(&mut self) {}
 }
 
 enum Decision {
     ReadMore,
-    /// With the outcome if it commits.
+    /// Commit this transaction, with the result to return if it succeeds.
     Commit(Transaction, Changed),
     Done(Changed),
 }
 
-/// A change that the store shows.
+/// The result of a change that is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Changed {
     /// The name that a new data file got.
     pub name: Option<String>,
-    /// Objects that no record names any more, for the host to delete.
+    /// Objects that no record references any more, for the host to delete.
     pub released: Vec<String>,
 }
 
@@ -92,7 +93,7 @@ pub enum ChangeError {
     Full,
     /// Only the owner or an administrator may make this change.
     NotOwner,
-    /// The grants cannot be changed so.
+    /// The change of the grants is invalid.
     Grant(GrantError),
 }
 
@@ -103,7 +104,8 @@ impl From<RecordError> for ChangeError {
 }
 
 impl Edit {
-    /// Data files that one edit may delete, below the limit of a transaction's operations (W6).
+    /// The most data files that one edit may delete, below the limit of a transaction's operations
+    /// (W6).
     pub const DATA_FILES_MAX: usize = 100;
 
     /// Adds a version, whose object is stored, to a binary.
@@ -113,8 +115,8 @@ impl Edit {
         SameBinary::around(Box::new(upload), Effect::Keeps)
     }
 
-    /// Deletes all versions of a binary. Their objects stay: another name, or a job that was submitted
-    /// meanwhile, may have the same content.
+    /// Deletes all versions of a binary. Their objects stay: another name, or a job that was
+    /// submitted meanwhile, may have the same content.
     #[must_use]
     pub fn delete_binary(name: String) -> Self {
         SameBinary::around(Box::new(binaries::Deletion::new(name)), Effect::Deletes)
@@ -134,7 +136,7 @@ impl Edit {
     }
 }
 
-/// The tries of one [`Edit`].
+/// The task that carries out one [`Edit`], with retries.
 #[derive(Debug)]
 pub struct Change {
     layout: Layout,

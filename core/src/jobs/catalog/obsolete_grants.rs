@@ -1,4 +1,5 @@
-//! Finds the grants of contexts that nothing depends on. They go when another context is first shared.
+//! Finds the obsolete grants of ended contexts. They are deleted when another context is first
+//! shared.
 
 use crate::identity::ContextId;
 use crate::records::grants::ContextGrants;
@@ -6,29 +7,29 @@ use crate::records::layout::Layout;
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 
-/// So many of the oldest shared contexts are checked for their end.
+/// How many of the oldest shared contexts are checked for their end.
 const SHARED_READ_MAX: usize = 500;
-/// So many records are deleted, below the limit of a transaction's operations (W6).
+/// The most records to delete, below the limit of a transaction's operations (W6).
 const DELETED_MAX: usize = 64;
-/// So many contexts are looked for in the history, whose records may be large.
+/// The most contexts to look up in the history, where records may be large.
 const HISTORY_READ_MAX: usize = 8;
 
-/// The search, by what it reads next.
+/// The stage of the search, named after its next read.
 #[derive(Debug, Default)]
 pub(super) enum ObsoleteGrants {
     #[default]
     Idle,
     Folder,
-    /// A context's `life` is small, and exists as long as the context is live.
+    /// Reads driver statuses: they are small, and exist as long as their context is live.
     Lives(Candidates),
     History(Candidates),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Candidates {
-    /// Their grants end with them.
+    /// Contexts whose grants end with them.
     shared: Vec<ContextId>,
-    /// Their grants say who may read them in the history.
+    /// Contexts whose grants still control who may read them in the history.
     handed_over: Vec<ContextId>,
 }
 

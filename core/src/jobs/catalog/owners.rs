@@ -1,4 +1,5 @@
-//! Changes of uploads by a user: the owner is checked on the record that the commit is guarded by.
+//! Checks the ownership of uploads that a user changes, on the same record version that guards the
+//! commit.
 
 use super::binaries::{Deletion, Upload};
 use super::{ChangeError, Decide, Decision, Edit};
@@ -37,7 +38,7 @@ impl Requester {
         is_allowed.then_some(()).ok_or(ChangeError::NotOwner)
     }
 
-    /// Whoever may delete every binary may also delete a damaged one.
+    /// Checks a stored binary. A user who may delete every binary may also delete a damaged one.
     pub(super) fn check_stored(&self, key: &Key, stored: &Stored) -> Result<(), ChangeError> {
         if self.policy == UploadPolicy::Shared || self.principal.is_administrator() {
             return Ok(());
@@ -45,8 +46,9 @@ impl Requester {
         self.check(&decode(key, "a binary", stored)?.value)
     }
 
-    /// Records the uploader of the newest version, and the owner of a binary that has none. Under
-    /// protection only an administrator gets here with such a binary, and must not take it from its users.
+    /// Records the uploader of the newest version, and the owner of a binary that has none. If
+    /// uploads are protected, only an administrator can change an existing binary without an owner,
+    /// and must not take it from its users.
     pub(super) fn sign(&self, binary: &mut BinaryRecord, is_new: bool) {
         binary.set_uploader(self.user_name());
         if binary.owner().is_none() && (is_new || self.policy == UploadPolicy::Shared) {
@@ -72,7 +74,7 @@ impl Edit {
         SameBinary::around(Box::new(deletion), Effect::Deletes)
     }
 
-    /// The same deletion of data files, which fails unless this principal owns them all.
+    /// Makes this deletion of data files fail unless the principal owns them all.
     #[must_use]
     pub fn of_own_files(self, principal: Box<dyn Principal>) -> Self {
         Self(Box::new(OwnFiles {
@@ -124,14 +126,14 @@ pub(super) enum Effect {
     Deletes,
 }
 
-/// Keeps an edit to the binary that it has read. The versions of a record begin anew when it is created
-/// again, so a late commit could hit another user's binary of that name. Therefore each deletion also
-/// writes one record that is never deleted, and each edit is guarded by that.
+/// Restricts an edit to the binary that it has read. A record's versions restart when it is created
+/// again, so a late commit could hit another user's binary of that name. Therefore each deletion
+/// also writes one record that is never deleted, and each edit is guarded by that record.
 #[derive(Debug)]
 pub(super) struct SameBinary {
     edit: Box<dyn Decide>,
     effect: Effect,
-    /// A read is no snapshot, so this is read before the binary.
+    /// The version of that record. A read is not a snapshot, so it is read before the binary.
     deletions: Option<Deletions>,
 }
 

@@ -1,4 +1,4 @@
-//! The deletion of one data file by its name, which of several concurrent ones only one may report.
+//! Deletes one data file by its name. Of several concurrent deletions only one may report success.
 
 use super::{ChangeError, Decide, Decision, Edit};
 use crate::records::layout::Layout;
@@ -6,8 +6,8 @@ use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot, Transaction};
 
 impl Edit {
-    /// Like [`Self::delete_data_files`] for one file, but it fails with [`ChangeError::NotFound`] if
-    /// another change has deleted the file.
+    /// Like [`Self::delete_data_files`] for one file, but it fails with [`ChangeError::NotFound`]
+    /// if another change has deleted the file.
     #[must_use]
     pub fn delete_data_file(key: Key, object: String) -> Self {
         Self(Box::new(SingleRemoval {
@@ -20,7 +20,7 @@ impl Edit {
 #[derive(Debug)]
 struct SingleRemoval {
     removal: Edit,
-    /// A file that is gone may then be this change's own work.
+    /// A commit had an unknown outcome, so this change itself may have deleted a missing file.
     is_in_doubt: bool,
 }
 

@@ -18,13 +18,14 @@ struct Addition {
 struct Removal {
     user: String,
     hash: String,
-    /// The upload that it tries to remove.
+    /// The time of the upload that it tries to remove.
     uploaded: Stamp,
     is_in_doubt: bool,
 }
 
 impl Edit {
-    /// Takes a file from a user's uploads. Its object stays: a job or another user may have that content.
+    /// Removes a file from a user's uploads. Its object stays: a job or another user may have that
+    /// content.
     #[must_use]
     pub fn delete_application_file(user: String, hash: String) -> Self {
         Self(Box::new(Removal {
@@ -35,7 +36,7 @@ impl Edit {
         }))
     }
 
-    /// Makes a user an owner of the stored object with this hash. A repeat does no harm.
+    /// Makes a user an owner of the stored object with this hash. Idempotent.
     #[must_use]
     pub fn add_application_file(user: String, hash: String, bytes: u64) -> Self {
         Self(Box::new(Addition { user, hash, bytes }))
