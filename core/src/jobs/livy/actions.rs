@@ -1,4 +1,4 @@
-//! The requests about an object that exists.
+//! The requests on an existing object.
 
 use super::lifecycle::{self, DELETIONS_MAX, Next, heartbeat_slack};
 use super::operation::{Decide, Decision, OperationError, check_size};
@@ -13,28 +13,31 @@ use crate::store::transaction::{Query, Snapshot};
 use std::ops::Range;
 use std::time::Duration;
 
-/// What a client asks of an object.
+/// A client's request on an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Reads it for a list: this is no heartbeat.
+    /// Reads it for a list. This does not count as a heartbeat.
     Look,
-    /// Reads it with these statements, at most [`Self::STATEMENTS_MAX`]. This is a heartbeat.
+    /// Reads it with these statements, at most [`Self::STATEMENTS_MAX`]. This counts as a
+    /// heartbeat.
     Get(Range<u32>),
-    /// The same without a heartbeat.
+    /// Like `Get`, without a heartbeat.
     Inspect(Range<u32>),
     /// Adds a statement to a session. An idle session submits its job in the same transaction.
     Post(PlannedJob),
-    /// Cancels a statement, without waiting for its job's end. One that has ended or does not exist stays so.
+    /// Cancels a statement, without waiting for its job's end. Has no effect on a statement that
+    /// has ended or does not exist.
     Cancel(u32),
-    /// Ends it, and waits until nothing of it runs.
+    /// Ends it, and waits until it is released.
     Stop,
-    /// The same, and removes it.
+    /// Like `Stop`, and then removes it.
     Delete,
 }
 
 impl Action {
-    /// Statements that one request reads: with their jobs they fit into a response of the store.
+    /// The most statements that one request reads: with their jobs they fit into a response of the
+    /// store.
     pub const STATEMENTS_MAX: u32 = 16;
 }
 
@@ -44,7 +47,7 @@ pub(super) struct Acting {
     reader: Reader,
     /// The number of the statement that it tried to add last.
     last: Option<u32>,
-    /// The same of the tries whose outcome is unknown. At most one of them commits.
+    /// The statement number of the tries whose outcome is unknown. At most one of them commits.
     in_doubt: Option<u32>,
     /// The object as a stop or deletion saw it last.
     seen: Option<Box<Report>>,

@@ -1,5 +1,5 @@
-//! Creates a batch or a session: its number, its name, its record and the request for its context, in
-//! one transaction (L1).
+//! Creates a batch or a session: its number, its name, its record and the request for its context,
+//! in one transaction (L1).
 
 use super::Policy;
 use super::operation::{Decide, Decision, OperationError, check_size};
@@ -20,24 +20,25 @@ use crate::time::Stamp;
 /// A batch or a session to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewObject {
-    /// Which of the two.
+    /// Whether it is a batch or a session.
     pub kind: Kind,
     /// A unique id of the request.
     pub token: String,
-    /// Unique among the objects of its kind.
+    /// Its name, unique among the objects of its kind.
     pub name: Option<String>,
-    /// Who creates it.
+    /// The user who creates it.
     pub owner: String,
     /// The user that it runs as. The settings of its context must say so too.
     pub proxy_user: Option<String>,
-    /// Kept with it, and read with every request: keep it small.
+    /// Extra data, stored with the object and read with every request, so keep it small.
     pub details: serde_json::Value,
     /// Where it runs. A batch needs a context of its own.
     pub context: NewContext,
-    /// The job of a batch. For an attached session, a job that is submitted once the session has ended,
-    /// to close its interpreters; that one gets a fresh id then, and its configuration must be inline.
+    /// The job of a batch. For an attached session, a job that is submitted once the session has
+    /// ended, to close its interpreters; that one gets a fresh id then, and its configuration must
+    /// be inline.
     pub job: Option<PlannedJob>,
-    /// Of a session.
+    /// The timeouts of a session.
     pub timeouts: Timeouts,
 }
 
@@ -48,7 +49,7 @@ pub enum NewContext {
     Own {
         /// The namespace of its owner.
         prefix: String,
-        /// Merged with the server's defaults: JSON text.
+        /// The context's settings as JSON text, merged with the server's defaults.
         settings: String,
     },
     /// In this context, and in no later one of its name.
@@ -63,9 +64,9 @@ pub enum NewContext {
 #[derive(Debug)]
 pub(super) struct Creation {
     new: NewObject,
-    /// The number of its last try.
+    /// The object number of its last try.
     last: Option<u32>,
-    /// The number of the tries whose outcome is unknown. At most one of them commits.
+    /// The object number of the tries whose outcome is unknown. At most one of them commits.
     in_doubt: Option<u32>,
 }
 
@@ -181,7 +182,8 @@ impl Decide for Creation {
             .is_some_and(|key| found.records.contains_key(key));
         let refusal = limit_against(&counter, &writer.policy, kind).map(OperationError::Full);
         match refusal.or(is_taken.then_some(OperationError::NameTaken)) {
-            // The cause may be our own try, or go away before that arrives.
+            // Do not refuse: our own try in doubt may be the cause, or may commit once the cause is
+            // gone.
             Some(_) if self.in_doubt.is_some() => return Ok(Decision::Pause),
             Some(refusal) => return Err(refusal),
             None => {}

@@ -1,4 +1,4 @@
-//! The next step of an object. Pure: every server comes to the same one.
+//! Decides the next step of an object. Pure: every server decides on the same step.
 
 use super::Policy;
 use super::revocation::is_revoked;
@@ -15,16 +15,16 @@ use crate::store::transaction::{Transaction, Version};
 use crate::time::Stamp;
 use std::time::Duration;
 
-/// Statements that one transaction deletes, below the limit of its operations (W6).
+/// The most statements that one transaction deletes, below the limit of its operations (W6).
 pub(super) const DELETIONS_MAX: u32 = 100;
-/// How often a batch gets another context for one that stopped without its job.
+/// How many times a batch gets a new context after one stopped without running its job.
 const IDLE_CONTEXTS_MAX: u32 = 3;
 /// The pause before a stop that was refused is requested again.
 const STOP_RETRY_MS: u64 = 1_000;
 
 pub(super) enum Next {
     Commit(Transaction),
-    /// For its context or its job to get further.
+    /// It waits for its context or its job to make progress.
     Wait,
     /// It runs, and nothing waits for its job. It may expire after this time.
     Run(Option<Duration>),
@@ -32,7 +32,8 @@ pub(super) enum Next {
     Rest(Stamp),
 }
 
-/// `observed`: for how long this server has been reaching the store.
+/// The object's next step. `observed` is how long this server has reached the store without a
+/// failure.
 pub(super) fn next(
     scene: &Scene,
     writer: &mut Writer,
@@ -86,7 +87,7 @@ pub(super) fn next(
     )))
 }
 
-/// The end that is recorded, or that follows from its job or context. Neither ever changes.
+/// The object's end, as recorded or as derived from its job or context. Neither ever changes.
 pub(super) fn end(scene: &Scene) -> Option<End> {
     let record = &scene.object.value;
     if record.end.is_some() {
@@ -142,7 +143,7 @@ fn cause_of(context: &ContextRecord) -> String {
 /// Why a launched session no longer has its driver.
 fn loss(scene: &Scene) -> Option<String> {
     match &scene.context {
-        // Its records are being removed: the next read has the cause.
+        // The context's records are being removed: the next read shows the cause.
         ContextStatus::Live(_, None) => None,
         ContextStatus::Live(context, Some(owner)) => {
             let driver = owner.value.owner.as_ref().map(|owner| owner.driver);
@@ -156,7 +157,7 @@ fn loss(scene: &Scene) -> Option<String> {
     }
 }
 
-/// The same if only its interpreter is gone.
+/// Why a session has lost its interpreter, although its driver is alive.
 fn lost_variables(job: &JobStatus) -> Option<String> {
     let JobStatus::Ended(job) = job else {
         return None;
@@ -187,8 +188,8 @@ fn creation_outcome(scene: &Scene) -> Option<&CallOutcome> {
     }
 }
 
-/// The settings of a context that is requested again, because servers were missing (L3): none decided
-/// the request, or none submitted the job before the ad-hoc context stopped.
+/// The settings of a context that must be requested again because no server acted in time (L3):
+/// none decided the request, or none submitted the job before the ad-hoc context stopped.
 fn settings_to_repeat(scene: &Scene) -> Option<&String> {
     let CallOperation::CreateContext {
         settings, adhoc, ..
@@ -237,7 +238,7 @@ pub(super) const fn heartbeat_slack(timeout_ms: u64) -> u64 {
     timeout_ms / 4
 }
 
-/// The time until a session reaches its first timeout, and the words for that one.
+/// The time until a session's earliest timeout, and the cause to report for it.
 fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)> {
     let record = &scene.object.value;
     let left = |since: Stamp, timeout: u64| {
@@ -269,7 +270,7 @@ fn expiry(scene: &Scene, observed: Duration) -> Option<(Duration, &'static str)>
     [heartbeat, idle, ttl].into_iter().flatten().min()
 }
 
-/// Ends what still runs of an object that has ended, and then releases it (L5).
+/// Stops the context or job of an object that has ended, and then releases the object (L5).
 fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<Next, RecordError> {
     let (context, job) = (&scene.context, &scene.job);
     planted!(ReleasesRequested if matches!(context, ContextStatus::Requested) =>
@@ -297,7 +298,8 @@ fn stop(scene: &Scene, writer: &mut Writer, mut record: ObjectRecord) -> Result<
     let transaction = writer.replace_started(scene, record)?;
     Ok(Next::Commit(match closing.zip(scene.attempt()) {
         Some((job, attempt)) => {
-            // An id carries the hour under which its job is kept.
+            // The job needs a fresh id, because its id determines the hour of history that stores
+            // it.
             let id = JobId::new(writer.fresh_id(scene.now()));
             writer.submit(transaction, scene, attempt, PlannedJob { id, ..job })
         }
@@ -326,7 +328,7 @@ fn stop_context(
     Next::Commit(writer.stop_context(transaction, &record, call))
 }
 
-/// When a released object is removed, or gives up its name before that (L6).
+/// When a released object is removed or, before that, frees its name (L6).
 pub(super) fn due(record: &ObjectRecord, policy: &Policy) -> Option<Stamp> {
     let has_expired = (record.end.as_ref()).is_some_and(|end| end.outcome == Outcome::Expired);
     let released = record.released?;

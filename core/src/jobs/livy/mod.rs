@@ -1,8 +1,8 @@
 //! Livy's batches, sessions and statements (rules L). Any server changes them, without a fence.
 //!
-//! An object's context operations and jobs are written in the transactions that change its record.
-//! So a step of its launch and the note of that step commit together or not at all, under the
-//! record's version, and neither a delayed commit nor a paused server can repeat one.
+//! An object (a batch or a session) has its context operations and jobs written in the transactions
+//! that change its record. So a launch step and the record of that step commit atomically, guarded
+//! by the record's version, and neither a delayed commit nor a paused server can repeat a step.
 //!
 //! | an object is | until |
 //! |---|---|
@@ -11,8 +11,8 @@
 //! | ended | its own context has ended, or else its last job |
 //! | released | it is deleted, or its retention is over |
 //!
-//! An [`Operation`] carries out one request of a client. The [`Reconciler`] of every server moves
-//! all objects on.
+//! An [`Operation`] carries out one request of a client. The [`Reconciler`] of every server
+//! advances all objects.
 
 mod actions;
 mod creation;
@@ -42,23 +42,24 @@ use std::time::Duration;
 pub struct Policy {
     /// How long a released object is kept.
     pub retention: Duration,
-    /// How long it keeps its name from new objects.
+    /// How long a released object keeps its name reserved.
     pub name_retention: Duration,
     /// The deadline of a context operation (C4).
     pub call_timeout: Duration,
-    /// Objects of one kind, below the limit of a folder.
+    /// The most objects of one kind, below the limit of a folder.
     pub objects_max: usize,
-    /// The settings of all starting contexts of one kind: the holder reads them in one response (C1).
+    /// The limit on the total settings of starting contexts of one kind: the holder reads them in
+    /// one response (C1).
     pub starting_bytes_max: usize,
-    /// Statements of a session that are kept after their end.
+    /// How many statements of a session are kept after their end.
     pub statements_kept: u32,
-    /// Statements of a session that may wait.
+    /// The most statements of a session that may wait.
     pub statements_waiting_max: u32,
     /// How often a server reads the counters.
     pub poll_interval: Duration,
-    /// How often it reads an object that waits for something, in case a notification was lost.
+    /// How often a server reads a waiting object, in case a notification was lost.
     pub waiting_interval: Duration,
-    /// How often it reads one that just runs.
+    /// How often a server reads a running object.
     pub running_interval: Duration,
     /// How long the other servers leave a step to the singleton holder.
     pub standby_delay: Duration,

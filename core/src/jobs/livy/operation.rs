@@ -1,5 +1,6 @@
-//! One request of a client: it reads, decides and commits under the versions that it read. After a
-//! refusal, a failure or an unknown outcome it reads and decides again, until its timeout (W3, W4).
+//! One request of a client: it reads, decides and commits, guarded by the versions that it read.
+//! After a refusal, a failure or an unknown outcome it reads and decides again, until its timeout
+//! (W3, W4).
 
 use super::actions::{Acting, Action};
 use super::creation::{Creation, NewObject};
@@ -17,9 +18,9 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// The pause after a commit that another one has overtaken.
+/// The pause after a commit that conflicted or had an unknown outcome.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(2);
-/// The pause after a failure of the store, and between two looks at an object that is stopping.
+/// The pause after a failure of the store, and between two reads of an object that is stopping.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A record grows by this much at most after its creation, and must still fit into a transaction.
 const GROWTH_BYTES: usize = 32 * 1024;
@@ -36,9 +37,9 @@ pub enum OperationError {
     Full(String),
     /// The request does not fit into a transaction.
     TooLarge,
-    /// A session in this state takes no statement.
+    /// A session in this state accepts no statement.
     NotReady(State),
-    /// The stop or deletion is stored, and goes on.
+    /// The stop or deletion is stored, and still in progress.
     InProgress,
     /// The store failed until the timeout.
     Unavailable(String),
@@ -56,14 +57,14 @@ impl From<RecordError> for OperationError {
 
 /// The decisions of one kind of request.
 pub(super) trait Decide: Debug + Send + Sync {
-    /// What it needs to read next.
+    /// The next read.
     fn query(&self, layout: &Layout) -> Query;
 
     /// Decides on the result of [`Self::query`].
     fn decide(&mut self, found: &Snapshot, writer: &mut Writer)
     -> Result<Decision, OperationError>;
 
-    /// Its last transaction may have committed, or may yet.
+    /// Notes that the last transaction had an unknown outcome: it may have committed, or still may.
     fn doubt(&mut self);
 
     /// Whether the request is stored, and only waits.
@@ -76,12 +77,12 @@ pub(super) enum Decision {
     ReadMore,
     /// Read again after a pause.
     Pause,
-    /// With the outcome if it commits; without one, it reads on.
+    /// Commit this transaction, then return the report. Without a report, read again.
     Commit(Transaction, Option<Box<Report>>),
     Done(Box<Report>),
 }
 
-/// The tries of one request.
+/// The task that carries out one request, with retries.
 #[derive(Debug)]
 pub struct Operation {
     writer: Writer,
@@ -90,7 +91,7 @@ pub struct Operation {
     deadline: Option<Time>,
     /// The outcome if the transaction in flight commits.
     pending: Option<Box<Report>>,
-    /// A transaction of it has committed, or may have.
+    /// Whether one of its transactions has committed, or may have.
     has_written: bool,
 }
 
@@ -130,7 +131,7 @@ impl Operation {
         Step::Read(self.request.query(&self.writer.layout))
     }
 
-    /// Goes on with `next`, or gives up for this reason.
+    /// Continues with `next`, or fails for this reason if the timeout has passed.
     fn unless_late(&self, is_late: bool, reason: &str, next: Next) -> Next {
         Step::Done(Err(match is_late {
             false => return next,
@@ -193,7 +194,7 @@ impl Task for Operation {
     }
 }
 
-/// Refuses what a client has sent if a later transaction with it might be too large (W6).
+/// Refuses a client's input if a later transaction with it might be too large (W6).
 pub(super) fn check_size(transaction: &Transaction) -> Result<(), OperationError> {
     match transaction.encoded_bytes() + GROWTH_BYTES > TRANSACTION_BYTES_MAX {
         true => Err(OperationError::TooLarge),

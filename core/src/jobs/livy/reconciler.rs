@@ -1,10 +1,10 @@
-//! Moves all batches and sessions on, one step at a time (L8).
+//! Advances all batches and sessions, one step at a time (L8).
 //!
-//! Every server runs one, because the singleton holder may be of a release that has none. The holder
-//! acts at once, and the others a moment later, when they mostly find nothing left to do.
+//! Every server runs one, because the singleton holder may be of a release that has none. The
+//! holder acts at once, and the others a moment later, when they mostly find nothing left to do.
 //!
-//! It lists the objects once. From then on it learns of changes by notifications, and of what those
-//! missed from the counters and from reading each object that is not released now and then.
+//! It lists the objects once, and then follows change notifications. To catch missed ones, it
+//! periodically reads the counters and each object that is not released.
 
 use super::lifecycle::{self, Next};
 use super::scene::{Reader, Reading, Scene, context_keys, find};
@@ -26,16 +26,17 @@ const PAGE_RECORDS: usize = 200;
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 /// The pause after a commit that was refused.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(5);
-/// So many refusals in a row are no race: a record is missing or in the way.
+/// This many refusals in a row are not a race: a record is missing or blocks the commit.
 const CONFLICTS_MAX: u32 = 50;
 /// The pause after a damaged record.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(300);
 
-/// What a [`Reconciler`] asks of its host.
+/// A [`Reconciler`]'s request to its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReconcilerRequest {
-    /// The store's notifications since the last response. Wait so long for the first one.
+    /// Return the store's notifications since the last response. Wait at most this long for the
+    /// first one.
     Await(Duration),
     /// Log this warning, and respond at once.
     Warn(String),
@@ -44,19 +45,19 @@ pub enum ReconcilerRequest {
 /// The response to a [`ReconcilerRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notifications {
-    /// What has changed.
+    /// The changes in the store.
     pub changes: Vec<Change>,
     /// Whether this server holds the singleton.
     pub is_holder: bool,
 }
 
-/// A task that never ends.
+/// The task that advances all objects. It never ends.
 #[derive(Debug)]
 pub struct Reconciler {
     writer: Writer,
     folders: [(Kind, Key); 2],
     stage: Stage,
-    /// The pause before it acts: none at the holder.
+    /// The pause before it acts; zero on the holder.
     delay: Duration,
     /// The counters' next numbers; empty until all objects were listed.
     numbers: BTreeMap<Kind, u32>,
@@ -74,7 +75,7 @@ pub struct Reconciler {
 enum Stage {
     Idle,
     Polling,
-    /// With the counters that were read before.
+    /// Listing the objects, with the counter values that were read before.
     Listing(Query, BTreeMap<Kind, u32>),
     Following(ObjectId),
 }
@@ -91,7 +92,7 @@ struct Followed {
 type Action = Step<ReconcilerRequest, Infallible>;
 
 impl Reconciler {
-    /// One that knows no object yet.
+    /// A reconciler that knows no object yet.
     #[must_use]
     pub fn new(writer: Writer) -> Self {
         Self {
@@ -109,7 +110,7 @@ impl Reconciler {
         }
     }
 
-    /// Reads an object at this time at the latest.
+    /// Schedules a read of an object no later than `at`.
     fn plan(&mut self, id: ObjectId, at: Time) {
         let followed = self.followed.entry(id).or_insert_with(|| Followed {
             reader: Reader::new(id, None),
@@ -173,7 +174,7 @@ impl Reconciler {
         }
     }
 
-    /// Begins what is due.
+    /// Starts the next read that is due, or waits.
     fn begin(&mut self, now: Time) -> Action {
         if now >= self.poll_at {
             self.stage = Stage::Polling;
@@ -259,7 +260,7 @@ impl Reconciler {
         };
         let scene = match followed.reader.see(&self.writer.layout, found)? {
             Reading::Complete(scene) => scene,
-            // Behind the others that are due, in case it never stands still.
+            // Requeue it behind the other due objects, in case it keeps changing.
             Reading::Incomplete => {
                 self.plan(id, now);
                 return Ok(self.idle(now));

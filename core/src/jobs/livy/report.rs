@@ -1,4 +1,4 @@
-//! What a client is told of an object.
+//! The state of an object as it is reported to a client.
 
 use super::lifecycle;
 use super::scene::{ContextStatus, JobStatus, Scene};
@@ -15,7 +15,7 @@ use std::ops::Range;
 pub struct Report {
     /// Its record.
     pub object: ObjectRecord,
-    /// It may be ahead of the record.
+    /// Its state, which may be ahead of the record.
     pub state: State,
     /// Its context, from when that exists until the object is released.
     pub context: Option<ContextRecord>,
@@ -25,7 +25,7 @@ pub struct Report {
     pub statements: Vec<Statement>,
 }
 
-/// How far an object is.
+/// The state of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     /// Its context starts, or the job of a batch has not begun.
@@ -34,9 +34,9 @@ pub enum State {
     Idle,
     /// A batch runs, or a statement of a session runs or waits.
     Busy,
-    /// It was stopped or has expired, and something of it still runs.
+    /// It was stopped or has expired, and its context or job still runs.
     Stopping,
-    /// Nothing changes any more.
+    /// The terminal state.
     Ended(End),
 }
 
@@ -48,16 +48,16 @@ pub struct Statement {
     pub number: u32,
     /// Its job as it was posted.
     pub planned: PlannedJob,
-    /// How far it is.
+    /// Its state.
     pub state: StatementState,
     /// Its job, from its submission until it leaves the history.
     pub job: Option<JobRecord>,
 }
 
-/// How far a statement is.
+/// The state of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementState {
-    /// For earlier statements, or for a slot.
+    /// It waits for earlier statements, or for a slot.
     Waiting,
     /// Its job runs.
     Running,
@@ -132,7 +132,7 @@ fn record_of(job: &JobStatus) -> Option<JobRecord> {
     }
 }
 
-/// `None` if it was deleted during the read.
+/// The report of one statement; `None` if it was deleted during the read.
 fn statement(
     scene: &Scene,
     layout: &Layout,

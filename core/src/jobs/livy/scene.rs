@@ -1,7 +1,8 @@
-//! Reads an object with the records that it names.
+//! Reads an object with the records that it references.
 //!
-//! A read of several records is no snapshot. So a record counts only if the object was known to name
-//! it before the read began, and one that is in neither of its places is looked for once more.
+//! A read of several records is not a snapshot. So a record counts only if the object was known to
+//! reference it before the read began, and a context or job that is found neither live nor ended is
+//! read once more.
 
 use crate::identity::{CallId, ContextId, Incarnation, JobId};
 use crate::records::call::{CallOutcome, CallRecord, CallState};
@@ -22,7 +23,8 @@ use std::ops::Range;
 #[derive(Clone, Debug)]
 pub(super) struct Reader {
     pub(super) id: ObjectId,
-    /// Any earlier version of its record. While it names the right records, one read is enough.
+    /// Any earlier version of its record. If it still references the right records, one read is
+    /// enough.
     pub(super) known: Option<ObjectRecord>,
     /// The statements that are read too, with their jobs.
     pub(super) statements: Range<u32>,
@@ -39,7 +41,7 @@ pub(super) enum Reading {
     Complete(Box<Scene>),
 }
 
-/// An object, its context and its last job. Those of a released object are not read.
+/// An object with its context and its last job. These two are not read for a released object.
 pub(super) struct Scene {
     pub(super) object: Versioned<ObjectRecord>,
     pub(super) context: ContextStatus,
@@ -50,7 +52,7 @@ pub(super) struct Scene {
 }
 
 pub(super) enum ContextStatus {
-    /// Its creation is not decided yet, or took a spare that the object does not name yet.
+    /// Its creation is not decided yet, or took a spare that the object does not reference yet.
     Requested,
     /// Its creation was refused or has expired.
     Refused,
@@ -71,7 +73,7 @@ pub(super) enum JobStatus {
     Gone,
 }
 
-/// A driver that takes jobs, and the versions that guard a job for it (J1).
+/// A driver that accepts jobs, and the versions that guard a job for it (J1).
 #[derive(Clone, Copy)]
 pub(super) struct Attempt {
     pub(super) driver: Incarnation,
@@ -103,7 +105,7 @@ impl Reader {
         Query::keys(self.keys(layout))
     }
 
-    /// Takes the result of [`Self::query`].
+    /// Processes the result of [`Self::query`].
     pub(super) fn see(
         &mut self,
         layout: &Layout,
@@ -137,7 +139,7 @@ impl Reader {
         Ok(Reading::Complete(Box::new(scene)))
     }
 
-    /// Those of the wanted statements that the session has.
+    /// The requested statements that the session still has.
     pub(super) fn kept(&self, record: &ObjectRecord) -> Range<u32> {
         let (wanted, kept) = (&self.statements, &record.statements);
         wanted.start.max(kept.first)..wanted.end.min(kept.next)
@@ -151,7 +153,7 @@ impl Reader {
         if record.starting_bytes > 0 || record.released.is_some() {
             keys.insert(layout.livy_counter(self.id.kind));
         }
-        // Of a released object only the wanted statements are read.
+        // For a released object, only the requested statements are read.
         let live = record.released.is_none().then_some(record);
         keys.extend(live.into_iter().flat_map(|live| context_keys(layout, live)));
         let upcoming = live.and_then(|live| live.statements.upcoming());
@@ -166,7 +168,7 @@ impl Reader {
     }
 }
 
-/// The records that tell how far an object's context is.
+/// The records that show the state of an object's context.
 pub(super) fn context_keys(layout: &Layout, record: &ObjectRecord) -> Vec<Key> {
     let id = &record.context;
     let mut keys = vec![layout.context(id), layout.owner(id), layout.ended(id)];
@@ -251,7 +253,7 @@ impl Scene {
         })
     }
 
-    /// Of a job that was submitted.
+    /// The status of a job that was submitted.
     pub(super) fn job_status(&self, layout: &Layout, id: &JobId) -> Result<JobStatus, RecordError> {
         if let Some(done) = self.get::<JobRecord>(&layout.done(id), "a final job")? {
             return Ok(JobStatus::Ended(done.value));
@@ -264,7 +266,8 @@ impl Scene {
         })
     }
 
-    /// The driver of its context, if that takes jobs and is the one that it was launched with.
+    /// The driver of the object's context, if it accepts jobs and is the one that the object was
+    /// launched with.
     pub(super) fn attempt(&self) -> Option<Attempt> {
         let ContextStatus::Live(context, Some(owner)) = &self.context else {
             return None;
@@ -279,7 +282,7 @@ impl Scene {
         })
     }
 
-    /// Whether a job of it runs or waits.
+    /// Whether one of the object's jobs runs or waits.
     pub(super) fn is_busy(&self) -> bool {
         matches!(self.job, JobStatus::Live(_)) || self.object.value.statements.upcoming().is_some()
     }

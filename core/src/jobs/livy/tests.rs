@@ -93,7 +93,7 @@ impl Site {
         }
     }
 
-    /// A new server holds the singleton for so long.
+    /// Runs a new reconciler as the singleton holder for this long.
     fn reconcile(&mut self, seconds: u64) {
         let (mut reconciler, until) = (
             Reconciler::new(self.writer()),

@@ -1,4 +1,5 @@
-//! The parts of transactions: context operations (C1) and jobs (J1), beside an object's record.
+//! Builds the transactions that write an object's record together with context operations (C1) and
+//! jobs (J1).
 
 use super::Policy;
 use super::scene::{Attempt, Scene};
@@ -15,7 +16,7 @@ use crate::time::Stamp;
 use std::mem::take;
 use std::ops::Range;
 
-/// What one task writes with.
+/// The transaction builder of one task.
 #[derive(Clone, Debug)]
 pub struct Writer {
     pub(super) layout: Layout,
@@ -40,7 +41,7 @@ impl Writer {
         }
     }
 
-    /// The same for a user's request. The jobs that it kills record the user.
+    /// Attributes this writer to a user's request. The jobs that it kills record the user.
     #[must_use]
     pub fn for_user(mut self, user: &str) -> Self {
         self.user = Some(user.to_owned());
@@ -58,13 +59,13 @@ impl Writer {
         derived_id(now.0, &format!("{}/{}", self.id.0, self.count))
     }
 
-    /// A transaction that replaces the object's record, under the version that was read (L2).
+    /// A transaction that replaces the object's record, guarded by the version that was read (L2).
     pub(super) fn replace(&mut self, scene: &Scene, record: &ObjectRecord) -> Transaction {
         let key = self.layout.livy_object(record.id);
         (self.transaction()).put(key, encode(record), scene.object.version)
     }
 
-    /// The same, and the object no longer counts as starting.
+    /// Like `replace`, and the object no longer counts as starting.
     pub(super) fn replace_started(
         &mut self,
         scene: &Scene,
@@ -112,7 +113,7 @@ impl Writer {
         self.open(transaction, &self.call(id, record, route, operation))
     }
 
-    /// Adds the operation that stops it, and no later context of its name (C7).
+    /// Adds the operation that stops the object's context, and no later context of that name (C7).
     pub(super) fn stop_context(
         &self,
         transaction: Transaction,
@@ -129,8 +130,9 @@ impl Writer {
         self.open(transaction, &call)
     }
 
-    /// Adds a job. It is queued from the start: its client was answered already, so it waits for a slot
-    /// and is never refused (J2). A session's jobs are synchronous, so no later driver repeats them (J6).
+    /// Adds a job. It is queued from the start: its client was answered already, so it waits for a
+    /// slot and is never refused (J2). A session's jobs are synchronous, so no later driver repeats
+    /// them (J6).
     pub(super) fn submit(
         &self,
         transaction: Transaction,
@@ -159,7 +161,7 @@ impl Writer {
             )
     }
 
-    /// A transaction that has the driver kill a job.
+    /// A transaction that asks the driver to kill a job.
     pub(super) fn kill(&mut self, job: &Versioned<JobRecord>, user: Option<&str>) -> Transaction {
         let mut record = job.value.clone();
         record.request_kill(user);
