@@ -21,13 +21,14 @@ use crate::store::transaction::{Operation, Query, Snapshot, Transaction, Transac
 use crate::time::Stamp;
 use std::collections::BTreeSet;
 
-/// Above so many, a role's record forgets the users who hold nothing. Their next request adds them.
+/// Above this many users, a role's record drops those without usage. Their next request adds them
+/// again.
 const USERS_KEPT: usize = 256;
-/// A larger index is dropped: every admission writes it.
+/// A larger index is dropped, because every admission writes it.
 const INDEX_PATHS_MAX: usize = 256;
-/// After so many admissions a count takes what has ended out of the index.
+/// After this many admissions, a count removes ended contexts and jobs from the index.
 const INDEX_ADMISSIONS_MAX: usize = 32;
-/// So many jobs of an ad-hoc context are read to tell whether it is about to stop.
+/// How many jobs of an ad-hoc context are read to decide whether it is about to stop.
 const ADHOC_JOBS_MAX: usize = 2;
 
 /// The admission of one transaction.
@@ -58,17 +59,17 @@ struct Guard {
 enum Stage {
     Bounds,
     Counting(Census),
-    /// With the contexts that may make room.
+    /// Confirming a refusal, with the contexts whose end may make room.
     Confirming(Exceeded, Vec<(Departure, ContextId)>),
 }
 
-/// How an admission ends. The next read begins it again.
+/// The result of an admission. A further read restarts the admission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Commit [`Admission::transaction`].
     Admitted,
-    /// The store would refuse that transaction at this operation. So a retry finds what its
-    /// idempotency key has made, though that fills the quota.
+    /// The store would refuse the transaction at this operation. Reporting that lets a retry find
+    /// the object of its idempotency key, even if that object fills the quota.
     Conflict(usize),
     Exceeded(Exceeded),
 }
@@ -94,11 +95,12 @@ impl Guard {
         self.covers(user, generation)
             && (record.index.as_ref()).is_none_or(|index| index.admitted < INDEX_ADMISSIONS_MAX)
             && record.bound.saturating_add(self.demand.amount) <= self.limit
-            // Only a count tells whether content in a sum is uploaded again.
+            // Only a count shows whether content that is recorded only in a sum is being uploaded
+            // again.
             && !(self.is_new_today() && (record.recent.has_sums() || self.full_until().is_some()))
     }
 
-    /// Whether the demand adds to the uploads of the last day, unless its user holds it.
+    /// Whether the demand adds to the last day's uploads, assuming that its user does not hold it.
     fn is_new_today(&self) -> bool {
         (self.demand.swept_object()).is_some_and(|object| !self.record.recent.names(object))
     }
@@ -118,7 +120,7 @@ impl Guard {
         known.chain([user.to_owned()]).collect()
     }
 
-    /// Replaces the bound by the count, with the demand.
+    /// Replaces the bound with the count plus the demand.
     fn recount(&mut self, user: &str, census: &Census, now: Stamp) -> Result<(), Exceeded> {
         let resource = self.demand.resource;
         let users = self.counted_users(user);
@@ -152,7 +154,8 @@ impl Guard {
         if record.users.len() > USERS_KEPT {
             (record.users).retain(|user| census.used(user, resource) > 0);
         }
-        // Also a configured member: another server's files may not name that one yet.
+        // Record even a configured member: another server's configuration may not name that user
+        // yet.
         record.users.insert(user.to_owned());
         (record.members_digest).clone_from(&self.quota.members_digest);
         record.bound = bound;
@@ -215,7 +218,7 @@ impl Admission {
         }
     }
 
-    /// The records that it is going to write. Admissions that share one conflict.
+    /// The quota records that it will write. Admissions that share one conflict.
     pub(crate) fn contended(&self) -> impl Iterator<Item = &Key> {
         let applying = (self.guards.iter()).filter(|guard| guard.applies_to(&self.user));
         applying.map(|guard| &guard.key)
@@ -242,7 +245,7 @@ impl Admission {
         }
     }
 
-    /// Takes the result of [`Self::query`]; `None` if it needs another read.
+    /// Processes the result of [`Self::query`]; `None` if it needs another read.
     pub(crate) fn see(&mut self, found: &Snapshot) -> Option<Verdict> {
         match std::mem::replace(&mut self.stage, Stage::Bounds) {
             Stage::Bounds => self.see_bounds(found),
@@ -316,7 +319,7 @@ impl Admission {
         for guard in &mut self.guards {
             let stored = found.records.get(&guard.key);
             guard.version = stored.map(|stored| stored.version);
-            // A damaged record covers nobody, so the count repairs it.
+            // A damaged record covers no user, so a count follows and repairs it.
             let record = stored.and_then(|stored| stored.value.read().ok());
             guard.record = record.unwrap_or_default();
             guard.record.recent.expire(found.stamp);
@@ -342,7 +345,7 @@ impl Admission {
         None
     }
 
-    /// `census` has counted for the guards without room.
+    /// Decides on the demand. `census` has the counts for the guards without room.
     fn see_count(&mut self, census: &Census) -> Option<Verdict> {
         let (user, generation) = (&self.user, self.generation);
         for guard in self.guards.iter_mut().filter(|one| one.applies_to(user)) {
@@ -363,7 +366,8 @@ impl Admission {
         Some(Verdict::Admitted)
     }
 
-    /// If nothing was admitted during the count, all that it has found existed together at its start.
+    /// Confirms a refusal. If nothing was admitted during the count, all counted items existed
+    /// together at its start.
     fn confirm(&self, found: &Snapshot, exceeded: Exceeded) -> Verdict {
         let version_of = |key: &Key| found.records.get(key).map(|stored| stored.version);
         let fails = |operation: &Operation| match operation {

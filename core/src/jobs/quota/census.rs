@@ -1,10 +1,10 @@
-//! Counts what users hold, from the real records, a bounded read at a time (Q3).
+//! Counts users' usage from the real records, one bounded read at a time (Q3).
 //!
-//! The reads are no snapshot. A thing moves from Livy's object to a context operation to a context, or
-//! from Livy's object to a job, and is looked for in that order under one name. So it is never missed,
-//! and counts once. A damaged record names no owner, and counts for nobody.
+//! The reads are not a snapshot. An item moves from a Livy object to a context operation to a
+//! context, or from a Livy object to a job, and is read in that order under one name. So it is
+//! never missed, and counts once. A damaged record has no known owner, and counts for no user.
 //!
-//! With an index (Q7) no folder is listed: each record names the next one of its thing.
+//! With an index (Q7) no folder is listed: each record points to the next record of its item.
 
 use super::demand::{Demand, kind, path};
 use crate::identity::{CallId, ContextId, JobId};
@@ -26,18 +26,18 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PAGE_RECORDS: usize = 500;
-/// The folders of jobs, or the single records, that one read asks for.
+/// How many job folders, or single records, one read requests.
 const PARTS_PER_READ: usize = 32;
 
-/// The things counted so far, and the reads that are left.
+/// The items counted so far, and the remaining reads.
 #[derive(Clone, Debug)]
 pub(super) struct Census {
     layout: Layout,
     resources: BTreeSet<Resource>,
-    /// `None` for all users.
+    /// The users to count; `None` for all users.
     users: Option<BTreeSet<String>>,
     reads: VecDeque<(Source, Query)>,
-    /// By user and resource, the amount of each thing.
+    /// By user and resource, the amount of each item.
     holdings: BTreeMap<(String, Resource), BTreeMap<String, u64>>,
     /// By user and resource, the records from which the next count can start.
     paths: BTreeMap<(String, Resource), BTreeSet<String>>,
@@ -45,7 +45,7 @@ pub(super) struct Census {
     leads: Option<BTreeSet<(Source, Key)>>,
     /// The binary that gets a new version.
     pub(super) binary: Option<Key>,
-    /// The version which that one replaces, and its uploader. It is not among the holdings.
+    /// The old version that the new one evicts, and its uploader. It is not in `holdings`.
     replaced: Option<(String, BinaryVersion)>,
     /// The contexts that may end without a further request, each with its user.
     departures: BTreeMap<ContextId, (String, Departure)>,
@@ -55,7 +55,7 @@ pub(super) struct Census {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Departure {
     Stopping,
-    /// It is ad hoc.
+    /// After its job, because it is ad hoc.
     AfterItsJob,
 }
 
@@ -70,11 +70,11 @@ impl Departure {
     }
 }
 
-/// The records that a read asks for, in the order in which things move.
+/// The kind of records in a read, in the order in which items move between them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     LivyObjects,
-    /// The waiting ones of this user.
+    /// This user's waiting statements.
     Statements(String),
     Calls,
     SettledCalls,
@@ -173,7 +173,7 @@ impl Census {
         }
     }
 
-    /// Makes a read of the first leads, once the reads before it are done.
+    /// Queues a read of the first keys in `leads`, once the earlier reads are done.
     fn plan_leads(&mut self) {
         if let Some(leads) = &mut self.leads
             && self.reads.is_empty()
@@ -192,7 +192,7 @@ impl Census {
         self.reads.front().map(|(_, query)| query.clone())
     }
 
-    /// Takes the result of [`Self::query`].
+    /// Processes the result of [`Self::query`].
     pub(super) fn see(&mut self, found: &Snapshot) {
         let Some((source, query)) = self.reads.pop_front() else {
             return;
@@ -235,13 +235,13 @@ impl Census {
         self.plan_leads();
     }
 
-    /// The records that lead to what one user holds.
+    /// The records from which the next count of one user's usage can start.
     pub(super) fn paths(&self, user: &str, resource: Resource) -> BTreeSet<String> {
         let paths = self.paths.get(&(user.to_owned(), resource));
         paths.cloned().unwrap_or_default()
     }
 
-    /// What one user holds.
+    /// One user's usage of a resource.
     pub(super) fn used(&self, user: &str, resource: Resource) -> u64 {
         let things = self.holdings.get(&(user.to_owned(), resource));
         let amounts = things.into_iter().flat_map(BTreeMap::values).copied();
@@ -260,7 +260,7 @@ impl Census {
         (uploader == user && !has_copy).then_some(version)
     }
 
-    /// What one user holds no longer once the demand of `requester` is admitted.
+    /// The bytes that `user` stops holding once the demand of `requester` is admitted.
     pub(super) fn freed(&self, user: &str, requester: &str, demand: &Demand) -> u64 {
         let returns = |hash: &String| user == requester && demand.id.as_ref() == Some(hash);
         let replaced = self
@@ -278,7 +278,8 @@ impl Census {
         own
     }
 
-    /// Whether this user holds the thing already. Content that has not arrived may be any of its size.
+    /// Whether this user already holds the demanded item. Content that has not arrived yet matches
+    /// any item of its size.
     pub(super) fn holds(&self, user: &str, demand: &Demand) -> bool {
         let things = self.holdings.get(&(user.to_owned(), demand.resource));
         let things = things.into_iter().flatten();
@@ -289,7 +290,7 @@ impl Census {
         })
     }
 
-    /// The users who hold anything.
+    /// The users with any usage.
     pub(super) fn holders(&self) -> BTreeSet<&str> {
         self.holdings.keys().map(|(user, _)| &**user).collect()
     }
@@ -366,7 +367,8 @@ impl Census {
         }
     }
 
-    /// An object holds the places of what it has yet to write: that is never refused.
+    /// Counts a Livy object. It holds quota for the context and jobs that it has yet to write,
+    /// because those writes are never refused.
     fn count_livy(&mut self, key: &Key, object: LivyObject) {
         let owner = object.owner;
         planted!(QuotaIgnoresLivy => return);

@@ -1,4 +1,4 @@
-//! What a transaction adds to its user's use.
+//! Derives what a transaction adds to its user's usage.
 
 use crate::records::call::{CallOperation, CallRecord};
 use crate::records::data::DataRecord;
@@ -11,14 +11,15 @@ use crate::store::content::Content;
 use crate::store::key::Key;
 use crate::store::transaction::Operation;
 
-/// One new thing.
+/// One new context, job or upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Demand {
     pub(super) resource: Resource,
-    /// As the census names it; `None` for an upload whose content has not arrived.
+    /// The item's name in the census; `None` for an upload whose content has not arrived.
     pub(super) id: Option<String>,
     pub(super) amount: u64,
-    /// Its object outlasts its deletion, as that of a binary or an application's file does (Q10).
+    /// Whether its object stays until the sweep after a deletion, as for a binary or an
+    /// application's file (Q10).
     pub(super) awaits_sweep: bool,
     /// The binary that it is a version of.
     pub(super) binary: Option<Key>,
@@ -41,7 +42,7 @@ impl Demand {
         self.id.as_deref().filter(|_| self.awaits_sweep)
     }
 
-    /// At most one of each resource.
+    /// The demands of a transaction, at most one for each resource.
     pub(super) fn of(layout: &Layout, operations: &[Operation]) -> Vec<Self> {
         let of = |operation: &Operation| match operation {
             Operation::Create { key, value } => Self::of_new(layout, key, value),
@@ -60,7 +61,8 @@ impl Demand {
         Some(match kind(layout, key)? {
             "call" => match value.read::<CallRecord>().ok()?.operation {
                 CallOperation::CreateContext { name, adhoc, .. } => {
-                    // No context is started for a job that would be refused then.
+                    // Charge the job too, so that no context is started for a job that would then
+                    // be refused.
                     let job = adhoc.then(|| job(key.name()));
                     let context = Self::new(Resource::Contexts, &name, 1);
                     [context].into_iter().chain(job).collect()
@@ -100,7 +102,8 @@ impl Demand {
     }
 }
 
-/// The records of a transaction that lead to what it adds of this resource (Q7).
+/// The paths of a transaction's records from which a count finds what it adds of this resource
+/// (Q7).
 pub(super) fn paths_of(
     layout: &Layout,
     resource: Resource,

@@ -1,4 +1,5 @@
-//! Makes the next admission count, after a server has changed its quotas without a restart (Q8).
+//! Forces the next admission to count, after a server has changed its quotas without a restart
+//! (Q8).
 
 use crate::records::layout::Layout;
 use crate::records::quota::{QuotaRecord, Resource};

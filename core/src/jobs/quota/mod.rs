@@ -1,12 +1,12 @@
 //! Quotas of contexts, jobs and bytes (rules Q).
 //!
-//! Nothing is reserved, so nothing can leak: the use is what the real records show (`census`). A
-//! transaction that creates something also writes one record for each quota, under the version that was
-//! read before the use was counted (`admission`). That record has an upper bound of the use, so the
-//! records are counted only when the bound reaches the limit.
+//! Nothing is reserved, so nothing can leak: usage is counted from the real records (`census`). A
+//! transaction that creates something also writes one record for each quota, guarded by the version
+//! that was read before the count (`admission`). That record holds an upper bound of the usage, so
+//! the records are counted only when the bound reaches the limit.
 //!
-//! Whoever writes such a transaction knows nothing of this. The gateway holds it back until it is
-//! admitted, and [`Charged`] does so for a task.
+//! The code that builds such a transaction is unaware of quotas. The gateway holds the transaction
+//! back until it is admitted, and [`Charged`] does so for a task.
 
 mod admission;
 mod census;

@@ -1,4 +1,5 @@
-//! Quotas for requests that are tasks: their admission, an early check of an upload, and the use.
+//! Quotas for requests that are tasks: their admission, an early check of an upload, and a usage
+//! report.
 
 use super::admission::{Admission, Verdict};
 use super::census::Census;
@@ -14,8 +15,8 @@ use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
-/// A task whose commits must fit the quotas of an account. The task takes a conflict about a quota for
-/// one of its own, and tries again until its own timeout.
+/// A task whose commits must fit the quotas of an account. The task sees a conflict on a quota
+/// record as a conflict of its own, and retries until its own timeout.
 #[derive(Debug)]
 pub struct Charged<T> {
     task: T,
@@ -29,14 +30,15 @@ pub struct Charged<T> {
 /// Why a [`Charged`] task was ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The quota.
+    /// The exceeded quota.
     pub exceeded: Exceeded,
     /// An earlier commit had an unknown outcome, so the request may be carried out all the same.
     pub is_in_doubt: bool,
 }
 
 impl<T: Task> Charged<T> {
-    /// Without an account, the task runs as it is. `generation` is the last roster that the server knows.
+    /// Wraps a task. Without an account, it runs unchanged. `generation` is that of the last roster
+    /// that the server knows.
     #[must_use]
     pub const fn new(
         task: T,
@@ -112,8 +114,8 @@ impl<T: Task> Task for Charged<T> {
     }
 }
 
-/// Finds the quota that an upload is certain to exceed, before it is stored. It writes nothing, and in
-/// doubt it finds none: the upload's commit decides.
+/// Finds a quota that an upload is certain to exceed, before it is stored. It writes nothing, and
+/// finds none if it is unsure: the upload's commit decides.
 #[derive(Debug)]
 pub struct RoomCheck(Option<Admission>);
 
@@ -137,7 +139,8 @@ impl RoomCheck {
         Self(Admission::new(layout, account, generation, &[demand]))
     }
 
-    /// Makes the upload a version of the binary with this key, so that it may replace the oldest one.
+    /// Makes the upload a version of the binary with this key, so that it may replace the oldest
+    /// one.
     pub fn set_binary(&mut self, binary: &Key) {
         if let Some(admission) = &mut self.0 {
             admission.set_binary(binary);
@@ -165,7 +168,7 @@ impl Task for RoomCheck {
     }
 }
 
-/// Counts the use of all users, and finds the members of these roles.
+/// Counts the usage of all users, and finds the members of the given roles.
 #[derive(Debug)]
 pub struct UsageSurvey {
     roles: Query,
@@ -199,7 +202,7 @@ impl UsageSurvey {
 impl Task for UsageSurvey {
     type Request = Infallible;
     type Response = Infallible;
-    /// The error is the store's.
+    /// The usage, or the store's error.
     type Outcome = Result<Usage, String>;
 
     fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Self::Outcome> {
@@ -219,13 +222,13 @@ impl Task for UsageSurvey {
 }
 
 impl Usage {
-    /// The users who hold anything.
+    /// The users with any usage.
     #[must_use]
     pub fn users(&self) -> BTreeSet<&str> {
         self.census.holders()
     }
 
-    /// The use of each resource by a quota's subject. `member` counts for it too.
+    /// The usage of each resource by a quota's subject. The usage of `member` is included.
     #[must_use]
     pub fn of(&self, quota: &Quota, member: Option<&str>) -> BTreeMap<Resource, u64> {
         let used = |resource| {

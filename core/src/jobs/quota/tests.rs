@@ -1,4 +1,4 @@
-//! What the simulator's constant quotas and roles do not show.
+//! Cases that the simulator does not cover, because its quotas and roles are constant.
 
 use super::*;
 use crate::identity::{CallId, ClusterId, ContextId, JobId};
@@ -26,7 +26,7 @@ struct Site {
 }
 
 impl Site {
-    /// The use that a refusal names.
+    /// Runs an edit under a quota. A refusal returns the usage that it reports.
     fn apply(&mut self, user: &str, quota: Option<Quota>, edit: Edit) -> Result<(), u64> {
         let layout = Layout::new(&ClusterId::new("one"));
         let account = quota.map(|quota| Account {
@@ -204,7 +204,8 @@ impl Site {
         self.write(&transaction().delete_any(creation.operations[0].key().clone()));
     }
 
-    /// Ann's request: the use that a refusal names, and how many records were read.
+    /// Admits a request of Ann. Returns the usage that a refusal reports, and how many records were
+    /// read.
     fn admit(&mut self, limit: (Resource, u64), new: &Transaction) -> (Result<(), u64>, usize) {
         let account = Account {
             user: "ann".into(),
