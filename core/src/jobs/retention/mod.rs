@@ -1,8 +1,8 @@
-//! Deletes what nothing needs any more: unreferenced objects ([`Sweep`]), and what drivers published
+//! Deletes unneeded data: unreferenced objects ([`Sweep`]), and the reports that drivers published
 //! for jobs and contexts that have left the history ([`ReportCleanup`]).
 //!
-//! The history itself is deleted by the supervisor, under its fence. These tasks need none: what may
-//! go does not depend on who asks, so two holders that run them at once do no harm.
+//! The supervisor deletes the history itself, under its fence. These tasks need no fence: what may
+//! be deleted does not depend on which server decides, so two holders can safely run them at once.
 
 mod references;
 mod reports;
@@ -20,11 +20,11 @@ use std::time::Duration;
 pub enum StorageRequest {
     /// Whether this server holds the singleton.
     IsHolder,
-    /// One page of objects, after the end of an earlier page.
+    /// List one page of objects, starting after an earlier page.
     List(Option<String>),
     /// Delete this object.
     Delete(String),
-    /// Delete this object, if it was last stored at least so long ago.
+    /// Delete this object, if it was last stored at least this long ago.
     DeleteOlder(String, Duration),
 }
 

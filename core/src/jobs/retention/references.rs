@@ -1,4 +1,4 @@
-//! One look at all records that may name some objects, a bounded read at a time.
+//! One search of all records that may reference a set of objects, one bounded read at a time.
 
 use crate::identity::ContextId;
 use crate::jobs::settings::ContextSettings;
@@ -14,19 +14,19 @@ use crate::store::{RecordError, decode};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The objects that no record has named so far, and the reads that are left.
+/// The objects that no record has referenced so far, and the remaining reads.
 #[derive(Clone, Debug)]
 pub(super) struct ReferenceSearch {
     layout: Layout,
     page_records: usize,
     data: DataSuspects,
-    /// By the job or context of their log.
+    /// Log segments, by the job or context of their log.
     segments: BTreeMap<String, BTreeSet<String>>,
     others: Suspects,
     reads: VecDeque<(Source, Query)>,
 }
 
-/// The records that a read asks for.
+/// The kind of records in a read.
 #[derive(Clone, Debug)]
 enum Source {
     DataFiles,
@@ -68,7 +68,8 @@ impl ReferenceSearch {
         let contexts = others.contexts(&layout).into_iter();
         reads.extend(contexts.map(|query| (Source::ContextsOfSettings, query)));
         reads.push_back((Source::LiveContexts, pages(layout.contexts())));
-        // Last: what was submitted meanwhile uses what a binary's record names now.
+        // Read the binaries last: a job submitted meanwhile uses the objects that a binary's record
+        // references now.
         reads.push_back((Source::Binaries, pages(layout.binaries())));
         Self {
             layout,
@@ -96,10 +97,10 @@ impl ReferenceSearch {
         None
     }
 
-    /// Takes the result of [`Self::query`].
+    /// Processes the result of [`Self::query`].
     ///
     /// # Errors
-    /// A record or folder cannot be read. It may name anything, so nothing may be deleted.
+    /// A record or folder cannot be read. It may reference any object, so nothing may be deleted.
     pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), String> {
         let Some((source, query)) = self.reads.pop_front() else {
             return Ok(());
@@ -117,14 +118,14 @@ impl ReferenceSearch {
         self.strike(&source, found).map_err(|e| e.to_string())
     }
 
-    /// The objects that nothing names.
+    /// The objects that no record references.
     pub(super) fn into_unreferenced(self) -> Vec<String> {
         let names = self.data.into_names().chain(self.others.into_names());
         planted!(SweepKeepsSegments => return names.collect());
         names.chain(self.segments.into_values().flatten()).collect()
     }
 
-    /// Strikes off the objects that these records name.
+    /// Removes the objects that these records reference from the candidates.
     fn strike(&mut self, source: &Source, found: &Snapshot) -> Result<(), RecordError> {
         let layout = &self.layout;
         match source {

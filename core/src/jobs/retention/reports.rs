@@ -14,9 +14,9 @@ use crate::store::transaction::{
 use crate::time::{Stamp, Time};
 use std::time::Duration;
 
-/// The records of one read. With each go four records of its owner, which may be large.
+/// The reports per read. Each needs four more records for its owner, which may be large.
 const PAGE_RECORDS: usize = 16;
-/// A read of ZooKeeper can miss an owner in both places at the moment when it ends.
+/// A ZooKeeper read can miss both the live and the ended record of an owner that is just ending.
 const OWNER_READS: u8 = 2;
 
 /// Cleans one of the 256 folders of reports. It ends with the number of deleted records.
@@ -60,7 +60,8 @@ impl ReportCleanup {
         }
     }
 
-    /// Reports sort by the age of their owners, so the first young one ends the task.
+    /// Processes a page. Reports are sorted by the age of their owners, so the first recent one
+    /// ends the task.
     fn take_page(&mut self, found: &Snapshot) {
         let retention = u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX);
         let newest_hour = Stamp(found.stamp.0.saturating_sub(retention)).hour();
@@ -110,7 +111,7 @@ impl ReportCleanup {
         let Some(report) = self.orphans.last_mut() else {
             return (self.page.clone()).map_or(Step::Done(Ok(self.deleted)), Step::Read);
         };
-        // The segments go first, so that an interrupted cleanup finds them again.
+        // Delete the segments before their record, so that an interrupted cleanup finds them again.
         if let Some(segment) = report.segments.pop() {
             return Step::Request(StorageRequest::Delete(segment));
         }
@@ -140,7 +141,7 @@ impl ReportCleanup {
     }
 }
 
-/// Where the job or context of a report may lie.
+/// The keys under which a report's job or context may be stored.
 fn owner_keys(layout: &Layout, report: &Report) -> [Key; 4] {
     let owner = owner_of_report(&report.key);
     let (job, context) = (JobId::new(owner), ContextId::new(owner));

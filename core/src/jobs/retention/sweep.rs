@@ -1,8 +1,8 @@
-//! The sweep of the binary store: the singleton holder deletes objects that no record names.
+//! The sweep of the binary store: the singleton holder deletes objects that no record references.
 //!
 //! A sweep goes through all objects in rounds. A round lists some old objects, searches the records
-//! for them, waits, searches again, and deletes what neither search found. [`crate::records::orphans`]
-//! says why that is enough.
+//! for them, waits, searches again, and deletes what neither search found.
+//! [`crate::records::orphans`] says why that is enough.
 
 use super::references::ReferenceSearch;
 use super::{StorageRequest, StorageResponse};
@@ -14,14 +14,14 @@ use crate::time::Time;
 use std::mem::take;
 use std::time::Duration;
 
-/// Pages of objects that one round lists at most.
+/// The most pages of objects that one round lists.
 const ROUND_PAGES_MAX: usize = 20;
 
 /// The times and limits of the sweep. Only tests and the simulator change them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SweepPolicy {
-    /// The age from which an object may go.
+    /// The minimum age at which an object may be deleted.
     pub age_min: Duration,
     /// The pause between the two searches of a round.
     pub search_again_after: Duration,
@@ -33,9 +33,9 @@ pub struct SweepPolicy {
     pub retry_interval: Duration,
     /// The pause between two sweeps.
     pub sweep_interval: Duration,
-    /// A round lists no further page once it has so many old objects.
+    /// A round lists no further page once it has this many old objects.
     pub round_objects: usize,
-    /// Records that are read at once.
+    /// How many records are read at once.
     pub page_records: usize,
 }
 
@@ -137,7 +137,8 @@ impl Sweep {
     fn delete(&mut self, now: Time) -> Next {
         if let Some(name) = self.round.suspects.pop() {
             planted!(SweepsUploadedAgain => return Step::Request(StorageRequest::Delete(name)));
-            // What was stored again since the list stays, however long the round has taken.
+            // An object that was stored again since the listing stays, however long the round has
+            // taken.
             let age = (self.policy.age_min).saturating_add(now.since(self.round.listed_at));
             return Step::Request(StorageRequest::DeleteOlder(name, age));
         }
