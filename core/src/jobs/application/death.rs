@@ -7,10 +7,11 @@ use crate::planted::planted;
 use crate::time::Time;
 use std::time::Duration;
 
-/// From the JVM's exit until sidecar and keeper have ended everything beside it (rule M2).
+/// The time from the JVM's exit until sidecar and keeper have ended all other processes (rule M2).
 const PROOF_AFTER: Duration = Duration::from_secs(8);
 
-/// One check of a driver. It ends with the application whose exit proves the death, if there is one.
+/// One check of a driver. It ends with the application whose exit proves the death, if there is
+/// one.
 #[derive(Clone, Debug)]
 pub struct DeathCheck {
     driver: Incarnation,

@@ -1,9 +1,9 @@
-//! An attempt includes its executors (rule E14): kill those of earlier attempts, see them gone, and
-//! only then start the next attempt. Pure.
+//! An attempt includes its executors (rule E14): kill those of earlier attempts, confirm that they
+//! are gone, and only then start the next attempt. Pure.
 //!
 //! The host lists executors at the cluster manager, passes the list to [`Clearance::next`], carries
 //! out the [`Step`] and lists again. The outcome of a kill is never passed in: the next list shows
-//! it. Nothing is stored, so whoever starts the attempt after a failure begins again.
+//! it. Nothing is stored, so after a failure the procedure starts over.
 //!
 //! | the list shows, of earlier attempts | before the limit | at the limit |
 //! |---|---|---|
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The longest wait for a confirmation.
 const LIMIT_MAX: Duration = Duration::from_secs(30);
-/// The wait takes at most this part of a start's timeout, so that the start can still succeed.
+/// The wait takes at most a start's timeout divided by this, so that the start can still succeed.
 const PART_OF_TIMEOUT: u32 = 3;
 /// A kill that shows no effect is repeated after this time.
 const KILL_AGAIN_AFTER: Duration = Duration::from_secs(3);
@@ -31,23 +31,23 @@ const KILL_AGAIN_AFTER: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Executors {
-    /// What the manager kills them by: an application's id, or a pod's name.
+    /// The id by which the manager kills them: an application's id, or a pod's name.
     pub id: String,
     /// The tag of their driver, if they carry one.
     pub tag: Option<Tag>,
-    /// How far they are.
+    /// Their state.
     pub state: ExecutorState,
-    /// Where they run, or why nothing is known.
+    /// Where they run, or why their state is unknown.
     pub detail: String,
 }
 
-/// What a cluster manager knows of executors.
+/// The state of executors, as their cluster manager reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExecutorState {
-    /// They run or wait for resources, and nobody has asked for their end.
+    /// They run or wait for resources, and no kill was requested.
     Running,
-    /// Their end was asked for, and their host has not confirmed it.
+    /// A kill was requested, and their host has not confirmed their exit.
     Ending,
     /// The manager has lost their host, so no confirmation will come.
     Lost,
@@ -81,7 +81,7 @@ pub struct Clearance {
     deadline: Time,
     settle: Duration,
     killed: BTreeMap<String, Time>,
-    /// Since when all that was killed is listed as gone.
+    /// Since when all killed executors are listed as gone.
     gone_since: Option<Time>,
 }
 
@@ -116,8 +116,8 @@ impl Earlier {
         (restarts.total > 0).then(|| Self::new(next, restarts.application_id))
     }
 
-    /// All attempts of a context whose driver is killed; `None` if another attempt may follow, which
-    /// ends their executors itself.
+    /// All attempts of a context whose driver is killed; `None` if another attempt may follow,
+    /// which ends their executors itself.
     #[must_use]
     pub fn of_ending(cluster: &ClusterId, context: &ContextRecord) -> Option<Self> {
         let last = Tag::new(cluster, &context.id, IntentNumber(u64::MAX), Incarnation(0));
@@ -125,8 +125,8 @@ impl Earlier {
         (context.ending.is_some() || context.state.is_final()).then(|| Self::new(last, stored))
     }
 
-    /// The stored application, if it is not among these ids. That a manager has forgotten it, or
-    /// lists it without a tag, does not prove that its executors are gone.
+    /// The stored application, if it is not among these ids. Its executors may still run, although
+    /// the manager has forgotten it or lists it without a tag.
     #[must_use]
     pub fn missing_from<'a>(&self, mut ids: impl Iterator<Item = &'a str>) -> Option<Executors> {
         let id = self.application_id.clone()?;
@@ -136,7 +136,7 @@ impl Earlier {
     }
 
     /// Whether these executors are selected. Those of `next` and of later attempts never are, so a
-    /// kill may be late.
+    /// late kill is safe.
     #[must_use]
     pub fn includes(&self, id: &str, tag: Option<Tag>) -> bool {
         match tag {
@@ -167,7 +167,7 @@ impl Clearance {
         }
     }
 
-    /// Decides on a list, or on the reason why there is none.
+    /// Decides from the manager's list, or from its error.
     pub fn next(&mut self, now: Time, listed: Result<&[Executors], &str>) -> Step {
         let is_late = now >= self.deadline;
         let listed = match listed {

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | is taken, superseded or gone | | done |
 //! | awaits a driver, or cannot be read | has the application, ended | the launch fails |
-//! | the same | has it, alive; or is unavailable | look again |
+//! | the same | has it, alive; or is unavailable | poll again |
 //! | the same | has not had it for 5 s | submit again |
 
 use super::{Application, ManagerRequest, ManagerResponse, Standing, SubmitError, Tag};
@@ -18,15 +18,15 @@ use crate::time::Time;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A submission that the manager has not listed for so long is replaced by a new one.
+/// A submission that the manager has not listed for this long is replaced by a new one.
 const SUBMIT_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The task that submits a driver and follows it until it takes its context.
 #[derive(Clone, Debug)]
 pub struct Launch {
     cluster: ClusterId,
     context: ContextId,
-    /// Of the last submission. Before the first, only its intent counts.
+    /// The tag of the last submission. Before the first one, only its intent matters.
     tag: Tag,
     /// When that submission was made or last listed.
     known_at: Option<Time>,

@@ -1,4 +1,4 @@
-//! What is asked of a cluster manager, and what it reports.
+//! The requests to a cluster manager, and its responses.
 
 use super::Tag;
 use crate::identity::Incarnation;
@@ -13,13 +13,13 @@ pub struct Application {
     pub id: String,
     /// The submission that created it.
     pub tag: Tag,
-    /// How far it is.
+    /// Its state.
     pub state: State,
     /// What it waits for (a noun phrase), where it runs, or how it ended.
     pub detail: String,
 }
 
-/// How far an application is.
+/// The state of an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
@@ -29,7 +29,7 @@ pub enum State {
     Running,
     /// The JVM's host reported its exit, or it never started. This is proof (rule M3).
     Exited,
-    /// The manager gave it up without such a report, as when its host is unreachable.
+    /// The manager declared it lost without such a report, as when its host is unreachable.
     Lost,
 }
 
@@ -51,11 +51,11 @@ pub enum ManagerRequest {
     Submit,
     /// List the tagged applications, with those that ended and are still known.
     ListApplications,
-    /// List what holds resources under a tag and does not end with its application.
+    /// List the tagged resources that do not end with their application.
     ListRemains,
-    /// Ask for the end of an application.
+    /// Request the kill of an application.
     Kill(Application),
-    /// Ask for the end of an entry of [`Self::ListRemains`].
+    /// Request the kill of an entry of [`Self::ListRemains`].
     KillRemains(Executors),
 }
 
@@ -67,7 +67,7 @@ pub enum ManagerResponse {
     Submitted(Tag, Result<(), SubmitError>),
     /// The applications; `None` if the manager did not answer.
     Applications(Option<Vec<Application>>),
-    /// The remains; none if the manager did not answer.
+    /// The leftover resources; empty if the manager did not answer.
     Remains(Vec<Executors>),
     /// A kill was sent. Only a later list shows its effect.
     KillSent,
@@ -87,8 +87,8 @@ impl Application {
         }
     }
 
-    /// The application that decides about the submission with this driver. A manager may have made
-    /// copies, and the exit of a copy says nothing about the others.
+    /// The application that determines the state of this driver's submission. A manager may have
+    /// made copies, and the exit of one copy says nothing about the others.
     #[must_use]
     pub fn deciding(listed: &[Self], driver: Incarnation) -> Option<&Self> {
         let tagged = listed.iter().filter(|one| one.tag.driver() == driver);

@@ -1,5 +1,5 @@
-//! Applications of a cluster manager: how they are tagged, and which of them are abandoned. The tasks
-//! in this folder submit them, prove their end and kill them (rules M1, M3 and M4).
+//! Applications of a cluster manager: how they are tagged, and which of them are abandoned. The
+//! tasks in this folder submit them, prove their end and kill them (rules M1, M3 and M4).
 //!
 //! Intent numbers only rise and an owner never returns, so an abandoned application stays
 //! abandoned. Any server may therefore kill it, without a fence and however late.
@@ -44,7 +44,7 @@ pub struct Tag {
     driver: Incarnation,
 }
 
-/// What the records say of a submission.
+/// The status of a submission according to the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Standing {
@@ -92,8 +92,8 @@ impl Tag {
         (self.cluster, self.context) == (other.cluster, other.context) && self.intent < other.intent
     }
 
-    /// `found` must answer a read of the context's `owner` record, or of their folder, that began
-    /// after the submission.
+    /// The status of this submission. `found` must be the result of a read of the context's `owner`
+    /// record, or of their folder, that began after the submission.
     #[must_use]
     pub fn standing(&self, cluster: &ClusterId, found: &Snapshot) -> Standing {
         if self.cluster != cluster_digest(cluster) {
@@ -110,7 +110,8 @@ impl Tag {
         }
     }
 
-    /// The same by the context's `owner` record; a context in a terminal state has none.
+    /// The status of this submission, given the context's `owner` record. A context in a terminal
+    /// state has none.
     #[must_use]
     pub fn standing_by(&self, record: Option<&OwnerRecord>) -> Standing {
         let Some(record) = record else {
@@ -158,7 +159,7 @@ impl FromStr for Tag {
 #[must_use]
 pub fn is_cluster_mode(settings: &str) -> bool {
     let settings = ContextSettings::parse(settings);
-    // The spellings of a Spark setting, the strongest first.
+    // The spellings of a Spark setting, highest precedence first.
     let mut spellings = ["passthrough.", "", "launcher."].into_iter();
     let mode = spellings.find_map(|p| settings.text(&format!("{p}spark.submit.deployMode")));
     mode == Some("cluster") && settings.text("doyen.engine") != Some("process")
@@ -169,7 +170,7 @@ fn cluster_digest(cluster: &ClusterId) -> u64 {
     digest(cluster.as_str()) >> 16
 }
 
-/// Running applications carry it, so it is the same in every release.
+/// Running applications carry this digest in their tags, so it must not change between releases.
 fn digest(text: &str) -> u64 {
     text.bytes()
         .fold(0, |state, byte| mix(state ^ u64::from(byte)))

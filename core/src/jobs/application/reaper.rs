@@ -14,13 +14,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
-/// Each run of the task is one round. It ends with whether the manager listed anything alive.
+/// The task that kills abandoned applications. Each run is one round, and returns whether the
+/// manager listed anything alive.
 #[derive(Clone, Debug)]
 pub struct Reaper {
     cluster: ClusterId,
     applications: Vec<Application>,
     remains: Vec<Executors>,
-    /// As of the last round. Each gets one round to exit by itself, as after a graceful stop.
+    /// The tags found abandoned in the last round. Each application gets one round to exit by
+    /// itself, as after a graceful stop.
     abandoned: BTreeSet<Tag>,
     kills: VecDeque<ManagerRequest>,
 }
@@ -43,7 +45,8 @@ impl Reaper {
         }
     }
 
-    /// The lists come first: the records are then at least as new as every submission in them.
+    /// Reads the owner records after the lists, so they are at least as new as every listed
+    /// submission.
     fn read_owners(&mut self) -> Next {
         if self.applications.is_empty() && self.remains.is_empty() {
             self.abandoned.clear();

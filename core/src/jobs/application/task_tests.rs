@@ -50,7 +50,8 @@ fn awaiting(intent: u64) -> Response {
     ))
 }
 
-/// The last step of a launch that was submitted at time zero, and then saw these lists, each at its second.
+/// The last step of a launch that was submitted at time zero, and then saw these lists, each at its
+/// second.
 fn follow(lists: Vec<(u64, Response)>) -> Step<ManagerRequest, Result<(), LaunchError>> {
     let mut launch = Launch::new(cluster(), ContextId::new("c"), IntentNumber(1));
     launch.next(Time::ZERO, Reply::Resumed);
