@@ -1,9 +1,9 @@
-//! The delivery of a job's callback: which server sends it, when, and when it is given up.
+//! The delivery of a job's callback: which server sends it, when, and when delivery is abandoned.
 //!
 //! Every server follows every pending callback with a [`Delivery`]. The host reads
-//! [`Delivery::query`], passes the snapshot to [`Delivery::next`], carries out the [`Step`] and reads
-//! again. The outcome of a commit is never passed in: the next snapshot shows it, so an unknown one
-//! needs no rule of its own (W4).
+//! [`Delivery::query`], passes the snapshot to [`Delivery::next`], carries out the [`Step`] and
+//! reads again. The outcome of a commit is never passed in: the next snapshot shows it, so an
+//! unknown one needs no rule of its own (W4).
 //!
 //! | the snapshot shows | step |
 //! |---|---|
@@ -14,8 +14,8 @@
 //! | anything after a success | delete the record, and add the report to the job |
 //! | no job, long after the callback was written | delete the record |
 //!
-//! A claim expires, so the death of its sender delays a callback and may repeat it, but cannot lose it.
-//! Only a failure that was recorded ends delivery. Times are the store's.
+//! A claim expires, so the death of its sender delays a callback and may repeat it, but cannot lose
+//! it. Only a failure that was recorded ends delivery. Times are the store's.
 
 #[cfg(test)]
 mod tests;
@@ -37,23 +37,23 @@ use std::time::Duration;
 
 /// How much longer than the server before it each server waits for a due attempt.
 const TURN: Duration = Duration::from_secs(2);
-/// What a claim allows for the store operations before and after its request.
+/// The time that a claim allows for the store operations before and after its request.
 const CLAIM_MARGIN: Duration = Duration::from_secs(5);
-/// A gateway removes a job that it refused to its client. One that stays this long was refused
-/// after its client had been told to poll.
+/// A gateway removes a job whose refusal it reported to the client. One that stays this long was
+/// refused after its client had been told to poll.
 const REFUSAL_STANDS_AFTER: Duration = Duration::from_secs(30);
-/// No submission lasts this long.
+/// A callback whose job has not appeared after this long is deleted: no submission takes that long.
 const UNSUBMITTED_AFTER: Duration = Duration::from_secs(3_600);
-/// The longest wait. Changes of the store end a wait early; this is for those that were lost.
+/// The longest wait. Change notifications end a wait early; this covers lost ones.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// How often and how long delivery is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RetryPolicy {
-    /// The limit of one request.
+    /// The timeout of one request.
     pub timeout: Duration,
-    /// Delivery is given up when this attempt, or a later one, fails.
+    /// Delivery is abandoned when this attempt, or a later one, fails.
     pub attempts_max: u32,
     /// The pause after the first failure. It doubles with each further one.
     pub interval: Duration,
@@ -73,8 +73,8 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The pause after a failed attempt. Up to a fifth is taken off, so that the callbacks of one
-    /// outage do not all come back at once.
+    /// The pause after a failed attempt. A jitter of up to a fifth is subtracted, so that the
+    /// callbacks of one outage are not all retried at once.
     fn pause(&self, job: &JobId, attempt: u32) -> Duration {
         let factor = 2_u32.saturating_pow(attempt.saturating_sub(1));
         let pause = self.interval.saturating_mul(factor).min(self.interval_max);
@@ -83,7 +83,7 @@ impl RetryPolicy {
     }
 }
 
-/// What became of one request.
+/// The outcome of one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Attempt {
@@ -96,8 +96,8 @@ pub enum Attempt {
 }
 
 impl Attempt {
-    /// What a response with this HTTP status means. Any error may be the receiver's own and pass,
-    /// unless it says `410 Gone`. A receiver that redirects may have acted on the request already.
+    /// Classifies an HTTP status. Any error may be a temporary one of the receiver, except
+    /// `410 Gone`. A receiver that redirects may have acted on the request already.
     #[must_use]
     pub fn of_status(status: u16) -> Self {
         let responded = format!("the receiver responded with status {status}");
@@ -126,7 +126,8 @@ pub enum Subject {
 pub enum Step {
     /// Read again after this time, or when a record named after the job changes.
     Wait(Duration),
-    /// Commit this once there is room for a request to `url`. After a wait for room, read again instead.
+    /// Commit this once there is room for a request to `url`. After a wait for room, read again
+    /// instead.
     Claim {
         /// Where the request will go.
         url: String,
@@ -135,9 +136,9 @@ pub enum Step {
     },
     /// Post within [`RetryPolicy::timeout`], and pass the outcome to [`Delivery::attempted`].
     Send {
-        /// Where to.
+        /// Where to post.
         url: String,
-        /// What.
+        /// What to report.
         subject: Subject,
     },
     /// Commit this.
@@ -161,13 +162,13 @@ pub struct Delivery {
     sender: String,
     /// The job's context, once it is known.
     context: Option<ContextId>,
-    /// The number of the last attempt that this server claimed, and what became of it.
+    /// The number of the last attempt that this server claimed, and its outcome.
     own: Option<(u32, Option<Attempt>)>,
 }
 
-/// What a snapshot shows of the job.
+/// The job's state in a snapshot.
 enum Progress {
-    /// It has a final record.
+    /// It has a record in `done/`.
     Ended(Box<Versioned<JobRecord>>),
     /// It counts as refused from this time on.
     Refused(JobError, Stamp),
@@ -198,15 +199,15 @@ impl Delivery {
         Query::keys(live.chain([self.key(), layout.done(job), layout.job_context(job)]))
     }
 
-    /// Takes note of the outcome of a [`Step::Send`].
+    /// Records the outcome of a [`Step::Send`].
     pub fn attempted(&mut self, attempt: Attempt) {
         if let Some((_, outcome)) = &mut self.own {
             *outcome = Some(attempt);
         }
     }
 
-    /// Decides from a snapshot of [`Self::query`]. `turn` is this server's [`turn`], and `id` that of the
-    /// transaction, if there is one.
+    /// Decides from a snapshot of [`Self::query`]. `turn` is this server's [`turn`], and `id` that
+    /// of the transaction, if there is one.
     ///
     /// # Errors
     /// A record is damaged. Nothing can be decided until it is repaired or deleted.
@@ -305,7 +306,7 @@ impl Delivery {
         }
     }
 
-    /// Writes what became of this server's attempt.
+    /// Writes the outcome of this server's attempt.
     fn record(
         &self,
         callback: Versioned<CallbackRecord>,
@@ -345,8 +346,9 @@ impl Delivery {
         }
     }
 
-    /// The job is still to be written, never will be, or was cleaned up. A read may also miss a job in
-    /// both places while it ends, so the deletion checks them again.
+    /// Handles a callback whose job is absent: not written yet, never to be written, or cleaned up.
+    /// A read may also miss both records of a job while it ends, so the deletion is guarded by
+    /// their absence.
     fn without_job(
         &self,
         callback: Versioned<CallbackRecord>,
@@ -371,8 +373,9 @@ impl Delivery {
     }
 }
 
-/// How many servers get the chance to send this job's callback before this one. Jobs are spread over
-/// the reachable servers. Views may differ, since the store decides between two claims.
+/// How many servers get the chance to send this job's callback before this one. Jobs are spread
+/// over the reachable servers. Differing views are safe, since the store decides between two
+/// claims.
 #[must_use]
 pub fn turn(job: &JobId, view: &ClusterView) -> u32 {
     let members = view.members.iter();

@@ -1,4 +1,4 @@
-//! Each rule of delivery by itself.
+//! One test for each rule of delivery.
 
 use super::*;
 use crate::identity::{Address, ClusterId, Identity, Incarnation};
@@ -77,7 +77,7 @@ impl World {
         self.store.get(&key).is_some()
     }
 
-    /// The report in the job's final record.
+    /// The report in the job's record in `done/`.
     fn report(&self) -> Option<CallbackReport> {
         let stored = self.store.get(&self.layout.done(&self.job.id))?;
         stored.value.read::<JobRecord>().unwrap().callback()
@@ -115,7 +115,7 @@ impl World {
         assert!(matches!(self.step(server, 0), Step::Commit { .. }));
     }
 
-    /// Lets the time pass that the server waits.
+    /// Advances the clock by the server's wait.
     fn wait(&mut self, server: &mut Delivery, turn: u32) -> Duration {
         let Step::Wait(wait) = self.step(server, turn) else {
             panic!("it does not wait");
