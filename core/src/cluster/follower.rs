@@ -16,14 +16,14 @@ use crate::time::{Stamp, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a read of the cluster's records showed to be new.
+/// The changes that a read of the cluster's records found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
-    /// There is a roster of a later generation, or another cluster, or the first one.
+    /// The roster is the first one read, or has a later generation.
     pub(crate) roster: bool,
-    /// Epoch or holder are others than before; holds the holder before.
+    /// Set if the singleton's epoch changed; contains the previous holder.
     pub(crate) holder: Option<Option<Identity>>,
-    /// `cluster` was there and is gone, or has another id (F7).
+    /// The `cluster` record has disappeared, or has another id (F7).
     pub(crate) cluster_changed: Option<String>,
 }
 
@@ -33,25 +33,25 @@ pub(crate) struct Follower {
     reading: bool,
     dirty: bool,
     last: Option<Time>,
-    /// When this server reads again by itself: at the same times as all of its machine, and
-    /// never later than after an idle barrier.
+    /// When the next periodic read is due. The times are aligned for all processes of a machine,
+    /// and at most one idle barrier apart.
     next: Time,
-    /// We wrote one of the records while the read was under way, so its answer may be older.
+    /// We wrote one of the records while the read was in flight, so its result may be outdated.
     overtaken: bool,
-    /// What is read; whole once the cluster's id is known.
+    /// The keys to read; complete once the cluster's id is known.
     query: Query,
-    /// What was read last: a store that answers with the same records has no news.
+    /// The records of the last read, to recognise an unchanged result.
     known: Arc<BTreeMap<Key, Arc<Stored>>>,
 }
 
 impl Follower {
-    /// Takes note of a change in the store.
+    /// Handles a change event from the store.
     pub(crate) fn changed(&mut self, state: &mut State, change: &Change) {
         let own = state.records.layout.as_ref().map(Layout::own);
         if let (Change::Record(changed), Some([_, pulse, ..])) = (change, own)
             && changed == pulse
         {
-            // The event alone shows that the holder moved it; no read is needed.
+            // The event alone shows that the holder advanced `pulse`; no read is needed.
             state.records.pulse_moved = state.now;
             return;
         }
@@ -67,7 +67,7 @@ impl Follower {
         }
     }
 
-    /// Reads soon: now, or when the read that is under way is answered.
+    /// Reads at once, or as soon as the read in flight is answered.
     pub(crate) fn want(&mut self, state: &mut State) {
         self.dirty = true;
         self.step(state);
@@ -91,13 +91,13 @@ impl Follower {
         state.read(self.query.clone(), Purpose::Follow);
     }
 
-    /// Whether the next read is made by itself now.
+    /// Whether the periodic read is due.
     fn is_time(&self, state: &State) -> bool {
         !self.reading && state.now >= self.next
     }
 
-    /// When the next read is due by itself; `None` for at once. The holder's heartbeats wake the others at
-    /// the times that are common to all.
+    /// When the periodic read is due; `None` means at once. Only the holder sets a timer for the
+    /// aligned times: its heartbeats wake the other members then.
     pub(crate) fn deadline(&self, state: &State) -> Option<Time> {
         let last = self.last?;
         Some(if state.holds_singleton() {
@@ -113,7 +113,8 @@ impl Follower {
     }
 
     pub(crate) fn failed(&mut self) {
-        // The next one is due half a second after the last; a store that is away is not hammered.
+        // The next read is due half a second after the last, so an unavailable store is not
+        // flooded.
         self.reading = false;
     }
 
@@ -161,7 +162,7 @@ impl Follower {
                 return changes;
             }
             let generation = new.value.roster.generation;
-            // A read that was sent before our own commit must not take us back.
+            // A read that was sent before our own commit must not undo it in the cache.
             if before
                 .as_ref()
                 .is_none_or(|(_, known)| generation >= *known)
@@ -191,7 +192,7 @@ impl Follower {
         changes
     }
 
-    /// Takes over what our own committed transaction wrote, without reading it again.
+    /// Applies our own committed transaction to the cache, without reading it back.
     pub(crate) fn absorb(
         &mut self,
         state: &mut State,
@@ -235,7 +236,7 @@ impl Follower {
         {
             state.records.pulse = Some(pulse.version);
             state.records.pulse_moved = state.now;
-            // One that cannot be read counts all the same: its version is what matters.
+            // An unreadable record still counts: only its version matters.
             let read = state.decode::<PulseRecord>(snapshot, pulse_key, "a store heartbeat");
             state.records.pulse_rest = read.map(|pulse| pulse.value.rest).unwrap_or_default();
         }
@@ -250,14 +251,14 @@ fn holder_record(state: &mut State, snapshot: &Snapshot) -> Option<Option<Identi
             records.singleton.as_ref()
         })?;
     let before = state.records.singleton.clone();
-    // As with the roster: a read from before our own commit must not take us back.
+    // As with the roster, a read from before our own commit must not undo it in the cache.
     let known = before.as_ref();
     planted!(OldReadWins => let known = None);
     if let Some(old) = known
         && old.value.epoch >= new.value.epoch
     {
         if old.value.epoch == new.value.epoch {
-            // Of our own write we did not know when the record was first made.
+            // A record cached from our own write lacks the true creation time.
             state.records.singleton = Some(new);
         }
         return None;
@@ -271,8 +272,8 @@ fn holder_record(state: &mut State, snapshot: &Snapshot) -> Option<Option<Identi
     Some(before.map(|old| old.value.holder))
 }
 
-/// Decodes one record of a snapshot if it is not the write of it that is known already: of a
-/// cluster at rest nothing is decoded at each look.
+/// Decodes one record of a snapshot unless that write is already cached, so that reads of an idle
+/// cluster decode nothing.
 fn fresh<T: Record>(
     state: &mut State,
     snapshot: &Snapshot,

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The minimum pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// So many outdated states of one member get an immediate reply between two rounds.
+/// At most this many outdated states of one member get an immediate reply between two rounds.
 const REPLIES_MAX: u32 = 16;
 
 #[derive(Clone, Debug)]

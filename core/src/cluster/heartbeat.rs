@@ -83,7 +83,8 @@ pub(super) fn is_ahead(state: &State, beat: &Beat) -> bool {
 /// Both may have lost the store since.
 pub(super) fn others_have_store(state: &State, detector: &Detector) -> bool {
     let times = state.times();
-    // A heartbeat may be `beat_age_max` old when it is sent, and the success as much older.
+    // A heartbeat may be `beat_age_max` old when it is sent, and the store operation that it
+    // reports is older by as much.
     let later = state.store.last_contact().after(times.vacant_after);
     let later = later.after(times.beat_age_max());
     let mut others = state.members().iter().filter(|member| **member != state.me);

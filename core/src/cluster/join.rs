@@ -3,11 +3,11 @@
 //!
 //! | what is known | what is done |
 //! |---|---|
-//! | no `cluster` record | seeds found in turn: F3 |
+//! | no `cluster` record | seed nodes bootstrap in turn: F3 |
 //! | a record, and a member answers | join through it: F1, F2 |
-//! | a record that lists nobody else than my address | bootstrap again at once: F5 |
+//! | a record with no member at another address | bootstrap again at once: F5 |
 //! | a record, nobody answers, `pulse` stalls | bootstrap again in turn: F4 |
-//! | the generation moved after my `Join` | come again as a fresh incarnation: F2 |
+//! | the generation changed after our `Join` | retry as a new incarnation: F2 |
 
 use crate::cluster::state::{JoinOp, Purpose, State};
 use crate::identity::{Address, ClusterId, Identity};
@@ -28,7 +28,8 @@ use std::time::Duration;
 
 const REPEAT: Duration = Duration::from_secs(1);
 
-/// What a founder gives its cluster; drawn by the host for each incarnation, used by the founder only.
+/// The id and secret of a new cluster. The host draws them for each incarnation; only the node that
+/// bootstraps uses them.
 #[derive(Clone, Debug)]
 pub struct Founding {
     /// A random cluster id.
@@ -37,7 +38,7 @@ pub struct Founding {
     pub secret: Secret,
 }
 
-/// A server's way into the roster.
+/// The state of a server that is not a member yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Join {
     founding: Founding,
@@ -46,12 +47,12 @@ pub(crate) struct Join {
     spoke: Option<Time>,
     uninitialised: BTreeSet<Address>,
     answered: BTreeSet<Identity>,
-    /// Members that list nobody, without the store or on their way out.
+    /// Members that cannot admit a joiner, because they have lost the store or are leaving.
     bystanders: BTreeSet<Identity>,
     /// The generation that our `Join` names, and when it was first sent.
     joining: Option<(Generation, Time)>,
     committing: bool,
-    /// The generation that a founding of ours made, if it was carried out: nobody told us.
+    /// The generation that our bootstrap created if it was committed; its outcome is unknown.
     in_doubt: Option<Generation>,
     retry_at: Option<Time>,
     warned: Once<Address, 64>,
@@ -74,7 +75,7 @@ impl Join {
         }
     }
 
-    /// Whom to dial while not listed: seeds and the roster's addresses (F1).
+    /// The addresses to dial until we are a member: the seed nodes and those in the roster (F1).
     pub(crate) fn contacts(state: &State) -> BTreeSet<Address> {
         let listed = state.roster().into_iter().flat_map(|roster| &roster.listed);
         let addresses = listed
@@ -86,7 +87,7 @@ impl Join {
             .collect()
     }
 
-    /// Somebody asks whether we are a member to join through.
+    /// Answers a `Contact`, which asks whether the sender can join through us.
     pub(crate) fn asked(
         &mut self,
         state: &mut State,
@@ -99,11 +100,13 @@ impl Join {
         let reason = if state.leaving {
             Some(NackReason::Leaving)
         } else if state.is_member() {
-            // Who joins through us finds nobody to list it, or founds the cluster again.
+            // Without the store we cannot admit a joiner, and must not keep it from bootstrapping
+            // the cluster again.
             let detection = state.times().detection;
             let silent = state.store_age() >= detection;
-            // The same if we can read but not replace a holder that is gone. While the holder lives, an outage
-            // of writes may be the store's, and is no reason to replace the cluster.
+            // The same holds if we can read but not replace a holder that is gone. While the holder
+            // is alive, an outage of writes may be the store's, and is no reason to replace the
+            // cluster.
             let is_gone = |holder: &Identity| *holder != state.me && !hears.contains(holder);
             let is_stuck = state.holder().is_some_and(is_gone)
                 && state.store.is_read_only(state.now, detection);
@@ -144,7 +147,7 @@ impl Join {
         self.compare_seeds(state, from, seeds, &own);
         self.unlinked(from);
         match reason {
-            // Only this counts towards "nobody is in a cluster".
+            // Only this answer counts as evidence that no cluster exists.
             NackReason::Uninitialised => {
                 self.uninitialised.insert(from.address.clone());
             }
@@ -155,13 +158,13 @@ impl Join {
         }
     }
 
-    /// A member told us that the generation moved on (F2); `true` when we come again as a fresh
-    /// incarnation.
+    /// A member refused our `Join` because the generation changed (F2). Returns `true` if we must
+    /// retry as a new incarnation.
     pub(crate) fn refused(&self, state: &State, current: Generation) -> bool {
         self.joining.is_some_and(|(named, _)| current > named) && state.joined_in.is_none()
     }
 
-    /// A link to a peer is there: ask it at once.
+    /// A connection to a peer is up: contacts the peer at once.
     pub(crate) fn linked(&self, state: &mut State, peer: &Identity) {
         if state.joined_in.is_none()
             && !state.leaving
@@ -177,7 +180,7 @@ impl Join {
         self.uninitialised.remove(&peer.address);
     }
 
-    /// Goes on; `true` when we come again as a fresh incarnation (F2).
+    /// Advances the join. Returns `true` if we must retry as a new incarnation (F2).
     pub(crate) fn step(&mut self, state: &mut State, links: &BTreeSet<Identity>) -> bool {
         if state.joined_in.is_some() || state.leaving {
             return false;
@@ -191,7 +194,8 @@ impl Join {
         }
         let made = self.in_doubt.filter(|made| state.generation() >= *made);
         if made.is_some() {
-            // The roster does not list us, but one before it may have: then never again (F2).
+            // We are not in this roster, but may have been in an earlier one, and a removed
+            // incarnation must never rejoin (F2).
             return true;
         }
         if self.retry_at.is_some_and(|at| state.now < at) {
@@ -281,8 +285,8 @@ impl Join {
         self.send_joins(state);
     }
 
-    /// F1: join through whoever answered; begin again when not listed in time. A Join that was sent
-    /// may still be carried out, so its place is given up together with the incarnation: `true`.
+    /// F1: joins through the members that answered. Returns `true` if we were not admitted in time.
+    /// A `Join` that was sent may still take effect, so the retry needs a new incarnation.
     fn join(&mut self, state: &mut State) -> bool {
         let retry = state.times().join_retry;
         if let Some((_, since)) = self.joining {
@@ -293,8 +297,8 @@ impl Join {
         false
     }
 
-    /// Tells those who may list us, and with them those who may not: who is not told does not beat to us, and
-    /// nobody is listed whom a member does not hear.
+    /// Sends `Join` to the members that can admit us, and also to those that cannot: a member sends
+    /// us heartbeats only after our `Join`, and admission requires a connection with every member.
     fn send_joins(&self, state: &mut State) {
         if self.answered.is_empty() {
             return;
@@ -319,7 +323,7 @@ impl Join {
         );
     }
 
-    /// F3: when it is this seed's turn; `None` for a server that is no seed.
+    /// F3: when it is this seed node's turn to bootstrap; `None` if this server is not a seed node.
     fn bootstrap_turn(&self, state: &State) -> Option<Time> {
         let seeds = &state.config.get().seeds;
         let turn = seeds.iter().position(|seed| *seed == state.me.address)?;
@@ -375,9 +379,9 @@ impl Join {
         own_only || (may && state.now >= self.rebootstrap_turn(state))
     }
 
-    /// F4: `pulse` must stall for `refound-after`, looked at by our own clock, while the store
-    /// answers: without it nobody can raise it. Then seeds in turn, and after all of their
-    /// turns any other server.
+    /// F4: `pulse` must stall for `refound-after` by our own clock, and the store must be reachable
+    /// meanwhile, since otherwise the holder cannot advance it. Then the seed nodes take turns,
+    /// followed by any other server.
     fn rebootstrap_turn(&self, state: &State) -> Time {
         let seeds = &state.config.get().seeds;
         let turn = seeds.iter().position(|seed| *seed == state.me.address);
@@ -449,7 +453,7 @@ fn holder_record(state: &State, epoch: Epoch) -> SingletonRecord {
     }
 }
 
-/// The first pulse of an epoch.
+/// The first store heartbeat of an epoch.
 fn pulse(epoch: Epoch) -> PulseRecord {
     PulseRecord {
         epoch,

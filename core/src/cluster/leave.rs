@@ -3,9 +3,9 @@
 //!
 //! | state | until |
 //! |---|---|
-//! | draining | `drain-delay` is over; or nothing is held and nobody else is there or joining |
-//! | granting | the singleton is another's, or nobody stays who can take it and did not give it back |
-//! | exiting | the roster does not list us any more |
+//! | draining | `drain-delay` is over; or the service is idle and no other node stays or joins |
+//! | handing over | the singleton has moved, or there is no eligible successor |
+//! | exiting | we are removed from the roster |
 
 use crate::cluster::membership::Membership;
 use crate::cluster::singleton::Singleton;
@@ -17,24 +17,24 @@ use crate::records::singleton::Epoch;
 use crate::time::Time;
 use std::collections::BTreeMap;
 
-/// What a step of leaving came to.
+/// The result of one step of leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Departure {
-    /// Nothing that others must know.
+    /// There is nothing to report to other members.
     Quiet,
-    /// Membership says from now on that we exit.
+    /// Our status has just become `Exiting`.
     Exiting,
-    /// It is over, whatever the roster says.
+    /// The node must stop, whether or not it is still in the roster.
     Over,
 }
 
-/// A server's way out.
+/// The state of a server's graceful leave.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leave {
     since: Option<Time>,
     exiting: bool,
-    /// In which epoch the singleton was first offered to whom. It ends with the process, which is
-    /// over within `leave-bound`.
+    /// The epoch in which each member was first offered the singleton. The map is never pruned: the
+    /// process ends within `leave-bound`.
     offered: BTreeMap<Identity, Epoch>,
 }
 
@@ -48,9 +48,10 @@ impl Leave {
         }
     }
 
-    /// Whether the singleton may be given to it (S3). Two that leave would give it to each
-    /// other until one is gone, so nobody gets it who is known to leave; and nobody gets it twice, for
-    /// the leaving may not be known. A grant that failed is made again.
+    /// Whether the singleton may be handed over to `successor` (S3). Two leaving members would pass
+    /// it back and forth until one is gone. So a member known to be leaving never gets it, and no
+    /// member gets it twice, because we may not know that it is leaving. A failed hand-over is
+    /// retried.
     pub(super) fn may_hand_over(
         &self,
         epoch: Epoch,
@@ -65,7 +66,7 @@ impl Leave {
         membership.status(successor) != Some(Status::Leaving) && !came_back
     }
 
-    /// Goes on leaving.
+    /// Advances the leave.
     pub(super) fn step(
         &mut self,
         state: &mut State,
@@ -102,7 +103,7 @@ impl Leave {
         Departure::Exiting
     }
 
-    /// Gives the singleton away; `false` when there is nobody to give it to.
+    /// Hands the singleton over; `false` if there is no successor.
     fn hands_over(
         &mut self,
         state: &mut State,

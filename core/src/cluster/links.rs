@@ -1,4 +1,4 @@
-//! Connections to peers: whom to dial, who is connected, and whose connection broke.
+//! Connections to peers: the addresses to dial, the connected peers, and broken connections.
 
 use super::state::State;
 use crate::identity::{Address, Identity};

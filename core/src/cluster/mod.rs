@@ -1,8 +1,8 @@
 //! The cluster: membership, failure detection, seed-node join, a split-brain resolver, and a
 //! fenced singleton. It knows nothing of jobs.
 //!
-//! A [`Node`] is one member. The application is its [`Service`]: the node tells it when it acquires
-//! and releases the singleton, and gives it a [`Handle`] through which it uses the store.
+//! A [`Node`] is one member. The application is its [`Service`]: the node notifies it when it
+//! acquires and releases the singleton, and gives it a [`Handle`] through which it uses the store.
 //!
 //! | part | owns |
 //! | --- | --- |

@@ -21,7 +21,7 @@ use crate::view::ClusterView;
 use crate::wire::Message;
 use std::time::Duration;
 
-/// A timer that fires so late shows that this process was paused (S5).
+/// A timer that fires later than this shows that this process was paused (S5).
 const LATE: Duration = Duration::from_millis(250);
 
 /// One member of a cluster, as a state machine without I/O.
@@ -91,7 +91,7 @@ impl<S: Service> Node<S> {
         }
     }
 
-    /// The next thing to carry out; `None` when there is nothing more.
+    /// The next output to carry out; `None` when all are drained.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.protocol.state.outbox.pop()
     }
@@ -260,7 +260,7 @@ impl<S: Service> Node<S> {
             let changes = follower.absorb(state, transaction, *stamp);
             self.apply(changes, pending.tag.takes_by().unwrap_or(TakenBy::Grant));
         } else {
-            // Refused or unknown: the next read shows what holds (W1, W4).
+            // Refused or unknown: the next read shows the actual state (W1, W4).
             follower.want(state);
         }
         let Protocol {
@@ -344,7 +344,7 @@ impl<S: Service> Node<S> {
         self.with_service(S::step);
         match self.protocol.continue_leaving(self.service.is_idle()) {
             Departure::Quiet => {}
-            // We may be the leader, who removes exiting members.
+            // We may be the leader, which removes exiting members.
             Departure::Exiting => return self.step(),
             Departure::Over => return self.stop(StopReason::Left),
         }

@@ -46,7 +46,7 @@ pub(super) struct Protocol {
     warned: Once<(Warning, Address), 64>,
 }
 
-/// What is reported once for each address.
+/// The warnings that are reported once for each address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Warning {
     DuplicateAddress,
@@ -76,7 +76,7 @@ impl Protocol {
         self.topology.peers(&self.membership, &self.detector)
     }
 
-    /// This process was paused for so long: the silence of others meanwhile proves nothing (S5).
+    /// This process was paused for `late`: the silence of others meanwhile proves nothing (S5).
     pub(super) fn restart_timers(&mut self, now: Time, late: Duration) {
         self.singleton.restart_timers(now);
         self.detector.reset(now, late);
@@ -102,7 +102,8 @@ impl Protocol {
             }
         }
         if self.detector.is_full() {
-            // A server that restarts again and again leaves incarnations behind, in one generation.
+            // A server that restarts repeatedly leaves old incarnations behind within one
+            // generation.
             self.forget_removed();
         }
         if self.detector.record(self.state.now, beat) {
@@ -114,7 +115,7 @@ impl Protocol {
     pub(super) fn gossip(&mut self, from: &Identity, to: &Identity, gossip: &Arc<Gossip>) -> bool {
         let received = self.membership.receive(from, to, gossip);
         if received.newer_roster {
-            // Gossip only spreads a decision. What stops a process is read from the store.
+            // Gossip only spreads decisions. A process stops only on what it reads from the store.
             self.follower.want(&mut self.state);
         }
         if received.changed {
@@ -222,7 +223,7 @@ impl Protocol {
 
     /// Updates reachability, then lets roster and singleton decide. True if the topology changed.
     pub(super) fn decide(&mut self) -> bool {
-        // Without the store nobody knows whether a joiner that stopped asking became a member.
+        // Without the store we cannot know whether a joiner that stopped asking became a member.
         if self.roster.joiners.are_known() && self.state.has_store() {
             self.forget_joiners();
         }
@@ -240,7 +241,7 @@ impl Protocol {
         update.changed
     }
 
-    /// Goes on leaving, if we are; `idle` says that the service has nothing to drain.
+    /// Advances the leave, if one has begun; `idle` says that the service has nothing to drain.
     pub(super) fn continue_leaving(&mut self, idle: bool) -> Departure {
         if !self.state.leaving {
             return Departure::Quiet;

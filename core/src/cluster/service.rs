@@ -138,7 +138,7 @@ impl Fence {
     }
 }
 
-/// What a [`Service`] can see and do of its node.
+/// A [`Service`]'s access to its node.
 pub struct Handle<'a, T> {
     pub(super) protocol: &'a mut Protocol,
     pub(super) operations: &'a mut StoreQueue<T>,
@@ -181,7 +181,7 @@ impl<T> Handle<'_, T> {
         self.protocol.state.epoch()
     }
 
-    /// Where this cluster's records lie, once the cluster is known.
+    /// The keys of this cluster's records, once the cluster is known.
     #[must_use]
     pub fn layout(&self) -> Option<Layout> {
         self.protocol.state.layout()
@@ -300,9 +300,9 @@ impl<T> Handle<'_, T> {
         self.protocol.peers().membership.status(member) >= Some(Status::Leaving)
     }
 
-    /// Whether what this node observes reaches the current holder (E8). Without the store, the holder
-    /// that we know may be a former one on our side of a partition. It is not while it has the store,
-    /// and hardly while most members are on our side.
+    /// Whether what this node observes reaches the current holder (E8). Without the store, the
+    /// holder that we know may be a former one on our side of a partition. That is ruled out while
+    /// the holder has the store, and unlikely while a majority is on our side.
     pub(crate) fn reaches_holder(&self) -> bool {
         let (state, peers) = (&self.protocol.state, self.protocol.peers());
         if !state.is_member() {

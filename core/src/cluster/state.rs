@@ -21,7 +21,7 @@ use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// At most so many transactions that may acquire the singleton are in doubt at once.
+/// At most this many transactions that may acquire the singleton are in doubt at once.
 const CLAIMS_MAX: usize = 8;
 
 /// A node's identity, time, outputs, store client and cached cluster records.

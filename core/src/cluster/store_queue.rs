@@ -8,7 +8,7 @@ use crate::load::{Access, Priority, Window};
 use crate::store::transaction::{Query, Transaction};
 use std::collections::{BTreeMap, VecDeque};
 
-/// An operation waits for at most so many store timeouts.
+/// An operation waits for at most this many store timeouts.
 const WAIT_TIMEOUTS_MAX: u32 = 4;
 
 /// A service has one operation at a time for each request or context, which bounds this queue.

@@ -8,31 +8,31 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
-/// A joiner that is not listed comes again as another incarnation after ten seconds (`join-retry`): one
-/// that is told of for so long is gone.
+/// A joiner that is not admitted retries as a new incarnation after ten seconds (`join-retry`), so
+/// one that gossip has reported for this long is gone.
 const RUMOUR_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
-/// One that asked.
+/// A node that sent `Join` to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Joiner {
     /// The generation that it read.
     pub(super) generation: Generation,
-    /// When it asked first.
+    /// When its first `Join` arrived.
     pub(super) asked: Time,
-    /// When it asked last.
+    /// When its latest `Join` arrived.
     heard: Time,
 }
 
-/// Who waits.
+/// The nodes that wait to be admitted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joiners {
     asked: BTreeMap<Identity, Joiner>,
-    /// Under which generation gossip told of one first, and when; it did not ask here.
+    /// The generation and time at which gossip first reported each joiner.
     rumoured: BTreeMap<Identity, (Generation, Time)>,
 }
 
 impl Joiners {
-    /// A `Join` arrived. A later incarnation takes the place of the one before.
+    /// Records a `Join`. A later incarnation replaces an earlier one of the same address.
     pub(crate) fn asks(&mut self, now: Time, joiner: Identity, generation: Generation) {
         self.asked
             .retain(|other, _| other.address != joiner.address || *other == joiner);
@@ -45,7 +45,7 @@ impl Joiners {
         self.asked.insert(joiner, joins);
     }
 
-    /// Gossip of this generation tells of these that they are joining.
+    /// Records the nodes that gossip of this generation reports as joining.
     pub(crate) fn told_of<'a>(
         &mut self,
         now: Time,
@@ -57,28 +57,29 @@ impl Joiners {
         self.rumoured = joining.map(|one| (one.clone(), told(one))).collect();
     }
 
-    /// Whether anybody asked, and may be listed at any time.
+    /// Whether any node has sent `Join`, and so may be admitted at any time.
     pub(crate) fn are_waiting(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Whether anybody is to be forgotten some time.
+    /// Whether any joiner is known, and so must be forgotten eventually.
     pub(crate) fn are_known(&self) -> bool {
         !(self.asked.is_empty() && self.rumoured.is_empty())
     }
 
-    /// Who asked.
+    /// The nodes that sent `Join`.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Identity, &Joiner)> {
         self.asked.iter()
     }
 
-    /// Who asked, to beat to them.
+    /// The identities of the nodes that sent `Join`, as targets of heartbeats.
     pub(crate) fn identities(&self) -> impl Iterator<Item = &Identity> {
         self.asked.keys()
     }
 
-    /// Forgets those that have not asked for a while, old rumours, and all of a past generation: who was not
-    /// listed with the next one comes again as a fresh incarnation (F2). Gives them back.
+    /// Removes and returns joiners that stopped asking, old reports from gossip, and all joiners of
+    /// a past generation: a node that the next generation did not admit retries as a new
+    /// incarnation (F2).
     pub(crate) fn forget(&mut self, now: Time, generation: Generation) -> Vec<Identity> {
         let is_stale = |joiner: &Joiner| {
             joiner.generation < generation || now.since(joiner.heard) > FORGOTTEN_AFTER

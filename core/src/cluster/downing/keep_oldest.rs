@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 #[must_use]
 pub fn is_preferred(roster: &Roster, connected: &BTreeSet<Identity>, down_if_alone: bool) -> bool {
     let Some(oldest) = roster.oldest() else {
-        return false; // Nobody is listed: nothing to keep.
+        return false; // The roster is empty: nothing to keep.
     };
     let here = super::members_among(roster, connected);
     let elsewhere = roster.listed.len() - here;
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn of_the_survivors_of_any_crash_at_most_one_side_is_preferred() {
-        // Part 2 crashed: it decides nothing, but it is listed.
+        // Part 2 crashed: it decides nothing, but it is still in the roster.
         for count in 1..=5 {
             let roster = servers(count);
             every_split(usize::from(count), 3, &mut |part_of| {

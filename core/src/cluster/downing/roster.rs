@@ -117,8 +117,8 @@ impl RosterKeeper {
         }
     }
 
-    /// Advances the state. `news` is true if heartbeats, roster or membership changed since the last
-    /// step.
+    /// Advances the state. `changes` is true if heartbeats, roster or membership changed since the
+    /// last step.
     pub(crate) fn step(&mut self, state: &mut State, peers: Peers<'_>, changes: bool) {
         let Some(roster) = state.roster() else {
             return;

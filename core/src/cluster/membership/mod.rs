@@ -3,14 +3,14 @@
 //! | status  | becomes             | by                                   |
 //! | ------- | ------------------- | ------------------------------------ |
 //! | absent  | Joining             | `add_joining`, where its Join arrived |
-//! | Joining | Up                  | `adopt`: a roster lists it           |
+//! | Joining | Up                  | `adopt`: it is in the roster         |
 //! | Joining | removed             | `remove_joining`; `adopt`: superseded |
 //! | Up      | Leaving             | `set_leaving`, at any member         |
 //! | Leaving | Exiting             | `set_exiting`                        |
-//! | any of the listed | removed   | `adopt`: a roster no longer lists it |
+//! | Up or later | removed         | `adopt`: it is not in the roster     |
 //!
-//! The roster in the store decides who is `Up`; gossip spreads it (rules R1, R2). No change
-//! waits for convergence. What gossip says can delay, never decide.
+//! The roster in the store decides which members are `Up`; gossip spreads it (rules R1, R2). No
+//! change waits for convergence. Gossip can delay a decision, but never makes one.
 
 use crate::gossip::{Gossip, MEMBERS_MAX, Relation};
 use crate::gossip::{Member, Status};
@@ -24,21 +24,21 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     me: Identity,
-    /// Shared with who sends it or looks at it: a change makes another state.
+    /// Shared with senders and readers; copied on write.
     gossip: Arc<Gossip>,
 }
 
-/// What came of a peer's gossip.
+/// The result of receiving a peer's gossip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Received {
-    /// The own state is another one now. Who has seen it does not count: look at
+    /// Our state changed. Changes of the seen set do not count, so check
     /// [`Membership::is_converged`] whatever this says.
     pub changed: bool,
-    /// The sender lacks something: send it the own state.
+    /// The sender lacks something, and should be sent our state.
     pub reply: bool,
-    /// The sender named a generation higher than the own one was, even if its state was dropped for
-    /// not containing this server: the record in the store has it, and may say that this server was
-    /// left out (rule R6).
+    /// The sender's generation is higher than ours was. Set even if its state was dropped for not
+    /// containing this server: the roster in the store may show that this server was downed (rule
+    /// R6).
     pub newer_roster: bool,
 }
 
@@ -47,7 +47,7 @@ pub struct Received {
 pub enum Blocker {
     /// It has not seen the current state.
     HasNotSeen,
-    /// Somebody does not hear it.
+    /// A member reports it unreachable.
     Unreachable,
 }
 
@@ -68,17 +68,17 @@ impl Membership {
         membership
     }
 
-    /// Takes a peer's state (rule R2).
+    /// Merges a peer's state (rule R2).
     ///
-    /// It is dropped when it is meant for another incarnation, when it or the sender's place in it
-    /// is not sound, when it does not contain this server, or when this server does not hear the
-    /// sender; what others say about the sender does not matter.
+    /// The state is dropped if it is addressed to another incarnation, is invalid, or lacks the
+    /// sender or this server, or if this server reports the sender unreachable. Other members'
+    /// reports about the sender do not matter.
     pub fn receive(&mut self, from: &Identity, to: &Identity, gossip: &Arc<Gossip>) -> Received {
         if Arc::ptr_eq(gossip, &self.gossip) {
-            // Our own state, which we have seen: all in one process share it once they agree.
+            // This is our own state: nodes in one process share it once they agree.
             return Received::default();
         }
-        // What comes every second in a cluster at rest.
+        // An idle cluster gossips an equal state every second.
         let equal = gossip.content_equals(&self.gossip);
         let sound = || (equal && gossip.is_seen_by_members()) || gossip.check().is_ok();
         if *to != self.me || !sound() {
@@ -106,7 +106,7 @@ impl Membership {
         if newer_roster {
             return self.take_newer(gossip);
         }
-        // Two rosters of one generation are of two stores: nothing of it is believed (R1).
+        // Different rosters of one generation come from different stores: drop the state (R1).
         if gossip.roster != self.gossip.roster || !self.gossip.members.contains_key(from) {
             return dropped;
         }
@@ -116,10 +116,10 @@ impl Membership {
         self.take_equal(gossip)
     }
 
-    /// Goes over to a roster, if its generation is higher than the own one; returns whether it was.
+    /// Adopts a roster if its generation is higher than ours; returns whether it was.
     ///
-    /// Who is listed is `Up`, with the statuses beyond it kept; who was listed and is no longer is
-    /// removed for good, this server included. See [`Gossip::take_roster`] for joining members.
+    /// Its members become `Up` unless they have a later status. Former members, this server
+    /// included, are removed permanently. See [`Gossip::take_roster`] for joining members.
     pub fn adopt(&mut self, roster: &Roster) -> bool {
         if roster.generation <= self.gossip.roster.generation {
             return false;
@@ -129,11 +129,11 @@ impl Membership {
         true
     }
 
-    /// Adds a server that asks to be listed; returns whether it is new. A removed incarnation is
-    /// refused for good, as is one more than [`MEMBERS_MAX`].
+    /// Adds a joiner; returns whether it is new. A removed incarnation is always refused, and so is
+    /// a joiner that would exceed [`MEMBERS_MAX`].
     ///
-    /// An older incarnation of its address that still asked to be listed is removed: the newer one
-    /// took its place. A listed one stays until the roster replaces it (rule F2).
+    /// An older incarnation of the same address is removed if it was still joining. If it is in the
+    /// roster, it stays until the roster replaces it (rule F2).
     pub fn add_joining(&mut self, identity: &Identity, version: &str) -> bool {
         let known = self.gossip.members.contains_key(identity);
         if known || self.gossip.tombstones.contains(identity) {
@@ -161,8 +161,8 @@ impl Membership {
         true
     }
 
-    /// Removes a server that asked to be listed and went away before it was, for good; returns
-    /// whether there was one. Whether it is listed after all is for the store to say.
+    /// Permanently removes a joiner that went away before it was admitted; returns whether there
+    /// was one. The roster in the store decides whether it was admitted after all.
     pub fn remove_joining(&mut self, identity: &Identity) -> bool {
         if self.status(identity).is_none_or(Status::is_listed) {
             return false;
@@ -173,18 +173,18 @@ impl Membership {
         true
     }
 
-    /// A listed member is about to leave; returns whether that is news.
+    /// Marks an `Up` member as `Leaving`; returns whether its status changed.
     pub fn set_leaving(&mut self, identity: &Identity) -> bool {
         self.step(identity, Status::Up, Status::Leaving)
     }
 
-    /// A leaving member is ready to be taken off the roster; returns whether that is news.
+    /// Marks a `Leaving` member as ready for removal; returns whether its status changed.
     pub fn set_exiting(&mut self, identity: &Identity) -> bool {
         self.step(identity, Status::Leaving, Status::Exiting)
     }
 
-    /// This server begins to hear a member, or hears it no longer; returns whether that is news.
-    /// Nobody observes itself, or who is no member.
+    /// Records whether this server can reach `subject`; returns whether that changed the state.
+    /// Observations of this server itself, and of or by non-members, are ignored.
     pub fn observe(&mut self, subject: &Identity, reachable: bool) -> bool {
         let members = &self.gossip.members;
         if *subject == self.me
@@ -204,8 +204,8 @@ impl Membership {
         true
     }
 
-    /// The state to send. It is another one after each change, so whoever keeps it sees by its
-    /// pointer whether there was any.
+    /// The state to send. A caller that keeps the `Arc` can detect any change by comparing
+    /// pointers.
     #[must_use]
     pub const fn gossip(&self) -> &Arc<Gossip> {
         &self.gossip
@@ -217,15 +217,15 @@ impl Membership {
         &self.gossip.members
     }
 
-    /// The status of a member; `None` for who is none.
+    /// The status of a member; `None` for a non-member.
     #[must_use]
     pub fn status(&self, identity: &Identity) -> Option<Status> {
         let member = self.gossip.members.get(identity);
         member.map(|member| member.status)
     }
 
-    /// The other members that at least one member does not hear. Never this
-    /// server: what others say of it is in [`Self::observers_of`].
+    /// The other members that at least one member reports unreachable. For reports about this
+    /// server, see [`Self::observers_of`].
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<Identity> {
         let mut unreachable = self.gossip.reachability.unreachable();
@@ -233,26 +233,27 @@ impl Membership {
         unreachable
     }
 
-    /// Whether at least one member does not hear this one, which is not this server.
+    /// Whether at least one member reports `subject` unreachable; always false for this server.
     #[must_use]
     pub fn is_unreachable(&self, subject: &Identity) -> bool {
         let mut rows = self.gossip.reachability.rows().values();
         *subject != self.me && rows.any(|row| row.unreachable.contains(subject))
     }
 
-    /// Who does not hear this member.
+    /// The members that report `subject` unreachable.
     #[must_use]
     pub fn observers_of(&self, subject: &Identity) -> BTreeSet<Identity> {
         self.gossip.reachability.observers_of(subject)
     }
 
-    /// Whether everybody who has to has seen this state, as far as this server knows. Nothing waits for it; a server that was removed never converges.
+    /// Whether all required members have seen this state, as far as this server knows. Nothing
+    /// waits for convergence; a removed server never converges.
     #[must_use]
     pub fn is_converged(&self) -> bool {
         self.gossip.members.contains_key(&self.me) && self.blocking().next().is_none()
     }
 
-    /// Who keeps the cluster from converging, and why.
+    /// The members that keep the cluster from converging, and why.
     #[must_use]
     pub fn blockers(&self) -> BTreeMap<Identity, Blocker> {
         let blocking = self.blocking();
@@ -267,7 +268,7 @@ impl Membership {
         members.iter().filter_map(move |(identity, member)| {
             let (must_see, may_be_silent) = match member.status {
                 Status::Up | Status::Leaving => (true, false),
-                // Before anybody is listed those that join have to agree.
+                // Until there is a first member, the joiners have to agree.
                 Status::Joining | Status::WeaklyUp => (!founded, false),
                 Status::Exiting | Status::Down => (false, true),
             };
@@ -281,7 +282,8 @@ impl Membership {
         })
     }
 
-    /// By an observer that is not `Down` itself: for convergence those do not count.
+    /// Whether an observer that is not `Down` reports `subject` unreachable. `Down` observers do
+    /// not count for convergence.
     fn is_called_unreachable(&self, subject: &Identity) -> bool {
         self.gossip
             .reachability
@@ -309,7 +311,7 @@ impl Membership {
         if sender_has_all {
             self.mark_seen();
         } else {
-            // What the new roster ended of the own state is a change of one's own.
+            // The merged state differs from the sender's, so it counts as a local change.
             self.mark_change();
         }
         Received {
@@ -319,12 +321,11 @@ impl Membership {
         }
     }
 
-    /// An equal state: there is nothing to merge but who has seen it. Equal states of unequal seen
-    /// sets are exchanged too.
+    /// Merges an equal state, in which only the seen set can differ.
     fn take_same(&mut self, theirs: &Arc<Gossip>) -> Received {
         let knows_me = theirs.seen.contains(&self.me);
         if knows_me && theirs.seen.is_superset(&self.gossip.seen) {
-            // One state for all in the same process.
+            // Nodes in the same process share one allocation.
             self.gossip = theirs.clone();
         } else {
             if !theirs.seen.is_subset(&self.gossip.seen) {
@@ -338,7 +339,7 @@ impl Membership {
         }
     }
 
-    /// A state of an equal roster.
+    /// Merges a different state with the same roster.
     fn take_equal(&mut self, theirs: &Gossip) -> Received {
         let (merged, relation) = self.gossip.union(theirs);
         if merged.members.len() > MEMBERS_MAX {
@@ -370,7 +371,7 @@ impl Membership {
         true
     }
 
-    /// After a change of one's own nobody else has seen the state.
+    /// Records a local change, which no other member has seen yet.
     fn mark_change(&mut self) {
         let me = self.me.clone();
         let state = self.state();
@@ -392,7 +393,7 @@ impl Membership {
         }
     }
 
-    /// The state to change: a copy if anybody else has it.
+    /// The state for writing; it is copied first if it is shared.
     fn state(&mut self) -> &mut Gossip {
         Arc::make_mut(&mut self.gossip)
     }

@@ -3,12 +3,12 @@
 //! | pair | is judged by |
 //! |---|---|
 //! | exchanges heartbeats | its own heartbeats |
-//! | exchanges none | the observers of gossip |
+//! | exchanges none | the reachability table in gossip |
 //!
-//! What the observers say: two servers are connected if a way leads from one to the other over pairs
-//! that exchange heartbeats and of which neither says that it does not hear the other. So of a cut no side
-//! sees beyond it, though some of the far side have all of their observers there; and one broken
-//! link does not part its ends from anybody but each other.
+//! By that table, two servers are connected if a path joins them in which each pair exchanges
+//! heartbeats and neither reports the other unreachable. So in a network partition no member of the
+//! far side counts as connected, even if all of its observers are on that side; and one broken link
+//! disconnects its ends only from each other.
 
 use super::detector::Detector;
 use super::neighbours::Neighbours;
@@ -20,7 +20,7 @@ use crate::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What is needed to look.
+/// The inputs from which connectivity is computed.
 #[derive(Clone, Copy)]
 pub(crate) struct Observations<'a> {
     pub(crate) me: &'a Identity,
@@ -31,7 +31,7 @@ pub(crate) struct Observations<'a> {
     pub(crate) detection: Duration,
 }
 
-/// Everything that a server knows of the others, to decide from.
+/// Everything that a server knows of the others, as input to its decisions.
 #[derive(Clone, Copy)]
 pub(crate) struct Peers<'a> {
     pub(crate) membership: &'a Membership,
@@ -40,7 +40,7 @@ pub(crate) struct Peers<'a> {
     pub(crate) connectivity: &'a Connectivity,
 }
 
-/// What was seen.
+/// The members that a server can reach, and those that it is connected with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Connectivity {
     reachable: BTreeSet<Identity>,
@@ -48,7 +48,7 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    /// Looks at these listed servers.
+    /// Computes the connectivity to the members `listed`.
     pub(crate) fn of(observed: Observations<'_>, listed: &[Identity]) -> Self {
         let direct = |one: &Identity| {
             let is_direct = one == observed.me || observed.neighbours.contains(observed.me, one);
@@ -76,19 +76,19 @@ impl Connectivity {
         }
     }
 
-    /// Whether this listed server is seen reachable (R2).
+    /// Whether this member is reachable (R2).
     pub(crate) fn is_reachable(&self, one: &Identity) -> bool {
         self.reachable.contains(one)
     }
 
-    /// The listed servers that one is connected with, oneself included (R3).
+    /// The members that this server is connected with, itself included (R3).
     pub(crate) const fn connected(&self) -> &BTreeSet<Identity> {
         &self.connected
     }
 }
 
 impl Observations<'_> {
-    /// To whom a way leads, over pairs that exchange heartbeats and hear each other.
+    /// The members to which a path leads over pairs that exchange heartbeats and reach each other.
     fn reached(&self) -> BTreeSet<Identity> {
         let mut reached = BTreeSet::from([self.me.clone()]);
         let mut ends = vec![self.me.clone()];
@@ -103,7 +103,7 @@ impl Observations<'_> {
         reached
     }
 
-    /// By our own heartbeats.
+    /// Whether our own exchange of heartbeats with `other` works both ways.
     fn is_connected(&self, other: &Identity) -> bool {
         let (now, detection) = (self.now, self.detection);
         self.detector.connected(now, detection, self.me, other)
@@ -144,7 +144,7 @@ mod tests {
         }
     }
 
-    /// What server 1 of so many sees when these pairs do not hear each other, each beating to two.
+    /// The view of server 1 of `count`, each with two neighbours, if the `broken` links are down.
     fn connectivity(count: u16, broken: impl Fn(u16, u16) -> bool) -> Connectivity {
         let listed: Vec<_> = (1..=count).map(id).collect();
         let me = id(1);

@@ -1,8 +1,8 @@
-//! Who was heard lately, by heartbeats (rule R3): a fixed time, in integers.
+//! The failure detector (rule R3): a fixed heartbeat timeout, in integer arithmetic.
 //!
-//! A member that is silent for the detection time is unreachable. The detector of Akka
-//! (phi accrual) will take this place behind the same face once arbitration by
-//! gossip needs it; it asks the same questions of the same beats.
+//! A member that is silent for the detection time is unreachable. Akka's phi accrual detector
+//! answers the same questions from the same heartbeats, so it can replace this one behind the same
+//! interface if arbitration by gossip needs it.
 
 use crate::identity::Identity;
 use crate::planted::planted;
@@ -11,11 +11,11 @@ use crate::wire::Beat;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The most incarnations that are followed at once: several times the members there can be, since
-/// beats of who is not a member yet are kept too. Beats of further ones are ignored.
+/// The maximum number of monitored incarnations. It is several times the member limit, since
+/// heartbeats of joiners are kept too. Heartbeats of further incarnations are ignored.
 pub const FOLLOWED_MAX: usize = 256;
 
-/// No peer takes for silence what a process does not say for so long.
+/// A pause shorter than this is too short for any peer to notice.
 pub const UNNOTICED: Duration = Duration::from_secs(1);
 
 /// What is known of one incarnation.
@@ -25,9 +25,9 @@ struct Record {
     counted_from: Time,
     /// The last heartbeat, and when it came.
     last: Option<(Time, Beat)>,
-    /// The number of the last heartbeat before it was proved dead.
+    /// The sequence number of the last heartbeat before it was proved dead.
     buried: Option<u64>,
-    /// Whether it was silent for `detection` when that was looked at last.
+    /// Whether it had been silent for `detection` at the last check.
     silent: bool,
 }
 
@@ -40,8 +40,8 @@ pub struct Detector {
 }
 
 impl Detector {
-    /// Takes note of a heartbeat. A sequence number that is not higher than the last one of that
-    /// incarnation is a stale replay, and ignored; returns whether the heartbeat was taken.
+    /// Records a heartbeat; returns whether it was accepted. One whose sequence number is not
+    /// higher than that incarnation's last is a stale replay, and is ignored.
     pub fn record(&mut self, now: Time, beat: Beat) -> bool {
         if let Some(record) = self.records.get_mut(&beat.from) {
             let last = record.last.as_ref().map(|(_, last)| last);
@@ -66,14 +66,14 @@ impl Detector {
         true
     }
 
-    /// Whether nobody new can be followed before somebody is forgotten.
+    /// Whether an incarnation must be forgotten before another can be monitored.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.records.len() >= FOLLOWED_MAX
     }
 
-    /// Begins to count the silence of a member that was never heard, so that one that never beats
-    /// is noticed too. Changes nothing for one that is followed already.
+    /// Starts to monitor a member before its first heartbeat, so that one that never sends any is
+    /// detected too. Does nothing if it is already monitored.
     pub fn expect(&mut self, now: Time, identity: &Identity) {
         if !self.records.contains_key(identity) && self.records.len() < FOLLOWED_MAX {
             self.picture = self.picture.wrapping_add(1);
@@ -82,13 +82,13 @@ impl Detector {
         }
     }
 
-    /// The same for one that begins to exchange heartbeats with us, whatever was heard of it long ago.
+    /// Like [`Self::expect`], but discards any earlier record: for a new neighbour.
     pub fn expect_anew(&mut self, now: Time, identity: &Identity) {
         self.records.remove(identity);
         self.expect(now, identity);
     }
 
-    /// Follows no longer whom this does not keep, heard or not: it was removed, or asks no more.
+    /// Stops monitoring the incarnations that `keeps` rejects: removed members and former joiners.
     pub fn keep(&mut self, keeps: impl Fn(&Identity) -> bool) {
         let before = self.records.len();
         self.records.retain(|identity, _| keeps(identity));
@@ -96,8 +96,9 @@ impl Detector {
         self.picture = self.picture.wrapping_add(u64::from(changed));
     }
 
-    /// This incarnation was proved dead: it is heard no more, unless a heartbeat comes that is later than
-    /// all before. Those that are on their way, or come twice, do not bring it back.
+    /// Marks an incarnation as proved dead. It is unreachable until a heartbeat arrives with a
+    /// higher sequence number than all before, so reordered or duplicate heartbeats do not revive
+    /// it.
     pub fn bury(&mut self, now: Time, identity: &Identity) {
         self.picture = self.picture.wrapping_add(1);
         if let Some(record) = self.records.get_mut(identity) {
@@ -108,10 +109,10 @@ impl Detector {
         }
     }
 
-    /// The own timers fired late: what looks like the others' silence may be one's own. The count
-    /// starts again for everyone (rule S5), but for those that had been silent before. After a short
-    /// pause, which nobody noticed, it goes on where it stood: else a host that stalls again and
-    /// again would never miss anybody.
+    /// Our own timers fired late, so the others' silence may be due to our pause. Restarts the
+    /// count for every incarnation that was not already silent (rule S5). After a pause too short
+    /// to be noticed, the count resumes instead: otherwise a host that stalls repeatedly would
+    /// never detect a failure.
     pub fn reset(&mut self, now: Time, late: Duration) {
         planted!(SilenceNotReset => return);
         for record in self.records.values_mut() {
@@ -128,7 +129,7 @@ impl Detector {
         }
     }
 
-    /// Looks who is silent now, for [`Self::picture`].
+    /// Checks which incarnations are silent, and updates [`Self::picture`].
     pub fn look(&mut self, now: Time, detection: Duration) {
         for record in self.records.values_mut() {
             let silent = now >= record.counted_from.after(detection);
@@ -139,9 +140,10 @@ impl Detector {
         }
     }
 
-    /// A number that stays the same from one [`Self::look`] to the next as long as it is the same who
-    /// is heard ([`Self::hears`]), who is silent ([`Self::silence`] of `detection`) and who is
-    /// [`Self::connected`]: whatever rests on these alone need not be worked out again.
+    /// A version number for caches. It stays the same from one [`Self::look`] to the next while no
+    /// incarnation changes in whether it is reachable ([`Self::hears`]), silent ([`Self::silence`]
+    /// of `detection`) or connected ([`Self::connected`]). Results that depend only on these need
+    /// not be recomputed.
     #[must_use]
     pub const fn picture(&self) -> u64 {
         self.picture
@@ -154,14 +156,14 @@ impl Detector {
         last.map(|(at, beat)| (*at, beat))
     }
 
-    /// For how long this incarnation has been silent, as counted; `None` when it is not followed.
+    /// For how long this incarnation has been silent, as counted; `None` when it is not monitored.
     #[must_use]
     pub fn silence(&self, now: Time, identity: &Identity) -> Option<Duration> {
         let record = self.records.get(identity)?;
         Some(now.since(record.counted_from))
     }
 
-    /// Whom this process hears: at least one heartbeat came, and the silence is below `detection`.
+    /// The reachable incarnations: they sent a heartbeat, and their silence is below `detection`.
     #[must_use]
     pub fn hears(&self, now: Time, detection: Duration) -> BTreeSet<Identity> {
         let records = self.records.iter();
@@ -171,15 +173,15 @@ impl Detector {
             .collect()
     }
 
-    /// Whether this incarnation is among those that [`Self::hears`] gives.
+    /// Whether [`Self::hears`] would return this incarnation.
     #[must_use]
     pub fn hears_one(&self, now: Time, detection: Duration, identity: &Identity) -> bool {
         let record = self.records.get(identity);
         record.is_some_and(|record| record.is_heard(now, detection))
     }
 
-    /// Whether `me` and `other` hear each other: `other` is heard, and its last heartbeat says that it
-    /// hears `me` (rule R3). Everybody is connected with itself.
+    /// Whether `me` and `other` reach each other: `other` is reachable, and its last heartbeat
+    /// reports `me` reachable (rule R3). Every node is connected with itself.
     #[must_use]
     pub fn connected(
         &self,
@@ -198,8 +200,8 @@ impl Detector {
         me == other || (mutual && hears)
     }
 
-    /// When the next incarnation becomes silent for `detection`, if no heartbeat comes; `None` when all
-    /// are silent already or none is followed.
+    /// When the next incarnation becomes silent for `detection`, if no heartbeat comes; `None` when
+    /// all are silent already or none is monitored.
     #[must_use]
     pub fn next_expiry(&self, now: Time, detection: Duration) -> Option<Time> {
         let ends = self.records.values();
@@ -288,7 +290,7 @@ mod tests {
             assert!(!detector.record(at(2), beat(&id(2, 1), 7, &[])));
             assert!(detector.hears(at(2), DETECTION).is_empty());
         }
-        // A firewall refused us, and the member lives.
+        // A firewall refused our connection, but the member is alive.
         assert!(detector.record(at(3), beat(&id(2, 1), 8, &[])));
         assert!(detector.hears_one(at(3), DETECTION, &id(2, 1)));
     }

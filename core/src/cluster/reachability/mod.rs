@@ -1,5 +1,5 @@
-//! Failure detection (rule R3): own heartbeats in the [`detector`], who monitors whom in the [`ring`],
-//! and which members a node reaches directly or through others.
+//! Failure detection (rule R3): received heartbeats in the [`detector`], the pairs that monitor
+//! each other in the [`ring`], and which members a node reaches directly or through others.
 
 pub(super) mod connectivity;
 pub mod detector;

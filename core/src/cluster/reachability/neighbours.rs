@@ -5,21 +5,21 @@ use super::ring::neighbours;
 use crate::identity::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The holder's heartbeats go to so many candidates at its fast interval, and only they challenge by
-/// silence (S5).
+/// This many candidates get the holder's heartbeats at the fast interval, and only they challenge
+/// it for missing heartbeats (S5).
 const CANDIDATES: usize = 5;
 
 /// The pairs that exchange heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Neighbours {
     of: BTreeMap<Identity, BTreeSet<Identity>>,
-    /// Whether the holder owes us fast heartbeats (S5).
+    /// Whether the holder must send us fast heartbeats (S5).
     is_first_candidate: bool,
 }
 
 impl Neighbours {
-    /// The neighbours of these listed servers. Who is not listed (`me`, while it joins) beats to all of
-    /// them.
+    /// Computes the neighbours of the members `listed`. While `me` is still joining, it sends
+    /// heartbeats to all of them.
     pub(crate) fn new(
         me: &Identity,
         listed: &[Identity],
@@ -50,12 +50,12 @@ impl Neighbours {
         }
     }
 
-    /// With whom this server exchanges heartbeats.
+    /// The servers with which `one` exchanges heartbeats.
     pub(crate) fn of(&self, one: &Identity) -> impl Iterator<Item = &Identity> {
         self.of.get(one).into_iter().flatten()
     }
 
-    /// Whether we are among those to whom the holder owes fast heartbeats.
+    /// Whether the holder must send us fast heartbeats.
     pub(crate) const fn is_first_candidate(&self) -> bool {
         self.is_first_candidate
     }
@@ -68,8 +68,8 @@ impl Neighbours {
     }
 }
 
-/// The listed servers to which the holder owes fast heartbeats: its first candidates by age (S5). With
-/// them come its neighbours of the ring, to which it beats at the same interval.
+/// The members to which the holder must send fast heartbeats: its first candidates by age (S5). Its
+/// neighbours on the ring get them at the same interval.
 pub(crate) fn first_candidates<'a>(
     listed: &'a [Identity],
     holder: &'a Identity,

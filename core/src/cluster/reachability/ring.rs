@@ -1,10 +1,10 @@
-//! Who beats to whom when there are more members than each can watch.
+//! Which members monitor each other when there are too many for each to monitor all.
 //!
-//! The ring is symmetric, unlike Akka's: two servers are connected only if each hears the
-//! other (rule R3), so whoever beats to a member must be beaten to by it.
+//! The ring is symmetric, unlike Akka's: two servers are connected only if each receives the
+//! other's heartbeats (rule R3), so heartbeats must go both ways.
 //!
-//! When all neighbours of a member die with it, nobody sees that one die. It
-//! is seen in the next round: the roster leaves out those that were seen, and the ring closes.
+//! If a member fails together with all of its neighbours, its failure is detected in a later round:
+//! the members whose failure was detected are removed from the roster, and the ring closes.
 
 use crate::identity::Identity;
 use crate::splitmix::mix;
@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 /// The members that `me` exchanges heartbeats with: all others while there are at most `monitored_by`
 /// of them, else the nearest `monitored_by / 2`, rounded up, on each side of the ring.
 ///
-/// Members lie on the ring in the order of a hash of their incarnation, so that neighbours are not
-/// of one host or one start. The hash is value-stable: every member computes the same ring, in
-/// every release.
+/// Members lie on the ring in the order of a hash of their incarnation, so that neighbours are
+/// unrelated to host and start order. The hash is value-stable: every member computes the same
+/// ring, in every release.
 #[must_use]
 pub fn neighbours(
     me: &Identity,
@@ -35,7 +35,7 @@ pub fn neighbours(
     after.chain(before).map(|one| (*one).clone()).collect()
 }
 
-/// Where it lies on the ring. The hash is a bijection: only equal incarnations have equal ones.
+/// The position on the ring. The hash is a bijection, so different incarnations never collide.
 fn place(identity: &Identity) -> (u64, &Identity) {
     (mix(identity.incarnation.0), identity)
 }
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn when_a_whole_arc_dies_round_by_round_every_dead_one_is_seen() {
-        // Nobody watches the middle of the arc until its ends are taken out.
+        // No survivor monitors the middle of the arc until its ends are removed.
         let mut all = members(16);
         let mut ring: Vec<Identity> = all.iter().cloned().collect();
         ring.sort_by(|a, b| place(a).cmp(&place(b)));

@@ -85,7 +85,7 @@ impl Topology {
         if Arc::ptr_eq(known, gossip) {
             return false;
         }
-        // The states of an idle cluster differ at most in who has seen them.
+        // The states of an idle cluster differ at most in their seen sets.
         let differs = known.members != gossip.members || known.reachability != gossip.reachability;
         *known = gossip.clone();
         differs
@@ -166,7 +166,7 @@ impl Topology {
         for member in self.neighbours.of(&state.me) {
             let reachable = self.hears.contains(member);
             let silence = detector.silence(state.now, member);
-            // No heartbeat yet, but not for long: nothing is known.
+            // No heartbeat has arrived yet, and the detection time has not passed: no verdict.
             if !reachable && silence.is_none_or(|silence| silence < state.times().detection) {
                 continue;
             }

@@ -7,8 +7,9 @@ use crate::identity::Identity;
 use crate::planted::planted;
 use std::time::Duration;
 
-/// The candidates, oldest first: listed, alive, with the store. Who leaves is one only while nobody
-/// else is, so that the singleton does not move again with it; who is ready to go never is.
+/// The candidates, oldest first: members that are alive and have the store. A `Leaving` member is
+/// one only if there is no other, so that the singleton need not move twice; an `Exiting` member
+/// never is.
 pub(crate) fn candidates<'a>(
     state: &'a State,
     peers: Peers<'a>,
@@ -26,8 +27,8 @@ pub(crate) fn candidates<'a>(
         .filter(move |one| !(somebody_stays && leaves(one)))
 }
 
-/// Lives, and has the store. Of one that owes us no heartbeats nothing is known of its store: the guards
-/// will tell.
+/// Whether a member is alive and has the store. Only heartbeats report access to the store, so a
+/// non-neighbour need only be reachable; the transaction's guards catch a wrong guess.
 pub(crate) fn is_alive(state: &State, peers: Peers<'_>, one: &Identity) -> bool {
     let times = state.times();
     let fresh = times.vacant_after.saturating_add(times.slow_beat);

@@ -6,8 +6,9 @@
 //! | its heartbeats say `vacant` | challenge at once, wait, claim: S7 |
 //! | no heartbeat for `claim-after`, or `pulse` unmoved for `hung-after` | challenge, wait, claim: S5, S6 |
 //!
-//! The i-th candidate waits 150 ms × i in every case (S8). A claim is a guess that the guards of
-//! its transaction check; a wrong one is refused by the store and costs nothing.
+//! The i-th candidate waits 150 ms × i in every case (S8). A claim is the transaction that takes
+//! the singleton over. It is a guess that its guards check: the store refuses a wrong one, at no
+//! cost.
 
 pub(crate) mod candidates;
 
@@ -41,12 +42,13 @@ struct Challenged {
 /// One server's part in keeping and moving the singleton.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Singleton {
-    /// Since when the holder that we know is the holder, or our count began again.
+    /// When the current holder became known, or when our timers were last restarted.
     counting_since: Time,
-    /// The holder's last heartbeat. The detector forgets it with a proof of death; the count goes on.
+    /// When the holder's last heartbeat arrived. It is kept here because the detector discards it
+    /// on a proof of death.
     heard: Time,
     proof: Option<(Identity, Time)>,
-    /// Of whom proof was taken so far, while they are listed.
+    /// The members against which a proof of death was accepted, while they are in the roster.
     victims: BTreeSet<Identity>,
     alive_after_proof: BTreeSet<Identity>,
     vacant_since: Option<Time>,
@@ -55,7 +57,7 @@ pub(crate) struct Singleton {
     committing: bool,
     retry_at: Option<Time>,
     pulses: u64,
-    /// When the holder raises `pulse` by itself, `None` for at once.
+    /// When the holder next advances `pulse` unchallenged; `None` means at once.
     pulse_due: Option<Time>,
     answered: Option<Version>,
     pulsing: bool,
@@ -79,11 +81,11 @@ impl Singleton {
         self.counting_since = now;
     }
 
-    /// A listed server beats; what counts is the holder's, and that of a victim.
+    /// Handles a heartbeat. Only those of the holder and of a member proved dead matter here.
     pub(crate) fn heard(&mut self, state: &State, from: &Identity, vacant: bool) {
         if !self.victims.is_empty() && self.victims.remove(from) {
-            // A victim that turns out to live, maybe long after the singleton was taken: proof is
-            // never taken against it again (S4).
+            // The member is alive after all, which may show long after the take-over. No proof of
+            // death is accepted against it again (S4).
             self.proof.take_if(|(victim, _)| victim == from);
             self.alive_after_proof.insert(from.clone());
             planted!(ProvedAgain => self.alive_after_proof.remove(from));
@@ -125,7 +127,8 @@ impl Singleton {
         }
     }
 
-    /// When something is due by itself, if that is before `other`, at which we are asked again.
+    /// The singleton's next deadline. May be `None` if it is not before `other`, the earliest
+    /// deadline of the other parts, at which this is called again.
     pub(crate) fn deadline(
         &self,
         state: &State,
@@ -143,7 +146,8 @@ impl Singleton {
         if self.committing || !state.has_store() {
             return None;
         }
-        // Whose turn it is takes long to tell: at most inputs nothing is due whosever it is.
+        // Computing our turn is costly, and after most inputs even the first candidate has nothing
+        // due before `other`.
         let earliest = self.claim_due(state, peers, Duration::ZERO)?;
         if other.is_some_and(|other| earliest >= other) {
             return None;
@@ -153,7 +157,7 @@ impl Singleton {
         Some(due)
     }
 
-    /// When a candidate of this turn may claim or challenge, for whatever reason comes first.
+    /// The earliest time at which a candidate whose turn adds `wait` may claim or challenge.
     fn claim_due(&self, state: &State, peers: Peers<'_>, wait: Duration) -> Option<Time> {
         let reasons = [
             self.proof.as_ref().map(|(_, at)| at.after(wait)),
@@ -193,7 +197,7 @@ impl Singleton {
                 }
             }
             SingletonOp::Challenge if done => {
-                // What took longer was this process, which stalled meanwhile.
+                // Any time beyond the store timeout was a pause of this process.
                 let took = state.now.since(sent).min(state.times().store_call);
                 let wait = state.times().challenge_wait.max(took.saturating_mul(3));
                 if let Some(challenged) = &mut self.challenged {
@@ -202,21 +206,22 @@ impl Singleton {
             }
             SingletonOp::Challenge => {
                 planted!(ChallengeNotForgotten => return);
-                // It was not made, so the next one need not wait its pause.
+                // The challenge failed, so the next need not wait for the pause between two.
                 self.challenged = None;
                 self.last_challenge = None;
             }
             SingletonOp::Claim(TakenBy::Challenge) => self.challenged = None,
             SingletonOp::Claim(TakenBy::Vacancy) => {
                 self.challenged = None;
-                // If it answered, its word was an old one; else its next heartbeat says so again.
+                // If the holder answered, its `vacant` flag was outdated; if not, its next
+                // heartbeat sets the flag again.
                 self.vacant_since = None;
             }
             SingletonOp::Claim(_) | SingletonOp::Grant => {}
         }
     }
 
-    /// Whether a grant may be sent now: nothing is on its way, and no pause runs.
+    /// Whether a hand-over may be sent: no commit is in flight, and no retry delay is running.
     pub(crate) fn can_hand_over(&self, now: Time) -> bool {
         !self.committing && self.retry_at.is_none_or(|at| now >= at)
     }
@@ -227,7 +232,7 @@ impl Singleton {
         self.take(state, successor, SingletonOp::Grant, None);
     }
 
-    /// The challenge of this epoch that the holder still owes a raise of `pulse`.
+    /// The challenge of this epoch that the holder has yet to answer by advancing `pulse`.
     fn asked(&self, state: &State) -> Option<Version> {
         planted!(AnswersOnce if self.answered.is_some() => return None);
         let challenge = state.records.challenge.as_ref();
@@ -237,13 +242,13 @@ impl Singleton {
             .filter(|version| self.answered != Some(*version))
     }
 
-    /// Whether the holder raises `pulse` by itself now.
+    /// Whether the holder's periodic write of `pulse` is due.
     fn is_time(&self, state: &State) -> bool {
         let is_due = self.pulse_due.is_none_or(|due| state.now >= due);
         is_due && !self.pulsing && state.holds_singleton()
     }
 
-    /// The holder's duties: raise `pulse` every 2 s, and once for every change of `challenge`.
+    /// The holder's duties: advance `pulse` every 2 s, and once for every change of `challenge`.
     fn keep(&mut self, state: &mut State) {
         assert!(state.holds_singleton(), "only the holder raises `pulse`");
         let asked = self.asked(state);
@@ -268,7 +273,7 @@ impl Singleton {
             return;
         }
         let epoch = state.epoch();
-        // While we had no store the holder may have had none either, and could not answer.
+        // While we could not reach the store, the holder may have been unable to answer too.
         let answers = state
             .store
             .reachable_since()
@@ -294,7 +299,7 @@ impl Singleton {
                 } else {
                     TakenBy::Challenge
                 };
-                // The guard on `pulse` tells whether the holder answered.
+                // The guard on `pulse` fails if the holder answered.
                 self.claim(state, by, Some(challenged.baseline));
             }
         } else if state.now >= self.challenge_due(state, peers, wait) {
@@ -302,14 +307,15 @@ impl Singleton {
         }
     }
 
-    /// Since when the holder says that it is vacant (S7). Its word may have been kept back on the way:
-    /// a holder that raised `pulse` a moment ago has the store, and any other is challenged.
+    /// From when the holder's `vacant` flag counts (S7). Its heartbeat may have been delayed: a
+    /// holder that has just advanced `pulse` has the store, and any other is challenged.
     fn vacant_at(&self, state: &State) -> Option<Time> {
         let without = state.records.pulse_moved.after(state.times().vacant_after);
         self.vacant_since.map(|at| at.max(without))
     }
 
-    /// When silence, a standing `pulse` or the holder's own word is reason to challenge (S5, S6, S7).
+    /// When missing heartbeats, a stalled `pulse` or the `vacant` flag justify a challenge (S5, S6,
+    /// S7).
     fn challenge_due(&self, state: &State, peers: Peers<'_>, wait: Duration) -> Time {
         let times = state.times();
         let silent = self.heard.max(self.counting_since);
@@ -320,7 +326,7 @@ impl Singleton {
             "neighbours of another roster"
         );
         let by_silence = expects_heartbeats.then(|| silent.after(times.claim_after));
-        // Without the store nobody sees `pulse`, and the holder cannot raise it.
+        // While the store is unavailable we cannot see `pulse`, and the holder cannot advance it.
         let watched = self.counting_since.max(state.store.reachable_since());
         let still = state.records.pulse_moved.max(watched);
         let by_pulse = still.after(times.hung_after);
@@ -341,7 +347,7 @@ impl Singleton {
             state.records.pulse,
             state.records.challenge.clone(),
         ) else {
-            // A record that cannot be read was reported; it may be repaired.
+            // An unreadable record has been reported, and may be repaired.
             self.retry_at = Some(state.now.after(RETRY));
             return;
         };
@@ -375,8 +381,8 @@ impl Singleton {
         self.take(state, me, SingletonOp::Claim(by), baseline);
     }
 
-    /// S2, S9: one transaction, guarded by `singleton` and by the `cluster` that lists the new
-    /// holder; it raises `pulse` too.
+    /// S2, S9: moves the singleton in one transaction, guarded by `singleton` and by the `cluster`
+    /// record in which the new holder is a member. It advances `pulse` too.
     fn take(
         &mut self,
         state: &mut State,
@@ -390,7 +396,7 @@ impl Singleton {
             state.records.singleton.clone(),
             state.cluster_version(),
         ) else {
-            // A record that cannot be read was reported; it may be repaired.
+            // An unreadable record has been reported, and may be repaired.
             self.retry_at = Some(state.now.after(RETRY));
             return;
         };
@@ -423,7 +429,7 @@ impl Singleton {
     }
 }
 
-/// S8: 150 ms for each older candidate; `None` for who is no candidate.
+/// S8: 150 ms for each older candidate; `None` if this server is not a candidate.
 fn turn(state: &State, peers: Peers<'_>) -> Option<Duration> {
     let older = candidates(state, peers).position(|one| *one == state.me)?;
     let older = u32::try_from(older).unwrap_or(u32::MAX);
@@ -431,14 +437,14 @@ fn turn(state: &State, peers: Peers<'_>) -> Option<Duration> {
     Some(state.times().candidate_step.saturating_mul(older))
 }
 
-/// When a holder that raises `pulse` now does so again: half-way between the times at which it lists
-/// all records, which need not wait for that write then.
+/// When the holder next advances `pulse`: half-way between two of its periodic listings of all
+/// records, so that these need not wait for the write.
 fn next_pulse(state: &State) -> Time {
     let pulse = state.times().pulse;
     state.now.after(pulse / 2).next(pulse).before(pulse / 2)
 }
 
-/// What neighbours of the present roster and holder tell.
+/// Recomputes `Neighbours::is_first_candidate` from the current roster and holder.
 fn is_first_candidate(state: &State) -> bool {
     let (Some(roster), Some(holder)) = (state.roster(), state.holder()) else {
         return false;

@@ -15,7 +15,7 @@ enum Step {
     Leave(u16, u16),
     Join(u16, u16),
     GoAway(u16, u16),
-    /// The store lists or leaves out this server, and this one reads it.
+    /// Server `a` admits or removes server `b` in the store, and adopts the new roster.
     Roster(u16, u16),
     Read(u16),
 }
@@ -34,7 +34,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The store's roster beside the cluster. An incarnation once left out is never listed again (F2).
+/// Changes the store's roster. A removed incarnation is never admitted again (F2).
 fn change_roster(store: &mut Roster, ever: &mut BTreeSet<Identity>, subject: &Identity) {
     if store.lists(subject) {
         let stay = store.listed.iter().filter(|one| *one != subject);
@@ -60,8 +60,8 @@ fn take(cluster: &mut Cluster, store: &mut Roster, ever: &mut BTreeSet<Identity>
 }
 
 proptest! {
-    /// In any history every state stays sound, nobody
-    /// listed comes back, and once all read the roster and hear each other, they agree.
+    /// In any history every state stays valid and no removed member comes back. Once all members
+    /// have read the roster and reach each other, they agree.
     #[test]
     fn in_any_history_states_stay_sound_and_agree_in_the_end(
         steps in proptest::collection::vec(any_step(), 0..60)
@@ -100,7 +100,7 @@ proptest! {
         }
     }
 
-    /// While nobody is removed, clocks tell what the states tell.
+    /// While no member is removed, clocks are ordered as their states are.
     #[test]
     fn clocks_and_states_relate_alike_while_nobody_is_removed(
         steps in proptest::collection::vec(any_step(), 0..60)

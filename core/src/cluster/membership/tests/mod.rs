@@ -1,4 +1,4 @@
-//! Stories and laws of one server's membership.
+//! Scenarios and properties of one server's membership.
 
 use super::*;
 use crate::identity::{Address, Incarnation};
@@ -22,7 +22,7 @@ fn roster(generation: u64, listed: &[Identity]) -> Roster {
     }
 }
 
-/// Servers that send each other their states. Whoever is asked for a reply sends one.
+/// Servers that send each other their states, and reply when asked to.
 #[derive(Default)]
 struct Cluster {
     servers: BTreeMap<Identity, Membership>,
@@ -30,7 +30,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Servers 1 to `count`, all listed, all agreed.
+    /// Servers 1 to `count`, all members, with equal states.
     fn of(count: u16) -> Self {
         let listed: Vec<Identity> = (1..=count).map(id).collect();
         let mut cluster = Self::default();
@@ -78,7 +78,7 @@ impl Cluster {
         }
     }
 
-    /// Two rounds in which everyone tells everyone.
+    /// Two rounds in which every server sends its state to every other.
     fn settle(&mut self) {
         let running: Vec<Identity> = self.servers.keys().cloned().collect();
         for from in running.iter().chain(&running) {
@@ -128,12 +128,12 @@ fn gossip_that_is_not_for_me_or_does_not_contain_me_is_dropped() {
         receiver.receive(&id(1), &life(2, 9), &state),
         Received::default()
     );
-    // From who is no member.
+    // From a non-member.
     assert_eq!(
         receiver.receive(&id(7), &id(2), &state),
         Received::default()
     );
-    // Not sound: seen by who is no member.
+    // Invalid: seen by a non-member.
     let mut bad = (*state).clone();
     bad.seen.insert(id(7));
     assert_eq!(
@@ -171,7 +171,7 @@ fn a_state_of_a_lower_generation_is_answered_and_never_merged() {
         }
     );
     assert_eq!(*cluster.at(&id(1)), before);
-    // The one left out takes nothing of the answer, but learns that the roster moved (R6).
+    // The removed server merges nothing of the reply, but learns that the roster changed (R6).
     let answer = cluster.at(&id(1)).gossip().clone();
     let received = cluster.at(&id(3)).receive(&id(1), &id(3), &answer);
     assert_eq!(
@@ -207,7 +207,7 @@ fn a_removed_member_does_not_come_back_by_a_lagging_peer() {
     cluster.expect_agreed();
     assert_eq!(cluster.at(&id(2)).status(&id(3)), None);
     assert!(!cluster.at(&id(2)).add_joining(&id(3), "1"), "a late Join");
-    // A joiner that went away does not come back by who still knows it.
+    // A removed joiner is not brought back by a member that still knows it.
     cluster.at(&id(1)).add_joining(&id(4), "1");
     cluster.tell(&id(1));
     cluster.at(&id(1)).remove_joining(&id(4));
@@ -232,7 +232,7 @@ fn a_member_that_leaves_goes_through_leaving_and_exiting() {
     cluster.servers.remove(&id(2));
     cluster.settle();
     assert_eq!(cluster.at(&id(1)).status(&id(3)), Some(Status::Exiting));
-    // Exiting ones need not have seen; 2 must.
+    // An `Exiting` member need not have seen the state; 2 must.
     let blockers = cluster.at(&id(1)).blockers();
     assert_eq!(blockers, BTreeMap::from([(id(2), Blocker::HasNotSeen)]));
     cluster.at(&id(1)).adopt(&roster(6, &[id(1), id(2)]));
@@ -281,7 +281,7 @@ fn a_pair_that_did_not_hear_each_other_heals() {
 
 #[test]
 fn a_dead_observers_word_goes_with_it() {
-    // A alone said that B is unreachable, and died.
+    // Only 3 reported 2 unreachable, and then died.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(3)).observe(&id(2), false);
     cluster.settle();

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 #[test]
 fn a_restarted_server_that_reads_its_own_old_life_in_the_roster_goes_on_joining() {
-    // Rule F2: it is about to replace it. Nothing was listed since it asked.
+    // Rule F2: it is about to replace its old incarnation. Nobody was admitted since it asked.
     let mut server = Membership::new(life(2, 2), "1".to_owned());
     assert!(server.adopt(&roster(5, &[id(1), id(2)])));
     assert_eq!(server.status(&life(2, 2)), Some(Status::Joining));
     assert_eq!(server.status(&id(2)), Some(Status::Up));
-    // The same when gossip tells it first.
+    // The same when it learns the roster from gossip first.
     let mut cluster = Cluster::of(2);
     cluster.start(&life(2, 2));
     cluster.at(&id(1)).add_joining(&life(2, 2), "1");
@@ -27,8 +27,8 @@ fn a_restarted_server_that_reads_its_own_old_life_in_the_roster_goes_on_joining(
 
 #[test]
 fn a_joiner_that_the_newer_state_knows_is_no_older_life() {
-    // Both know 2's third life; only the sender knows that its second one was listed before it
-    // asked.
+    // Both know 3's third incarnation; only the sender knows that the second was admitted before
+    // the third asked.
     let mut cluster = Cluster::of(2);
     cluster
         .at(&id(2))
@@ -59,7 +59,7 @@ fn who_is_not_heard_is_not_listened_to_but_its_newer_roster_is_noticed() {
 
 #[test]
 fn what_a_member_that_is_down_says_blocks_nobody() {
-    // Only arbitration by gossip marks members `Down`; theirs is understood.
+    // Only arbitration by gossip marks members `Down`; that status is still understood.
     let mut cluster = Cluster::of(3);
     cluster.at(&id(3)).observe(&id(2), false);
     cluster.settle();
@@ -75,7 +75,7 @@ fn what_a_member_that_is_down_says_blocks_nobody() {
     assert!(cluster.at(&id(1)).unreachable().contains(&id(2)));
 }
 
-/// A joiner that is not admitted comes again every ten seconds, as another incarnation.
+/// A joiner that is not admitted retries every ten seconds, as a new incarnation.
 #[test]
 fn former_incarnations_of_a_joiner_stay_removed_beyond_the_limit_of_tombstones() {
     let at = |port, incarnation| Identity::new(Address::new("h", port), Incarnation(incarnation));
