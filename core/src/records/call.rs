@@ -1,4 +1,4 @@
-//! Calls that change contexts, and keys of idempotency (rules C).
+//! Requests that change contexts ("calls"), and idempotency keys (rules C).
 
 use crate::identity::{CallId, ContextId, JobId};
 use crate::records::Rest;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The field of [`CallRecord::pin`].
 pub(super) const PIN: Extension<ContextId> = Extension::new("pin");
 
-/// What a call asks of the holder.
+/// The operation that a call requests of the singleton holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "operation", rename_all = "kebab-case")]
 pub enum CallOperation {
@@ -22,7 +22,7 @@ pub enum CallOperation {
         name: String,
         /// Its settings, merged with the server's defaults: JSON text.
         settings: String,
-        /// Stops by itself after its one job.
+        /// Whether the context stops by itself after its one job.
         adhoc: bool,
     },
     /// Stop the context of this name.
@@ -50,20 +50,20 @@ impl CallOperation {
     }
 }
 
-/// How far a call is (C2).
+/// The state of a call (C2).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum CallState {
     /// Written by the gateway, not yet decided.
     Open,
-    /// The holder wrote its intents; it names its object.
+    /// The holder has written the call's intents and chosen its context.
     Accepted {
         /// The context that the call acts on.
         context: ContextId,
-        /// By when the holder settles it whatever its object did, by the store's clock.
+        /// The store time at which the holder settles the call, whatever the context's state.
         until: Stamp,
     },
-    /// Over; nothing changes any more.
+    /// The terminal state.
     Settled {
         /// How it ended.
         outcome: CallOutcome,
@@ -79,7 +79,7 @@ pub enum CallOutcome {
         /// The id of the context that runs.
         context: ContextId,
     },
-    /// The context is final.
+    /// The context is in a terminal state.
     ContextStopped {
         /// The id of the context that ended.
         context: ContextId,
@@ -89,15 +89,15 @@ pub enum CallOutcome {
         /// The id of the context that is stopping.
         context: ContextId,
     },
-    /// Refused: a context of that name is not final.
+    /// Refused: a context of that name exists and is not in a terminal state.
     ContextExists,
-    /// Refused: no context of that name that is not final.
+    /// Refused: there is no context of that name, or only in a terminal state.
     ContextNotFound,
     /// The context could not be started.
     ContextFailed {
         /// The id of the context that failed.
         context: ContextId,
-        /// What went wrong, as answers show it.
+        /// The error, as responses show it.
         error: JobError,
     },
     /// Refused by a limit of the cluster.
@@ -105,12 +105,12 @@ pub enum CallOutcome {
         /// Which limit, with its number.
         limit: String,
     },
-    /// Nobody decided it before its deadline (C4).
+    /// No holder decided it before its deadline (C4).
     Expired,
 }
 
 impl CallOutcome {
-    /// Whether the key of idempotency is kept: successes keep it, refusals and expiry free it (C5).
+    /// Whether the idempotency key is kept: successes keep it, refusals and expiry free it (C5).
     #[must_use]
     pub const fn keeps_key(&self) -> bool {
         match self {
@@ -150,17 +150,17 @@ impl DeletionMode {
 pub struct CallRecord {
     /// Its id, made by the gateway.
     pub id: CallId,
-    /// Who asks.
+    /// The requesting user.
     pub user: String,
     /// The route, as `POST /contexts`.
     pub route: String,
-    /// The digest under which its key of idempotency lies, if it has one.
+    /// The digest under which its idempotency key is stored, if it has one.
     pub key: Option<String>,
     /// Milliseconds from the stamp of the record's creation within which it must be decided (C4).
     pub deadline_ms: u64,
-    /// What it asks.
+    /// The requested operation.
     pub operation: CallOperation,
-    /// How far it is.
+    /// Its state.
     pub progress: CallState,
     /// What a newer release added.
     #[serde(flatten, deserialize_with = "super::decoders::call")]
@@ -211,7 +211,7 @@ impl Versioned<CallRecord> {
         (self.created).after(Duration::from_millis(self.value.deadline_ms))
     }
 
-    /// How long it is from this time of the store to the call's deadline; `None` when it is past
+    /// The time from the store time `reached` to the call's deadline; `None` if that has passed
     /// (C4).
     #[must_use]
     pub fn remaining(&self, reached: Stamp) -> Option<Duration> {
@@ -220,7 +220,7 @@ impl Versioned<CallRecord> {
     }
 }
 
-/// A key of idempotency (C5): which call or job a request of this key made.
+/// An idempotency key (C5), with the call or job that its request created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// The digest of the request; another body under the same key is refused with 422.
@@ -232,7 +232,7 @@ pub struct KeyRecord {
     pub rest: Rest,
 }
 
-/// What a key of idempotency belongs to.
+/// The object that an idempotency key belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyObject {

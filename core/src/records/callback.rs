@@ -1,4 +1,4 @@
-//! A job's callback: where its outcome is posted, and how far delivery has come.
+//! A job's callback: where its outcome is posted, and the state of its delivery.
 //!
 //! A pending callback is a record of its own, written before its job. So no driver or singleton
 //! holder has to know of callbacks, and those of an older release need not. When delivery ends, the
@@ -13,13 +13,13 @@ use crate::store::key::{Key, escape};
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// The most pending callbacks of a cluster: half of what a folder may hold (C1).
+/// The maximum number of pending callbacks in a cluster: half of what a folder may hold (C1).
 pub const PENDING_CALLBACKS_MAX: usize = 10_000;
 
-/// The field of a final job that holds the report.
+/// The field of an ended job that holds the report.
 pub(super) const REPORT: Extension<CallbackReport> = Extension::new("callback");
 
-/// How far delivery has come.
+/// The state of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]
@@ -32,7 +32,7 @@ pub enum CallbackStatus {
     Retrying,
     /// The receiver has accepted it.
     Delivered,
-    /// Delivery was given up.
+    /// Delivery was abandoned.
     Failed,
 }
 
@@ -42,7 +42,7 @@ pub enum CallbackStatus {
 pub struct CallbackReport {
     /// The URL without credentials and query.
     pub url: String,
-    /// How far delivery has come.
+    /// The state of the delivery.
     pub status: CallbackStatus,
     /// Attempts that were claimed.
     pub attempts: u32,
@@ -50,7 +50,7 @@ pub struct CallbackReport {
     pub last_error: Option<String>,
     /// When the next attempt is due. While one is under way, that is when its claim expires.
     pub due: Option<Stamp>,
-    /// When it was delivered or given up.
+    /// When it was delivered or abandoned.
     pub ended: Option<Stamp>,
 }
 

@@ -1,4 +1,4 @@
-//! The `cluster` record: who founded it, its secret, and its roster (rules F, R).
+//! The `cluster` record: the cluster's id, secret and roster (rules F, R).
 
 use crate::identity::{ClusterId, Identity};
 use crate::records::Rest;
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The number of a roster: one more with every change; a generation has at most one successor (R1).
+/// The number of a roster. Every change increments it, and a generation has at most one successor
+/// (R1).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -27,7 +28,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// The secret of a cluster; its holders prove membership with it. Never printed.
+/// The secret with which nodes prove that they belong to a cluster. It is never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(pub String);
@@ -38,17 +39,17 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The listed servers of one generation, in order of age: the first is the oldest.
+/// The member list in the store, for one generation, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
     /// Its number.
     pub generation: Generation,
-    /// The listed incarnations, oldest first.
+    /// The members, oldest first.
     pub listed: Vec<Identity>,
 }
 
 impl Roster {
-    /// Whether this incarnation is listed.
+    /// Whether this incarnation is a member.
     #[must_use]
     pub fn lists(&self, identity: &Identity) -> bool {
         self.listed.contains(identity)
@@ -60,13 +61,13 @@ impl Roster {
         self.listed.iter().position(|listed| listed == identity)
     }
 
-    /// The oldest listed server.
+    /// The oldest member.
     #[must_use]
     pub fn oldest(&self) -> Option<&Identity> {
         self.listed.first()
     }
 
-    /// The next generation, with only these of the listed servers.
+    /// The next generation, with only the members in `stay`.
     #[must_use]
     pub fn keeping(&self, stay: &BTreeSet<Identity>) -> Self {
         let listed = self

@@ -1,4 +1,4 @@
-//! Contexts, who owns them, and what their drivers say of themselves (rules E).
+//! Contexts, their owning drivers, and the drivers' statuses (rules E).
 
 use crate::identity::{ContextId, Identity, Incarnation};
 use crate::records::Rest;
@@ -14,7 +14,7 @@ pub enum ContextState {
     Started,
     /// Its driver runs jobs.
     Running,
-    /// Told to stop.
+    /// It was asked to stop.
     Stopping,
     /// Its attempt has ended, and its restart policy starts another one (E12).
     Restarting,
@@ -27,7 +27,7 @@ pub enum ContextState {
 }
 
 impl ContextState {
-    /// Whether nothing changes any more.
+    /// Whether this is a terminal state.
     #[must_use]
     pub const fn is_final(self) -> bool {
         match self {
@@ -36,7 +36,7 @@ impl ContextState {
         }
     }
 
-    /// The word in answers and lists.
+    /// The name in responses and lists.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -66,7 +66,7 @@ impl IntentNumber {
     }
 }
 
-/// What the holder wants done for a context.
+/// The action that the singleton holder requests for a context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "intent", rename_all = "kebab-case")]
 pub enum IntentKind {
@@ -75,18 +75,18 @@ pub enum IntentKind {
         /// The server that launches it.
         launcher: Identity,
     },
-    /// The driver ends its engine and itself.
+    /// The driver stops its engine and exits.
     Stop,
 }
 
-/// An intent: recorded, then done, then confirmed (W5).
+/// A requested action. It is first recorded, then carried out, then confirmed (W5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
-    /// Its number; a driver of another number comes too late (E2).
+    /// Its number. A driver that was launched for another number is outdated (E2).
     pub number: IntentNumber,
     /// When it was recorded, by the store's clock.
     pub since: Stamp,
-    /// What is wanted.
+    /// The requested action.
     pub kind: IntentKind,
 }
 
@@ -99,33 +99,33 @@ pub struct ContextRecord {
     pub name: String,
     /// Its settings: JSON text.
     pub settings: String,
-    /// Stops by itself after its one job.
+    /// Whether it stops by itself after its one job.
     pub adhoc: bool,
-    /// Who created it.
+    /// The user who created it.
     pub user: String,
     /// Its state.
     pub state: ContextState,
-    /// What is wanted of it; `None` once it runs and nothing is wanted.
+    /// The pending intent; `None` once it runs and nothing is requested.
     pub intent: Option<Intent>,
-    /// The state that it will be final in, once the holder has ended its attempt: whoever holds
-    /// the singleton then finishes what is left (S9).
+    /// Its coming terminal state, set when the holder ends its attempt, so that any later holder
+    /// can finish the rest (S9).
     pub ending: Option<ContextState>,
     /// When it was accepted.
     pub started: Stamp,
-    /// When it became final.
+    /// When it reached a terminal state.
     pub ended: Option<Stamp>,
-    /// Of a final or restarted context: the last attempt that was ended by time or by force. A server on
-    /// its host kills what is left of it.
+    /// For an ended or restarted context: the last attempt that was ended by a timeout or by force.
+    /// A server on its host kills its remaining processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_up: Option<GivenUp>,
     /// Why it failed.
     pub error: Option<JobError>,
-    /// Spark's application id, once the driver said it.
+    /// Spark's application id, once the driver has reported it.
     pub application_id: Option<String>,
     /// Address of the Spark UI, if it is on.
     pub url: Option<String>,
-    /// Of an ad-hoc context: the digest under which the key of its creation lies. It is freed with
-    /// the context: from then on the job's key alone tells whether there was a job (C5).
+    /// For an ad-hoc context: the digest of its creation's idempotency key. That key is freed with
+    /// the context; from then on only the job's key shows whether there was a job (C5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// What a newer release added.
@@ -133,12 +133,12 @@ pub struct ContextRecord {
     pub rest: Rest,
 }
 
-/// A process of a host, so that a kill or a proof of death hits this one and no other (E5).
+/// Identifies a process on a host, so that a kill or a proof of death cannot apply to another (E5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessId {
     /// The machine's id.
     pub host: String,
-    /// Which boot of it.
+    /// The id of the machine's boot.
     pub boot: String,
     /// The process id.
     pub pid: u32,
@@ -149,29 +149,30 @@ pub struct ProcessId {
 /// The driver incarnation that has taken a context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
-    /// Which driver.
+    /// The driver's incarnation.
     pub driver: Incarnation,
-    /// Where it runs, as a process.
+    /// The driver's process.
     pub process: ProcessId,
 }
 
-/// An attempt that was ended by time: its processes may live on, and are killed (E8, W5).
+/// An attempt that was declared lost. Its processes may still run, and are killed (E8, W5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenUp {
-    /// The intent that it was launched by.
+    /// The intent that launched it.
     pub intent: IntentNumber,
-    /// Who owned the context.
+    /// The driver that owned the context.
     pub owner: Owner,
 }
 
-/// Who owns a context. Cleared in place, never deleted, while its context exists (W3).
+/// The driver that owns a context. While the context exists, this record is cleared in place and
+/// never deleted (W3).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerRecord {
-    /// The intent that a driver must have been launched by to take it.
+    /// Only a driver that this intent launched may take the context.
     pub intent: IntentNumber,
     /// The owner; `None` before it is taken and after the attempt was ended.
     pub owner: Option<Owner>,
-    /// The attempt whose driver nobody heard any more, from its end on.
+    /// The attempt whose driver was declared lost, once that attempt has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_up: Option<GivenUp>,
     /// What a newer release added.
@@ -179,15 +180,15 @@ pub struct OwnerRecord {
     pub rest: Rest,
 }
 
-/// How far a driver is.
+/// The phase of a driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "phase", rename_all = "kebab-case")]
 pub enum DriverPhase {
-    /// It has not said anything yet.
+    /// It has not reported anything yet.
     Silent,
-    /// It took its record and starts the engine.
+    /// It has taken its owner record and is starting the engine.
     Starting,
-    /// The engine is there; jobs are run.
+    /// The engine is ready and runs jobs.
     Ready {
         /// Spark's application id, if the engine has one.
         application_id: Option<String>,
@@ -196,9 +197,9 @@ pub enum DriverPhase {
     },
     /// The engine is gone and the driver is about to exit.
     Ended {
-        /// Whether it was asked to (a stop, or an ad-hoc context whose job is over).
+        /// Whether it ended gracefully: after a stop, or after the job of an ad-hoc context.
         orderly: bool,
-        /// Why, when it was not asked to.
+        /// The cause, if it did not end gracefully.
         error: Option<JobError>,
     },
 }
@@ -211,16 +212,17 @@ const fn is_none(room: &u32) -> bool {
     *room == 0
 }
 
-/// What a driver says of itself; written under its fence on `owner` (E8).
+/// A driver's status and store heartbeat, written under its fence on `owner` (E8).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifeRecord {
-    /// Which driver wrote it; `None` until one did.
+    /// The driver that wrote it; `None` until one has.
     pub driver: Option<Incarnation>,
-    /// How far it is.
+    /// The driver's phase.
     pub phase: DriverPhase,
-    /// How often it gave a sign of life.
+    /// The number of store heartbeats so far.
     pub count: u64,
-    /// How many jobs each server may add to its queue by itself, as long as this record stands.
+    /// How many jobs each server may add to the driver's queue without asking, while this version
+    /// of the record is current.
     #[serde(default, skip_serializing_if = "is_none")]
     pub room: u32,
     /// What a newer release added.
@@ -228,7 +230,8 @@ pub struct LifeRecord {
     pub rest: Rest,
 }
 
-/// Where the last final context of a name lies: under its id, in the folder of its hour.
+/// Points from a name to a context: its current one, or the last that ended. An ended context is
+/// stored under its id, in the folder of its hour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameRecord {
     /// The context.

@@ -1,8 +1,9 @@
 //! Data files: uploads that jobs read.
 //!
-//! A file's name ends with its upload time, and its record lies under the digits of that time. The
-//! [`DataIndex`] changes with every upload and deletion. It makes the times unique, so a name never
-//! stands for two contents, and it counts the files, so their folder stays within its limit (C1).
+//! A file's name ends with its upload time, and its record is stored under the digits of that time.
+//! The [`DataIndex`] changes with every upload and deletion. It makes the times unique, so a name
+//! never stands for two contents, and it counts the files, so their folder stays within its limit
+//! (C1).
 
 use crate::records::Rest;
 use crate::records::layout::Layout;
@@ -13,10 +14,10 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most data files of a cluster.
+/// The maximum number of data files in a cluster.
 pub const DATA_FILES_MAX: u32 = 10_000;
-/// What stands in the name of a data file's object, after its hash. Older releases take such an
-/// object for none of theirs, and never sweep it.
+/// The marker after the hash in the name of a data file's object. Older releases do not recognise
+/// such an object, and never sweep it.
 pub const DATA_OBJECT: &str = "data-";
 
 /// The end of every name, with a zero for each digit.
@@ -32,7 +33,7 @@ pub struct DataRecord {
     pub object: String,
     /// Its size.
     pub bytes: u64,
-    /// Who uploaded it.
+    /// The user who uploaded it.
     pub user: String,
     /// What a newer release added.
     #[serde(flatten, deserialize_with = "super::decoders::data_file")]
@@ -137,8 +138,8 @@ impl DataIndex {
     }
 }
 
-/// Objects of data files that no record has named so far: what a failed upload or deletion has left.
-/// The rules of [`crate::records::orphans`] apply to them.
+/// Objects of data files that no record seen so far refers to: leftovers of a failed upload or
+/// deletion. The rules of [`crate::records::orphans`] apply to them.
 #[derive(Clone, Debug)]
 pub struct DataSuspects(BTreeSet<String>);
 
@@ -153,10 +154,10 @@ impl DataSuspects {
         Self(objects.iter().filter(is_data).cloned().collect())
     }
 
-    /// Takes off the objects of the data files in this folder.
+    /// Removes the objects that the data files in this folder refer to.
     ///
     /// # Errors
-    /// A record cannot be read: it may name anything, so nothing may be deleted.
+    /// A record cannot be read. It may refer to any object, so nothing may be deleted.
     pub fn see(&mut self, folder: &Key, found: &Snapshot) -> Result<(), RecordError> {
         for (key, stored) in found.in_folder(folder) {
             let file = decode::<DataRecord>(key, "a data file", stored)?;
@@ -165,13 +166,13 @@ impl DataSuspects {
         Ok(())
     }
 
-    /// Whether all are named.
+    /// Whether no suspect is left.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The names of those that are left.
+    /// The names of the remaining suspects.
     pub fn into_names(self) -> impl Iterator<Item = String> {
         self.0.into_iter()
     }
@@ -184,8 +185,8 @@ impl Layout {
         self.root().child("data")
     }
 
-    /// Where the data file of this name would lie; `None` if no file can have the name. The record
-    /// there may be that of a file with another prefix.
+    /// The key for a data file of this name; `None` if no file can have the name. The record there
+    /// may be that of a file with another prefix.
     #[must_use]
     pub fn data_file(&self, name: &str) -> Option<Key> {
         let end = name.get(name.len().checked_sub(NAME_END.len())?..)?;

@@ -1,7 +1,7 @@
 //! What is left of a job that has expired while its idempotency key is still in force (rule C5).
 //!
-//! A repeat of its request must not run it again, and nothing but its record leads to the key. So the
-//! record stays without its content. For every other purpose the job is gone.
+//! A repeated request must not run it again, and only its record points to the key. So the record
+//! stays, without its content. For every other purpose the job is gone.
 
 use crate::records::extension::Extension;
 use crate::records::job::JobRecord;

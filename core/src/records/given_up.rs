@@ -1,8 +1,9 @@
-//! Which drivers that stand on a host were given up: what a server there may kill (rule E8). Pure.
+//! Finds the drivers on a host that were declared lost, which a server there may kill (rule E8). No
+//! I/O.
 //!
-//! The holder can kill on its own host only (E5). What a store gives may be old, but an attempt that was given
-//! up never owns its context again: what a record says of it holds whenever it was read. Anything else, also that there
-//! is no record, proves nothing.
+//! The holder can kill only on its own host (E5). A read may be stale, but an attempt that was
+//! declared lost never owns its context again, so such a record stays true however old it is.
+//! Anything else, including a missing record, proves nothing.
 
 use crate::identity::ContextId;
 use crate::records::context::{ContextRecord, GivenUp};
@@ -10,10 +11,11 @@ use crate::records::layout::Layout;
 use crate::store::decode;
 use crate::store::transaction::{Query, Snapshot};
 
-/// Contexts that one query asks for: two records of 256 KiB each at most (W6).
+/// Contexts per query; each has two records of at most 256 KiB (W6).
 const CONTEXTS_AT_ONCE: usize = 40;
 
-/// Queries for the contexts whose drivers stand, each to be shown to [`given_up`].
+/// The queries for the contexts in `standing`, whose drivers are on this host. Pass each result to
+/// [`given_up`].
 #[must_use]
 pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
     let some = standing.chunks(CONTEXTS_AT_ONCE);
@@ -22,7 +24,7 @@ pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
         .collect()
 }
 
-/// The attempts that were given up, of the contexts that were found.
+/// The attempts that were declared lost, among the contexts in `found`.
 #[must_use]
 pub fn given_up(found: &Snapshot) -> Vec<(ContextId, GivenUp)> {
     let named = found.records.iter().filter_map(|(key, stored)| {

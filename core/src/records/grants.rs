@@ -1,8 +1,8 @@
 //! The rights that owners give to users and roles.
 //!
-//! The grants of a binary or data file lie in its record, and go with it. Only the singleton holder
-//! writes a context's record, so a context's grants have a record of their own, under the context's id.
-//! They hold until the context ends.
+//! The grants of a binary or data file are stored in its record, and are deleted with it. Only the
+//! singleton holder writes a context's record, so a context's grants have a record of their own,
+//! under the context's id. They hold until the context ends.
 //!
 //! An object belongs to its creator until it is handed over. Its grants then name the owner.
 
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The most grants of one object.
+/// The maximum number of grants for one object.
 pub const GRANTS_MAX: usize = 64;
 /// The folder of [`ContextGrants`].
 pub(super) const CONTEXT_GRANTS: &str = "context-grants";
@@ -150,7 +150,7 @@ impl Grants {
         Ok(())
     }
 
-    /// Those to users, and then those to roles, each by name.
+    /// The grants to users, then those to roles, each sorted by name.
     pub fn entries(&self) -> impl Iterator<Item = (Grantee, Right)> {
         let users = (self.users.iter()).map(|(name, right)| (Grantee::User(name.clone()), right));
         let roles = (self.roles.iter()).map(|(name, right)| (Grantee::Role(name.clone()), right));
@@ -171,7 +171,8 @@ impl Grants {
         self.owner.clone().unwrap_or_else(creator)
     }
 
-    /// The other grants stay. One to the new owner goes, or it would outlast their ownership.
+    /// Changes the owner. A grant to the new owner is removed, or it would outlast their ownership;
+    /// the other grants stay.
     pub(crate) fn hand_over(&mut self, owner: &Grantee) {
         match owner {
             Grantee::User(user) => self.users.remove(user),

@@ -17,7 +17,7 @@ pub(super) const PAST_ATTEMPTS: Extension<Vec<PastAttempt>> = Extension::new("pa
 pub(super) const PREVIOUS: Extension<ContextId> = Extension::new("previous");
 pub(super) const STARTS: Extension<Vec<(u32, Stamp)>> = Extension::new("starts");
 pub(super) const KILLED_BY: Extension<String> = Extension::new("killed_by");
-/// Of a batch or session, and of the operation that stops its context.
+/// Stored in a batch or session, and in the call that stops its context.
 pub(super) const STOPPED_BY: Extension<String> = Extension::new("stopped_by");
 
 /// How many attempts of a context or a job are kept.
@@ -50,7 +50,7 @@ pub enum StopCause {
 pub struct Stop {
     /// Why it was stopped.
     pub cause: StopCause,
-    /// Who asked for that.
+    /// The user who requested the stop.
     pub user: Option<String>,
 }
 
@@ -103,7 +103,7 @@ impl ContextRecord {
         PAST_ATTEMPTS.get(&self.rest).unwrap_or_default()
     }
 
-    /// Of a context that has ended: the one that had its name before.
+    /// For an ended context: the previous context of the same name.
     #[must_use]
     pub fn previous(&self) -> Option<ContextId> {
         PREVIOUS.get(&self.rest)

@@ -1,8 +1,8 @@
 //! Jobs that `doyen import` copied from spark-jobserver.
 //!
-//! History lies by the hour of an id (C1), and the ids of these jobs are random. So such a job keeps
-//! its id in its record, but lies under a name that is made from its start time. A pointer under the
-//! id leads there, and is deleted with it.
+//! History is stored by the hour of an id (C1), but the ids of these jobs are random. So such a job
+//! keeps its id in its record, and is stored under a name made from its start time. A pointer under
+//! the id leads to the record, and is deleted with it.
 
 use crate::identity::JobId;
 use crate::records::Rest;
@@ -19,7 +19,7 @@ pub(super) const FIELD: Extension<String> = Extension::new("imported");
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ImportedRecord {
-    /// Where the job's record lies.
+    /// The key of the job's record.
     pub record: Key,
     /// What a newer release added.
     #[serde(flatten)]

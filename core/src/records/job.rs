@@ -5,11 +5,11 @@ use crate::records::Rest;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// The most bytes of a configuration or result that a record carries itself; more is spilled to the
+/// The maximum size of a configuration or result inside a record; a larger one is spilled to the
 /// binary store.
 pub const INLINE_BYTES_MAX: usize = 16 * 1024;
 
-/// An error as answers show it.
+/// An error as responses show it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct JobError {
@@ -34,7 +34,7 @@ impl JobError {
     }
 }
 
-/// Text that lies in the record when small, in the binary store when large.
+/// Text that is stored in the record if it is small, and in the binary store otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Payload {
@@ -104,9 +104,9 @@ pub struct ClassPathEntry {
 pub enum JobState {
     /// Written by a server; the driver has not admitted it. Visible by its id only (J3).
     Submitted,
-    /// Refused before it ran; nothing of it is listed (J3).
+    /// Refused before it ran; it appears in no list (J3).
     Refused {
-        /// Why, for the answer to its client.
+        /// The reason, for the response to its client.
         refusal: JobRefusal,
     },
     /// Admitted to a slot; validation has passed.
@@ -120,7 +120,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Whether nothing changes any more.
+    /// Whether this is a terminal state.
     #[must_use]
     pub const fn is_final(&self) -> bool {
         match self {
@@ -129,7 +129,7 @@ impl JobState {
         }
     }
 
-    /// The word in answers and lists.
+    /// The name in responses and lists.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -151,16 +151,16 @@ pub enum JobRefusal {
         /// How many the context has.
         max: u32,
     },
-    /// The job's own validation said no: 400.
+    /// The job's own validation failed: 400.
     ValidationFailed {
         /// Its problems.
         error: JobError,
     },
-    /// The class is not there: 404.
+    /// The class was not found: 404.
     ClassNotFound,
     /// The job could not be loaded: 400.
     LoadingFailed {
-        /// What went wrong, as answers show it.
+        /// The error, as responses show it.
         error: JobError,
     },
     /// The class is of the wrong kind for the context: 400.
@@ -188,32 +188,33 @@ pub struct JobRecord {
     pub config: Payload,
     /// Whether the client waits for the result (its configuration is not shown then).
     pub sync: bool,
-    /// Who submitted it.
+    /// The user who submitted it.
     pub user: String,
     /// Its state.
     pub state: JobState,
-    /// A kill was asked for.
+    /// Whether a kill was requested.
     pub kill: bool,
     /// When it was submitted.
     pub started: Stamp,
-    /// When it became final.
+    /// When it reached a terminal state.
     pub ended: Option<Stamp>,
-    /// It became final before it was reported to run: its validation threw, say (J2). A record that
-    /// does not say so is of a job that ran, as every record of an older release.
+    /// It ended before it was reported as running, for example because its validation threw (J2). A
+    /// record without this field, such as any of an older release, is of a job that ran.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_ran: bool,
-    /// It was acknowledged while it waited for a slot: from then on it is not refused (J2, J3).
+    /// It was acknowledged while it waited for a slot, and cannot be refused after that (J2, J3).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub queued: bool,
-    /// It was written once more, since nobody knew what became of the first time, which may still come:
-    /// its `job-context` stays when it ends, so that it is not made again.
+    /// It was written again because the outcome of the first write was unknown. That write may
+    /// still arrive, so its `job-context` record stays after it ends, to keep the job from being
+    /// created twice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rewritten: bool,
     /// Why it failed.
     pub error: Option<JobError>,
     /// What it returned: JSON text.
     pub result: Option<Payload>,
-    /// The digest under which its key of idempotency lies, if it has one.
+    /// The digest under which its idempotency key is stored, if it has one.
     pub key: Option<String>,
     /// What a newer release added.
     #[serde(flatten, deserialize_with = "super::decoders::job")]
@@ -253,7 +254,7 @@ impl JobRecord {
         }
     }
 
-    /// Whether everybody may see it (J3): it was acknowledged, or is over.
+    /// Whether it appears in lists (J3): it was acknowledged, or has ended.
     #[must_use]
     pub const fn is_listed(&self) -> bool {
         match self.state {
@@ -263,7 +264,7 @@ impl JobRecord {
         }
     }
 
-    /// This refusal as the job's error, for a client that was told only its id (J3).
+    /// This refusal as the job's error, for a client that got only the job's id (J3).
     #[must_use]
     pub fn refused(&self, refusal: &JobRefusal) -> JobError {
         let name = &self.context_name;
@@ -284,7 +285,7 @@ impl JobRecord {
         JobError::new("", text)
     }
 
-    /// How many bytes its client gave, about.
+    /// The approximate size of the client's input: configuration and class path.
     #[must_use]
     pub fn given_bytes(&self) -> usize {
         let config = match &self.config {
@@ -295,7 +296,7 @@ impl JobRecord {
         entries.fold(config, usize::saturating_add)
     }
 
-    /// The word in answers and lists.
+    /// The status in responses and lists.
     #[must_use]
     pub fn status(&self) -> &'static str {
         if self.queued && self.state == JobState::Submitted {
@@ -306,7 +307,7 @@ impl JobRecord {
     }
 }
 
-/// In which context a job lies.
+/// Points from a job's id to its context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobContextRecord {
     /// The context.
@@ -317,7 +318,7 @@ pub struct JobContextRecord {
 mod tests {
     use super::*;
 
-    /// W7: what an older release wrote is read as it was meant, and read by it in turn.
+    /// W7: an older release's record keeps its meaning, and is written back in a form it can read.
     #[test]
     fn a_job_that_does_not_say_whether_it_ran_did() {
         let old = r#"{"id":"j","context":"c","context_name":"etl","main_class":"M","class_path":[],

@@ -1,4 +1,4 @@
-//! Where each record lies in the store (rule W3).
+//! The key of each record in the store (rule W3).
 
 use crate::identity::{CallId, ClusterId, ContextId, JobId, hour_of};
 use crate::store::key::{Key, escape, escape_into};
@@ -11,7 +11,7 @@ pub fn cluster_key() -> Key {
     CLUSTER.clone()
 }
 
-/// The keys of one cluster's records. Those that are asked for all the time are made once.
+/// The keys of one cluster's records. Frequently used ones are built once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout(Arc<Paths>);
 
@@ -46,7 +46,7 @@ impl Layout {
         }))
     }
 
-    /// The folder of everything of this cluster.
+    /// The folder of all records of this cluster.
     #[must_use]
     pub fn root(&self) -> &Key {
         &self.0.root
@@ -58,7 +58,7 @@ impl Layout {
         self.0.singleton.clone()
     }
 
-    /// The holder's sign of life.
+    /// The holder's store heartbeat.
     #[must_use]
     pub fn pulse(&self) -> Key {
         self.0.pulse.clone()
@@ -70,13 +70,13 @@ impl Layout {
         self.0.challenge.clone()
     }
 
-    /// The last announcement of a side that is not preferred.
+    /// The last announcement of a partition that the split-brain resolver does not prefer.
     #[must_use]
     pub fn split(&self) -> Key {
         self.0.split.clone()
     }
 
-    /// The cluster's own records of which there is one each: `singleton`, `pulse`, `challenge`, `split`.
+    /// The cluster's own single records: `singleton`, `pulse`, `challenge`, `split`.
     #[must_use]
     pub fn own(&self) -> [&Key; 4] {
         let paths = &*self.0;
@@ -88,7 +88,7 @@ impl Layout {
         ]
     }
 
-    /// The folders of calls, contexts, owners and lives: what the holder decides from.
+    /// The folders that the holder decides from: calls, contexts, owners and driver statuses.
     #[must_use]
     pub fn decided_from(&self) -> [&Key; 4] {
         let paths = &*self.0;
@@ -113,32 +113,32 @@ impl Layout {
         self.history("settled", id.as_str())
     }
 
-    /// The key of idempotency with this digest of user, route and key: in one of 256 folders.
+    /// The idempotency key with this digest of user, route and key: in one of 256 folders.
     #[must_use]
     pub fn idempotency(&self, digest: &str) -> Key {
         let shard: String = digest.chars().take(2).collect();
         self.root().child("key").child(&shard).child(digest)
     }
 
-    /// The folder of contexts that are not final.
+    /// The folder of contexts that have not ended.
     #[must_use]
     pub fn contexts(&self) -> Key {
         self.0.contexts.clone()
     }
 
-    /// A context that is not final.
+    /// A context that has not ended.
     #[must_use]
     pub fn context(&self, id: &ContextId) -> Key {
         self.contexts().child(id.as_str())
     }
 
-    /// A final context, in the folder of the hour of its id.
+    /// An ended context, in the folder of the hour of its id.
     #[must_use]
     pub fn ended(&self, id: &ContextId) -> Key {
         self.history("ended", id.as_str())
     }
 
-    /// The name of a context that is not final.
+    /// The name of a context that has not ended.
     #[must_use]
     pub fn context_name(&self, name: &str) -> Key {
         self.context_names().child(&escape(name))
@@ -148,7 +148,7 @@ impl Layout {
         self.root().child("context-name")
     }
 
-    /// The last final context of a name.
+    /// The last ended context of a name.
     #[must_use]
     pub fn last_context(&self, name: &str) -> Key {
         self.root().child("context-last").child(&escape(name))
@@ -160,49 +160,50 @@ impl Layout {
         self.0.owners.clone()
     }
 
-    /// Who owns a context: intent number and driver incarnation.
+    /// The owner of a context: intent number and driver incarnation.
     #[must_use]
     pub fn owner(&self, id: &ContextId) -> Key {
         self.owners().child(id.as_str())
     }
 
-    /// The folder of the drivers' signs of life.
+    /// The folder of driver statuses.
     #[must_use]
     pub fn lives(&self) -> Key {
         self.0.lives.clone()
     }
 
-    /// What a driver says of itself.
+    /// The status of a context's driver.
     #[must_use]
     pub fn life(&self, id: &ContextId) -> Key {
         self.lives().child(id.as_str())
     }
 
-    /// The folder of a context's jobs that are not final.
+    /// The folder of a context's jobs that have not ended.
     #[must_use]
     pub fn jobs(&self, context: &ContextId) -> Key {
         self.root().child("job").child(context.as_str())
     }
 
-    /// A job that is not final.
+    /// A job that has not ended.
     #[must_use]
     pub fn job(&self, context: &ContextId, id: &JobId) -> Key {
         self.jobs(context).child(id.as_str())
     }
 
-    /// A final job, in the folder of the hour of its id.
+    /// An ended job, in the folder of the hour of its id.
     #[must_use]
     pub fn done(&self, id: &JobId) -> Key {
         self.history("done", id.as_str())
     }
 
-    /// In which context a job lies, for look-up by its id alone while it is not final.
+    /// The pointer to a job's context, for look-up by id until the job ends.
     #[must_use]
     pub fn job_context(&self, id: &JobId) -> Key {
         self.history("job-context", id.as_str())
     }
 
-    /// The folder of those that name what ended in this hour, long after the hour of its id.
+    /// The folder of pointers to the jobs and contexts that ended in this hour, long after the hour
+    /// of their id.
     #[must_use]
     pub fn long_lived(&self, hour: u64) -> Key {
         self.hour("long-lived", hour)
@@ -233,7 +234,8 @@ impl Layout {
         for part in [root, "/", what, "/"] {
             path.push_str(part);
         }
-        // As `{hour:08}` writes it, in a seventh of the time; the milliseconds of an id leave no more digits.
+        // Equal to `{hour:08}`, but seven times as fast. The timestamp of an id never needs more
+        // digits.
         let places = [10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
         let digit = |place: u64| u32::try_from(hour / place % 10).ok();
         path.extend(places.map(|place| {

@@ -18,7 +18,7 @@ pub const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
 /// The error class of a statement's job whose session has lost its variables. That ends the session.
 pub const SESSION_LOST: &str = "doyen.SessionLost";
 
-/// Batches and sessions are numbered and named apart.
+/// Batches and sessions have separate numbers and names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -182,11 +182,11 @@ pub struct ObjectRecord {
     pub name: Option<String>,
     /// Whether the record of that name still points to it.
     pub holds_name: bool,
-    /// Who created it, and owns its jobs.
+    /// The user who created it and owns its jobs.
     pub owner: String,
     /// The user that it runs as.
     pub proxy_user: Option<String>,
-    /// What the service keeps with it.
+    /// Data that the service stores with it.
     pub details: serde_json::Value,
     /// When it was created.
     pub created: Stamp,
@@ -196,7 +196,7 @@ pub struct ObjectRecord {
     pub context_name: String,
     /// False for a session that is attached to a context.
     pub owns_context: bool,
-    /// The size of its own context's settings until that runs or is given up; then 0.
+    /// The size of its own context's settings until that context runs or is abandoned; then 0.
     pub starting_bytes: usize,
     /// How often a batch's context stopped because no server was there to submit the job.
     pub idle_contexts: u32,
@@ -206,9 +206,9 @@ pub struct ObjectRecord {
     pub planned: Option<PlannedJob>,
     /// The job that was submitted last.
     pub job: Option<JobId>,
-    /// Of a session.
+    /// Its statements, if it is a session.
     pub statements: Statements,
-    /// Of a session.
+    /// Its timeouts, if it is a session.
     pub timeouts: Timeouts,
     /// The last heartbeat that was stored.
     pub heartbeat: Stamp,
@@ -218,7 +218,7 @@ pub struct ObjectRecord {
     pub end: Option<End>,
     /// The last call that was to stop its context.
     pub stop_call: Option<CallId>,
-    /// Since when nothing of it runs.
+    /// The time since which none of its work is running.
     pub released: Option<Stamp>,
     /// Spark's application id, once it is released.
     pub application_id: Option<String>,

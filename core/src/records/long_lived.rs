@@ -1,7 +1,8 @@
-//! Final records of what lived for long.
+//! Pointers to the final records of long-lived jobs and contexts.
 //!
-//! History lies by the hour of ids (C1), and a job may end months after its id was made. Nobody looks
-//! so far back for what ended lately, so the hour of its end has a record that names the final one.
+//! History is stored by the hour of ids (C1), and a job may end months after its id was made.
+//! Readers of recent history do not look that far back, so the folder of the hour in which it ended
+//! gets a pointer to its final record.
 
 use crate::identity::hour_of;
 use crate::records::Rest;
@@ -13,22 +14,22 @@ use crate::store::transaction::Transaction;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// What ended later than so many hours after the hour of its id has lived for long: readers of history
-/// look back by so much more.
+/// A job or context is long-lived if it ends more than this many hours after the hour of its id.
+/// Readers of history look back this much further.
 pub const LIFE_HOURS: u64 = 4;
 
-/// Names the final record of a job or context that lived for long.
+/// Points to the final record of a long-lived job or context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LongLivedRecord {
-    /// Where that record lies.
+    /// The key of that record.
     pub record: Key,
     /// What a newer release added.
     #[serde(flatten)]
     pub rest: Rest,
 }
 
-/// Creates the final record of a job or context that ended at this time, and what names it if it lived
-/// for long.
+/// Creates the final record of a job or context that ended at this time, and a pointer to it if it
+/// was long-lived.
 #[must_use]
 pub fn create_final(
     transaction: Transaction,

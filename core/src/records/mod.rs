@@ -1,4 +1,4 @@
-//! The stored format: every kind of record, and where it lies.
+//! The stored format: every kind of record, and its key.
 //!
 //! Records are JSON and keep unknown fields (rule W7), so what a newer release wrote survives a
 //! write by an older one. [`cluster`] and [`singleton`] belong to the cluster, the others to jobs.

@@ -1,18 +1,19 @@
-//! Which objects of the binary store no record names: what a sweep may delete. Pure.
+//! Finds the objects of the binary store that no record refers to, which a sweep may delete. No
+//! I/O.
 //!
-//! An object is stored before the record that names it, and a job that was submitted while its
-//! binary was deleted names an object that the binary's record named a moment ago. So an object
-//! goes only when it is older than [`UNNAMED_AFTER`], which every upload of the same content
-//! begins again, and when two looks at all records, [`LOOK_AGAIN_AFTER`] apart, find no name of it:
-//! no submission lasts so long.
+//! An object is stored before the record that refers to it, and a job that was submitted while its
+//! binary was being deleted refers to an object that the binary's record has just dropped. So an
+//! object is deleted only if it is older than [`UNNAMED_AFTER`] (every upload of the same content
+//! resets its age), and two scans of all records, [`LOOK_AGAIN_AFTER`] apart, find no reference to
+//! it. No submission takes that long.
 //!
-//! | object | named by |
+//! | object | referred to by |
 //! |---|---|
-//! | the hash of a binary | versions of binaries, class paths of jobs and contexts that are not final |
-//! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job: while it is not final in any case, then by its record |
-//! | `rows-<job>_<run>_<piece>` | the job: while it is not final in any case, then by its result |
-//! | `settings-<context>` | the context's record, final or not |
-//! | anything else | is none of ours and never a suspect |
+//! | the hash of a binary | versions of binaries, class paths of unfinished jobs and contexts |
+//! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job until it ends, then its record |
+//! | `rows-<job>_<run>_<piece>` | the job until it ends, then its result |
+//! | `settings-<context>` | the context's record, ended or not |
+//! | anything else | not ours, and never a suspect |
 
 use crate::identity::{ContextId, JobId};
 use crate::records::job::{BinaryRecord, JobRecord, Payload};
@@ -24,11 +25,11 @@ use crate::store::{RecordError, decode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The age from which an object that nothing names goes.
+/// The age at which an unreferenced object may be deleted.
 pub const UNNAMED_AFTER: Duration = Duration::from_secs(24 * 3_600);
-/// The time between the two looks.
+/// The time between the two scans.
 pub const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(3_600);
-/// Jobs or contexts that one query asks for: two records of 256 KiB each at most (W6).
+/// Jobs or contexts per query; each has two records of at most 256 KiB (W6).
 const JOBS_AT_ONCE: usize = 40;
 
 const SETTINGS: &str = "settings-";
@@ -39,7 +40,7 @@ pub fn settings_object(context: &ContextId) -> String {
     format!("{SETTINGS}{context}")
 }
 
-/// Objects that nothing has named yet, of those that a look began with.
+/// The objects of a scan to which no reference has been found yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspects {
     binaries: BTreeSet<String>,
@@ -48,7 +49,7 @@ pub struct Suspects {
 }
 
 impl Suspects {
-    /// Begins with these objects; those that are none of ours are left out.
+    /// Starts a scan with these objects, ignoring those that are not ours.
     #[must_use]
     pub fn of(names: impl IntoIterator<Item = String>) -> Self {
         let mut suspects = Self::default();
@@ -69,20 +70,20 @@ impl Suspects {
         suspects
     }
 
-    /// Whether all are named.
+    /// Whether no suspect is left.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.binaries.is_empty() && self.payloads.is_empty() && self.settings.is_empty()
     }
 
-    /// The names of those that are left.
+    /// The names of the remaining suspects.
     pub fn into_names(self) -> impl Iterator<Item = String> {
         let payloads = self.payloads.into_values().flatten();
         let settings = self.settings.into_iter().map(|id| settings_object(&id));
         self.binaries.into_iter().chain(payloads).chain(settings)
     }
 
-    /// Queries for the jobs of the payloads, each to be shown to [`Self::see_jobs`].
+    /// The queries for the payloads' jobs. Pass each result to [`Self::see_jobs`].
     #[must_use]
     pub fn jobs(&self, layout: &Layout) -> Vec<Query> {
         let jobs: Vec<&JobId> = self.payloads.keys().collect();
@@ -92,10 +93,10 @@ impl Suspects {
             .collect()
     }
 
-    /// Takes off the payloads of jobs that are not final, and those that final ones name.
+    /// Clears the payloads of unfinished jobs, and those that ended jobs refer to.
     ///
     /// # Errors
-    /// A record cannot be read: it may name anything, so nothing may be deleted.
+    /// A record cannot be read. It may refer to any object, so nothing may be deleted.
     pub fn see_jobs(&mut self, layout: &Layout, found: &Snapshot) -> Result<(), RecordError> {
         let mut error = None;
         self.payloads.retain(|job, names| {
@@ -118,7 +119,7 @@ impl Suspects {
         error.map_or(Ok(()), Err)
     }
 
-    /// Queries for the contexts of the settings, each to be shown to [`Self::see_contexts`].
+    /// The queries for the settings' contexts. Pass each result to [`Self::see_contexts`].
     #[must_use]
     pub fn contexts(&self, layout: &Layout) -> Vec<Query> {
         let contexts: Vec<&ContextId> = self.settings.iter().collect();
@@ -129,19 +130,19 @@ impl Suspects {
             .collect()
     }
 
-    /// Takes off the settings of contexts that still have a record.
+    /// Clears the settings of contexts that still have a record.
     pub fn see_contexts(&mut self, layout: &Layout, found: &Snapshot) {
         let has = |key: Key| found.records.contains_key(&key);
         self.settings
             .retain(|id| !has(layout.context(id)) && !has(layout.ended(id)));
     }
 
-    /// Takes off a binary that is named elsewhere.
+    /// Clears a binary that is referred to elsewhere.
     pub(crate) fn keep_binary(&mut self, hash: &str) {
         self.binaries.remove(hash);
     }
 
-    /// Takes off what the binaries in this folder name.
+    /// Clears the objects that the binaries in this folder refer to.
     ///
     /// # Errors
     /// As for [`Self::see_jobs`].
@@ -155,7 +156,7 @@ impl Suspects {
         Ok(())
     }
 
-    /// Takes off what the jobs in this folder, which are not final, have in their class paths.
+    /// Clears the payloads and class-path entries of the unfinished jobs in this folder.
     ///
     /// # Errors
     /// As for [`Self::see_jobs`].
@@ -175,13 +176,13 @@ impl Suspects {
     }
 }
 
-/// A hash as binaries are named by: the predecessor leaves leading zeros out.
+/// Whether a name is the hash of a binary. spark-jobserver omits leading zeros.
 fn is_hash(name: &str) -> bool {
     let is_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     (32..=64).contains(&name.len()) && name.bytes().all(is_hex)
 }
 
-/// The objects that a job's record names.
+/// The objects that a job's record refers to.
 pub(crate) fn payloads(job: &JobRecord) -> impl Iterator<Item = String> {
     let both = [Some(&job.config), job.result.as_ref()];
     let spilled = both.into_iter().flatten().filter_map(|one| match one {

@@ -19,7 +19,7 @@ pub enum UploadPolicy {
     Shared,
     /// See and use them.
     Protected,
-    /// What was granted.
+    /// Only what the owner has granted.
     Private,
 }
 

@@ -1,4 +1,5 @@
-//! Quotas: what applies to a request, why one is refused, and the records that guard them (rules Q).
+//! Quotas: which apply to a request, why a request is refused, and the records that guard them
+//! (rules Q).
 //!
 //! These records are written only for users who have a quota. Earlier releases ignore them.
 
@@ -41,7 +42,7 @@ impl Resource {
     }
 }
 
-/// Whose use a quota limits.
+/// The user or role whose use a quota limits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Subject {
@@ -86,8 +87,9 @@ impl Quota {
         Self::new(Subject::User(user.to_owned()), limits, members, Some(true))
     }
 
-    /// The quota of a role, with the members that the configuration names. `is_member` tells whether the
-    /// login of the account's user has the role. Without a login, the user's last request tells.
+    /// The quota of a role, with the members that the configuration names. `is_member` says whether
+    /// the login of the account's user has the role. Without a login, the user's last request
+    /// decides.
     #[must_use]
     pub fn of_role(
         role: &str,
@@ -146,7 +148,8 @@ fn digest<'a>(names: impl Iterator<Item = &'a String>) -> String {
 pub struct Account {
     /// The owner.
     pub user: String,
-    /// The user's own quota, and those of all roles: a role that the user has left must learn so.
+    /// The user's own quota, and those of all roles, so that the user is removed from a role that
+    /// they have left.
     pub quotas: Vec<Quota>,
 }
 
@@ -164,23 +167,23 @@ pub struct Exceeded {
     pub used: u64,
     /// How much more the request needs.
     pub requested: u64,
-    /// How room returns without any request.
+    /// How the quota will free up without any request.
     pub relief: Option<Relief>,
 }
 
-/// How a quota gets room again by itself.
+/// How a quota frees up by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Relief {
     /// Enough contexts are stopping, or about to (Q9).
     ContextsEnd,
-    /// What is stored leaves room, but the uploads of the last day do not, and `used` is their size. The
-    /// request fits from this time on (Q10).
+    /// The stored content is within the quota, but the uploads of the last day are not, and `used`
+    /// is their size. The request fits from this time on (Q10).
     UploadsAge(Stamp),
 }
 
-/// The guard of one subject's use of one resource. Every admission writes it under its version, and it
-/// is never deleted (Q1). What ends does not change it.
+/// The guard of one subject's use of one resource. Every admission writes it under its version, and
+/// it is never deleted (Q1). The end of a job or context does not change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QuotaRecord {
     /// An upper bound of the use: the last count, and all that was admitted since.

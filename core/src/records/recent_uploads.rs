@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The uploads of a day may be this many times the quota.
 pub(crate) const QUOTAS_PER_DAY: u64 = 2;
-/// So many objects are known by name: every admission writes them.
+/// This many objects are tracked by name; the list is short because every admission writes it.
 const NAMES_MAX: usize = 64;
 const HOUR_MS: u64 = 3_600_000;
 
@@ -43,12 +43,12 @@ impl RecentUploads {
         (self.0.iter()).any(|upload| upload.object.as_deref() == Some(object))
     }
 
-    /// Whether an object that it does not name may be counted all the same.
+    /// Whether an object that is not tracked by name may still be counted, in a sum.
     pub(crate) fn has_sums(&self) -> bool {
         self.0.iter().any(|upload| upload.object.is_none())
     }
 
-    /// From when on so many more bytes fit the day of a quota; `None` if they fit now.
+    /// The time from which `bytes` more fit the daily allowance of a quota; `None` if they fit now.
     pub(crate) fn full_until(&self, bytes: u64, limit: u64) -> Option<Stamp> {
         let room = limit.saturating_mul(QUOTAS_PER_DAY).saturating_sub(bytes);
         let mut newer = 0_u64;
@@ -71,7 +71,7 @@ impl RecentUploads {
         self.keep_names(NAMES_MAX);
     }
 
-    /// Sums all uploads but so many of the newest.
+    /// Merges all but the newest `count` uploads into sums.
     pub(crate) fn keep_names(&mut self, count: usize) {
         for upload in self.0.iter_mut().rev().skip(count) {
             upload.object = None;

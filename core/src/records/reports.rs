@@ -19,7 +19,7 @@ pub struct Segment {
     pub attempt: IntentNumber,
     /// The offset of its first byte.
     pub start: u64,
-    /// The offset behind its last byte.
+    /// The offset after its last byte.
     pub end: u64,
 }
 

@@ -16,7 +16,7 @@ pub(super) const RESTARTS: Extension<Restarts> = Extension::new("restarts");
 pub(super) const LEASE: Extension<Lease> = Extension::new("lease");
 pub(super) const ATTEMPT: Extension<u32> = Extension::new("attempt");
 
-/// After which ends a context is started again. A context that was deleted never is.
+/// The endings after which a context is restarted. A deleted context never is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -31,7 +31,7 @@ pub enum RestartWhen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestartPolicy {
-    /// After which ends.
+    /// The endings that cause a restart.
     pub when: RestartWhen,
     /// The limit of consecutive restarts; `None` for no limit.
     pub max_restarts: Option<u32>,
@@ -118,17 +118,18 @@ pub struct Restarts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lease {
-    /// Who promises. A driver of an older release copies its predecessor's lease without keeping it.
+    /// The driver that holds the lease. A driver of an older release copies its predecessor's lease
+    /// without honouring it.
     pub driver: Incarnation,
-    /// How long each write lasts.
+    /// How long each write extends the lease.
     pub duration_ms: u64,
-    /// The driver gives up the context for good: the policy does not cover the reason of its end.
+    /// The driver ends the context permanently: the policy does not cover the cause.
     #[serde(default)]
     pub declines_restart: bool,
 }
 
 impl Lease {
-    /// What the holder adds for the drift of clocks and for the kill of the engine.
+    /// The time that the holder adds for clock drift and for killing the engine.
     pub const MARGIN: Duration = Duration::from_secs(10);
 
     pub(crate) fn new(driver: Incarnation, policy: &RestartPolicy) -> Self {
@@ -139,7 +140,7 @@ impl Lease {
         }
     }
 
-    /// How long each write lasts.
+    /// How long each write extends the lease.
     #[must_use]
     pub const fn duration(&self) -> Duration {
         Duration::from_millis(self.duration_ms)

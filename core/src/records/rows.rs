@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The `main_class` of a job that is a query.
 pub const QUERY_CLASS: &str = "doyen:sql";
-/// The most pieces of one result.
+/// The maximum number of pieces in one result.
 pub const PIECES_MAX: u32 = 1 << 17;
 
 /// Releases that know no queries leave objects of this name alone.
@@ -61,7 +61,8 @@ impl RowObjects {
     }
 }
 
-/// The objects of rows that a job's record names. Whatever its result says, they are its own.
+/// The row objects that a job's record refers to. Their names contain the job's id, so a result
+/// cannot refer to another job's objects.
 pub fn row_objects(job: &JobRecord) -> impl Iterator<Item = String> {
     let result = match &job.result {
         Some(Payload::Inline(text)) if job.main_class == QUERY_CLASS => {

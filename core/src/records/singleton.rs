@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The number of a tenure of the singleton: one more each time that the singleton is taken.
+/// The number of a tenure of the singleton. It is incremented each time the singleton moves.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -28,10 +28,10 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Who holds the singleton.
+/// The holder of the singleton.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SingletonRecord {
-    /// Which tenure.
+    /// The number of its tenure.
     pub epoch: Epoch,
     /// The incarnation that holds it.
     pub holder: Identity,
@@ -40,38 +40,38 @@ pub struct SingletonRecord {
     pub rest: Rest,
 }
 
-/// The holder's sign of life through the store; what counts is that its version moves.
+/// The holder's store heartbeat. Only the change of its version matters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PulseRecord {
     /// The epoch of the writer.
     pub epoch: Epoch,
-    /// How often this holder raised it.
+    /// How often this holder has advanced it.
     pub count: u64,
     /// What a newer release added.
     #[serde(flatten)]
     pub rest: Rest,
 }
 
-/// A question to the holder, which it answers by raising `pulse` (S5).
+/// A candidate's challenge, which a live holder answers by advancing `pulse` (S5).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChallengeRecord {
     /// The epoch that is challenged; a new epoch voids it.
     pub epoch: Epoch,
-    /// Who asks; `None` until somebody did.
+    /// The challenger; `None` before the first challenge.
     pub challenger: Option<Identity>,
     /// What a newer release added.
     #[serde(flatten)]
     pub rest: Rest,
 }
 
-/// The announcement of a side that is not preferred (R4).
+/// The announcement of a partition that the split-brain resolver does not prefer (R4).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SplitRecord {
-    /// The generation that the side is about to replace.
+    /// The generation that the partition is about to replace.
     pub generation: Generation,
-    /// Who announces; `None` until somebody did.
+    /// The announcing member; `None` before the first announcement.
     pub writer: Option<Identity>,
-    /// Whom the writer is connected with, itself included.
+    /// The members that the writer is connected with, itself included.
     pub connected: BTreeSet<Identity>,
     /// What a newer release added.
     #[serde(flatten)]

@@ -123,7 +123,7 @@ impl ContextRecord {
 }
 
 impl LifeRecord {
-    /// Whether its driver takes the context for a spare (P3).
+    /// Whether its driver still regards the context as a spare (P3).
     #[must_use]
     pub fn is_unclaimed(&self) -> bool {
         UNCLAIMED.is_in(&self.rest)

@@ -10,7 +10,7 @@ use crate::store::key::{Key, escape};
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// So many files of one user are remembered; with more, the record would not fit a transaction.
+/// At most this many files of one user are remembered, so that the record fits a transaction.
 pub const UPLOADS_MAX: usize = 1_000;
 
 /// The files that one user has uploaded lately.
@@ -26,7 +26,7 @@ pub struct UploadsRecord {
     pub rest: Rest,
 }
 
-/// One of them.
+/// One uploaded file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct UploadedFile {
@@ -70,7 +70,7 @@ impl Layout {
         self.uploads().child(&escape(user))
     }
 
-    /// The folder of those of all users.
+    /// The folder of these records.
     pub(crate) fn uploads(&self) -> Key {
         self.root().child("uploads")
     }

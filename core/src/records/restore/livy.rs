@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The numbers that a restore skips.
 const SKIPPED: u32 = 1_000_000;
 
-/// What the records of a backup say together.
+/// What the Livy records of a backup show when taken together.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LivySurvey {
     counters: BTreeMap<Kind, CounterRecord>,
@@ -69,12 +69,12 @@ impl LivySurvey {
         }
     }
 
-    /// Whether a context would be of use to nobody in the new site.
+    /// Whether a context belongs to a session, and so is useless in the new site.
     pub(super) fn is_of_session(&self, context: &ContextId) -> bool {
         self.session_contexts.contains(context)
     }
 
-    /// The records that one of Livy's becomes.
+    /// The records to restore for one Livy record.
     pub(super) fn place(&self, layout: &Layout, record: &SavedRecord) -> Vec<(Key, Content)> {
         let batch = record.value.read::<ObjectRecord>().ok();
         let Some(mut batch) = batch.filter(|_| record.kind() == "livy-batch") else {

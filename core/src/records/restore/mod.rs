@@ -1,7 +1,7 @@
-//! What becomes of each record when a backup is restored. Pure.
+//! What happens to each record when a backup is restored. No I/O.
 //!
-//! A backup is read while the site runs, one folder after another, so it is no snapshot. It is read
-//! in the order of [`READ_FIRST`]: a record that moves meanwhile is then seen twice, but never
+//! A backup is read while the site runs, one folder after another, so it is not a snapshot. It is
+//! read in the order of [`READ_FIRST`]: a record that moves meanwhile is then seen twice, but never
 //! missed. A [`Survey`] of all records finds what was seen twice and what points to nothing. A
 //! [`Restoration`] then maps each record to those of the new site.
 //!

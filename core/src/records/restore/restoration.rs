@@ -28,7 +28,7 @@ use serde_json::Value;
 
 /// The class of the error of jobs and contexts that a restore ends.
 const ERROR_CLASS: &str = "doyen.Restored";
-/// What a transaction needs beside the content of one record.
+/// The bytes that a transaction needs besides the content of one record.
 const OVERHEAD_BYTES: usize = 512;
 
 /// Which of the contexts that ran at the time of the backup start again, without their jobs.
@@ -48,7 +48,7 @@ pub enum StartContexts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Callbacks {
-    /// Delivery is given up: the original may have reported another outcome since.
+    /// Delivery is abandoned: the original site may have reported another outcome since.
     #[default]
     Cancel,
     /// The new site delivers them.
@@ -59,10 +59,10 @@ pub enum Callbacks {
 #[derive(Clone, Debug)]
 pub struct Restoration {
     survey: Survey,
-    /// What the keys of the original begin with.
+    /// The key prefix of the original site.
     old_root: String,
     layout: Layout,
-    /// When the backup was made. What had not ended ends then.
+    /// When the backup was made. Unfinished jobs and contexts end at this time.
     taken: Stamp,
     now: Stamp,
     contexts: StartContexts,
@@ -73,7 +73,7 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Restores the backup that the cluster `old` gave at `taken` as the cluster `new`.
+    /// Restores a backup of the cluster `old`, made at `taken`, as the cluster `new`.
     #[must_use]
     pub fn new(survey: Survey, old: &ClusterId, taken: Stamp, new: &ClusterId, now: Stamp) -> Self {
         Self {
@@ -96,7 +96,7 @@ impl Restoration {
         self
     }
 
-    /// The records that this one becomes.
+    /// The records to restore for this one.
     pub fn place(&mut self, record: &SavedRecord) -> Vec<(Key, Content)> {
         let key = self.layout.root().child(&record.path);
         let changed = match record.kind() {
@@ -343,7 +343,8 @@ impl Restoration {
         }
     }
 
-    /// Files came and went between the reads of the files and of their index.
+    /// Counts the data files again: some may have been added or deleted between the reads of the
+    /// files and of their index.
     fn recounted(&self, record: &SavedRecord) -> Option<Content> {
         let mut index = record.value.read::<Rest>().ok()?;
         index.insert("files".to_owned(), self.survey.contents().data_files.into());
@@ -368,15 +369,16 @@ impl Restoration {
     }
 }
 
-/// A server kills the processes that a final context names (E8), and these are the original's.
+/// A server kills the processes that an ended context names (E8), and these belong to the original
+/// site.
 fn without_processes(record: &SavedRecord) -> Option<Content> {
     let mut fields = record.value.read::<Rest>().ok()?;
     fields.remove("given_up")?;
     Some(encode(&fields))
 }
 
-/// A role keeps the members that only their logins told. No quota has an empty digest, so the next
-/// request counts the use (Q2).
+/// A role keeps the members that are known only from their logins. No quota has an empty digest, so
+/// the next request counts the use again (Q2).
 fn without_bound(record: &SavedRecord) -> Option<Content> {
     let mut quota = record.value.read::<QuotaRecord>().ok()?;
     quota.members_digest.clear();

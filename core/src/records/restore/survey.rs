@@ -1,4 +1,4 @@
-//! The first pass over the records of a backup: what cannot be told from one record alone.
+//! The first pass over the records of a backup: facts that no single record shows.
 
 use super::SavedRecord;
 use super::livy::LivySurvey;
@@ -167,7 +167,8 @@ impl Survey {
         }
     }
 
-    /// The key of an ad-hoc creation goes with its context (C5), and no context outlives a restore.
+    /// The idempotency key of an ad-hoc creation is deleted with its context (C5), and no context
+    /// outlives a restore.
     fn see_settled_call(&mut self, record: &SavedRecord) {
         let loses_key = record.value.read::<CallRecord>().is_ok_and(|call| {
             matches!(
