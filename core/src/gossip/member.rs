@@ -5,20 +5,20 @@ use serde::{Deserialize, Serialize};
 
 /// The status of a member; a removed one is absent.
 ///
-/// Ordered by the priority of merging: of two the higher one wins.
+/// Ordered by merge priority: the higher of two statuses wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
-    /// Asks to be listed.
+    /// Waits to be admitted to the roster.
     Joining,
-    /// Joining while the cluster has not converged; its place is kept for arbitration by gossip.
+    /// Joining while the cluster has not converged. Reserved for arbitration by gossip.
     WeaklyUp,
-    /// Listed.
+    /// In the roster.
     Up,
     /// About to leave.
     Leaving,
-    /// Ready to be taken off the roster.
+    /// Ready to be removed from the roster.
     Exiting,
-    /// Left out by a split.
+    /// Downed by a split-brain resolver. Reserved for arbitration by gossip.
     Down,
 }
 
@@ -45,8 +45,8 @@ pub struct Member {
 }
 
 impl PartialEq for Member {
-    /// Members are compared with each gossip. To compare two empty texts as texts takes longer than
-    /// all the rest, where `memcmp` loads by mask from their pointers, which point nowhere.
+    /// Members are compared for every gossip message. Comparing two empty strings can take longer
+    /// than all the rest, because `memcmp` may do masked loads from their dangling pointers.
     fn eq(&self, other: &Self) -> bool {
         let no_version = self.version.is_empty() && other.version.is_empty();
         self.identity == other.identity

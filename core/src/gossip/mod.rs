@@ -1,12 +1,12 @@
 //! The state of membership that members exchange.
 //!
 //! States of one generation form a lattice: [`Gossip::merge`] is commutative, associative and
-//! idempotent, and what it holds only grows, statuses in their order of priority included. So it
-//! does not matter in which order gossip arrives, how often, or over whom.
+//! idempotent, and a state only grows, as do statuses in their order of priority. So it does not
+//! matter in which order gossip arrives, how often, or through which members.
 //!
-//! Where we differ from Akka, since the roster decides who is a member: a member that only
-//! one side knows is dropped for a tombstone only, not for being `Down` or `Exiting`; that evidence
-//! makes merging depend on its order.
+//! Unlike in Akka, the roster decides who is a member. So a member that only one of two states
+//! contains is dropped only for a tombstone, not for being `Down` or `Exiting`, which would make
+//! merging depend on its order.
 
 mod member;
 mod reachability;
@@ -23,24 +23,24 @@ use crate::planted::planted;
 use crate::records::cluster::{Generation, Roster};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most members of a state: full state to everyone is meant for up to 16 servers, and those
-/// that ask to join come on top.
+/// The maximum number of members in a state. Full-state gossip is meant for up to 16 servers, plus
+/// joiners.
 pub const MEMBERS_MAX: usize = 64;
 
-/// What a member knows of the cluster, and what it tells.
+/// A member's view of the cluster, as it sends it to others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gossip {
     /// The roster that this state belongs to; a state of a lower generation is never merged (R2).
     pub roster: Roster,
-    /// Every member: the listed servers, and those that ask to be listed.
+    /// Every member: the servers in the roster, and the joiners.
     pub members: BTreeMap<Identity, Member>,
-    /// Who has seen exactly this version.
+    /// The members that have seen exactly this version.
     pub seen: BTreeSet<Identity>,
     /// Counts every member's changes of this state.
     pub version: VectorClock,
-    /// Who does not hear whom.
+    /// The members that each observer reports unreachable.
     pub reachability: ReachabilityTable,
-    /// Who was removed.
+    /// The removed incarnations.
     pub tombstones: Tombstones,
 }
 
@@ -50,21 +50,21 @@ pub struct Gossip {
 pub struct Violation {
     /// Which invariant.
     pub what: &'static str,
-    /// Who breaks it.
+    /// The member that breaks it.
     pub member: String,
 }
 
 impl Gossip {
-    /// The least state that has all of both. Both must be of one roster.
+    /// The least upper bound of two states, which must have the same roster.
     ///
-    /// Of a member that both know the status of higher priority is kept, of an observer the newer
-    /// row. Whoever saw a state equal to the merged one has seen the merged one.
+    /// It keeps each member's status of higher priority and each observer's newer row. A member
+    /// that has seen a state equal to the merged one has seen the merged one.
     #[must_use]
     pub fn merge(&self, other: &Self) -> Self {
         self.union(other).0
     }
 
-    /// The merged state, and how this one relates to the other one, whoever has seen them.
+    /// The merged state, and how this state relates to the other, ignoring their seen sets.
     ///
     /// It compares the states, not their clocks: after removed members' entries are dropped, equal
     /// clocks do not prove equal states.
@@ -95,7 +95,7 @@ impl Gossip {
         (merged, Relation::of(equal[0], equal[1]))
     }
 
-    /// Whether two states differ at most in who has seen them.
+    /// Whether two states differ at most in their seen sets.
     #[must_use]
     pub fn content_equals(&self, other: &Self) -> bool {
         self.roster == other.roster
@@ -105,11 +105,11 @@ impl Gossip {
             && self.tombstones == other.tombstones
     }
 
-    /// Goes over to a later roster: who is listed is `Up`, who was and is no longer is removed.
+    /// Adopts a later roster: its members become at least `Up`, and former members are removed.
     ///
-    /// A joining member stays, unless another incarnation of its address has got listed meanwhile
-    /// and `asked_since` does not name it: it asked before that one was listed, so it is an older
-    /// life (rule F2).
+    /// A joiner stays, unless another incarnation of its address was admitted meanwhile and
+    /// `asked_since` does not contain the joiner. It then asked before that admission, so it is the
+    /// older incarnation (rule F2).
     pub fn take_roster(&mut self, roster: &Roster, asked_since: &BTreeSet<Identity>) {
         assert!(roster.generation > self.roster.generation, "R1: forward");
         let first = self.roster.generation == Generation::default();
@@ -131,7 +131,7 @@ impl Gossip {
             self.remove(&identity, roster.generation);
         }
         for identity in &roster.listed {
-            // It may have been taken for gone just before it was listed.
+            // It may have been removed as a stale joiner just before it was admitted.
             self.tombstones.take_back(identity);
             self.take_member(&Member {
                 identity: identity.clone(),
@@ -142,17 +142,17 @@ impl Gossip {
         self.roster = roster.clone();
     }
 
-    /// Removes a member for good: its traces go, its tombstone stays.
+    /// Removes a member permanently, leaving only its tombstone.
     pub fn remove(&mut self, identity: &Identity, generation: Generation) {
         self.drop_traces_of(identity);
         planted!(NoTombstones => return);
         self.tombstones.add(identity.clone(), generation);
     }
 
-    /// Whether the state is one that a member can have.
+    /// Checks the state's invariants.
     ///
     /// # Errors
-    /// The first invariant that does not hold, and for whom.
+    /// The first invariant that does not hold, and the member that breaks it.
     pub fn check(&self) -> Result<(), Violation> {
         let listed = &self.roster.listed;
         if self.members.len().max(listed.len()) > MEMBERS_MAX {
@@ -192,14 +192,14 @@ impl Gossip {
         }
     }
 
-    /// Whether nobody is named as having seen it who is no member: what is left of [`Self::check`]
-    /// for a state that equals a sound one.
+    /// Whether the seen set contains only members. This is all that [`Self::check`] needs for a
+    /// state whose content equals a valid one.
     #[must_use]
     pub fn is_seen_by_members(&self) -> bool {
         self.stranger(self.seen.iter()).is_none()
     }
 
-    /// The first of these, which come in order, that is no member.
+    /// The first non-member in `all`, which must be sorted.
     fn stranger<'a>(&self, mut all: impl Iterator<Item = &'a Identity>) -> Option<&'a Identity> {
         let mut members = self.members.keys();
         all.find(|one| members.find(|member| *member >= *one) != Some(*one))

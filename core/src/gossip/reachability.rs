@@ -1,24 +1,23 @@
-//! Everybody's observations of everybody, as gossip carries them.
+//! The members' observations of each other's reachability, as gossip carries them.
 //!
-//! Where we differ from Akka: only unreachable subjects are written down, since reachable
-//! is the default and the version of the whole row says which of two is newer; and two rows of one
-//! version are united, so that merging is commutative and associative even when the sides have
-//! taken out different removed members. *Terminated* is not needed: a dead
-//! incarnation is left out by the roster.
+//! Unlike in Akka, only unreachable subjects are stored, since reachable is the default and the
+//! version of the whole row says which of two rows is newer. Two rows of one version are united, so
+//! that merging is commutative and associative even when the two states have pruned different
+//! removed members. *Terminated* is not needed: a dead incarnation is removed from the roster.
 
 use crate::identity::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What one observer says.
+/// The observations of one observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     /// Counts the observer's changes; only the observer raises it.
     pub version: u64,
-    /// Whom the observer does not hear.
+    /// The members that the observer cannot reach.
     pub unreachable: BTreeSet<Identity>,
 }
 
-/// Observer by observer, whom it does not hear.
+/// For each observer, the members that it cannot reach.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReachabilityTable {
     rows: BTreeMap<Identity, Row>,
@@ -31,7 +30,7 @@ impl ReachabilityTable {
         Self { rows }
     }
 
-    /// Writes into `observer`'s own row whether it hears `subject`; returns whether that is news.
+    /// Records in `observer`'s row whether it reaches `subject`; returns whether the row changed.
     pub fn observe(&mut self, observer: &Identity, subject: &Identity, reachable: bool) -> bool {
         if self.says_unreachable(observer, subject) != reachable {
             return false;
@@ -46,7 +45,7 @@ impl ReachabilityTable {
         true
     }
 
-    /// Takes in another table: of each observer the row of the higher version.
+    /// Merges another table, keeping each observer's row of the higher version.
     pub fn merge(&mut self, other: &Self) {
         for (observer, theirs) in &other.rows {
             let mine = self.rows.entry(observer.clone()).or_default();
@@ -58,7 +57,7 @@ impl ReachabilityTable {
         }
     }
 
-    /// Takes a removed member out, as observer and as subject: what it said dies with it.
+    /// Deletes a removed member, both as an observer and as a subject.
     pub fn remove(&mut self, member: &Identity) {
         self.rows.remove(member);
         for row in self.rows.values_mut() {
@@ -66,7 +65,7 @@ impl ReachabilityTable {
         }
     }
 
-    /// Takes all others out, as [`Self::remove`] does.
+    /// Deletes the members that `stays` rejects, as [`Self::remove`] does.
     pub fn retain(&mut self, stays: impl Fn(&Identity) -> bool) {
         self.rows.retain(|observer, _| stays(observer));
         for row in self.rows.values_mut() {
@@ -80,14 +79,14 @@ impl ReachabilityTable {
         &self.rows
     }
 
-    /// Whether this observer says that it does not hear this subject.
+    /// Whether this observer reports this subject unreachable.
     #[must_use]
     pub fn says_unreachable(&self, observer: &Identity, subject: &Identity) -> bool {
         let row = self.rows.get(observer);
         row.is_some_and(|row| row.unreachable.contains(subject))
     }
 
-    /// Who does not hear this subject.
+    /// The observers that report this subject unreachable.
     #[must_use]
     pub fn observers_of(&self, subject: &Identity) -> BTreeSet<Identity> {
         let complaining = self.rows.keys();
@@ -97,14 +96,14 @@ impl ReachabilityTable {
             .collect()
     }
 
-    /// Whom at least one observer does not hear: one is enough for everybody.
+    /// The members that at least one observer reports unreachable; one report is enough.
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<Identity> {
         let subjects = self.rows.values().flat_map(|row| &row.unreachable);
         subjects.cloned().collect()
     }
 
-    /// Everybody named in the table.
+    /// All observers and subjects in the table.
     pub fn named(&self) -> impl Iterator<Item = &Identity> {
         let subjects = self.rows.values().flat_map(|row| &row.unreachable);
         self.rows.keys().chain(subjects)

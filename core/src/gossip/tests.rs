@@ -58,7 +58,7 @@ fn a_merge_of_states_that_differ_was_seen_by_nobody() {
     other.seen = BTreeSet::from([id(2)]);
     assert_eq!(one.union(&other).1, Relation::Concurrent);
     assert!(one.merge(&other).seen.is_empty());
-    // Of an older and a newer state, the newer one's.
+    // Merging an older and a newer state keeps the newer one's seen set.
     let newer = one.merge(&other);
     let newer = Gossip {
         seen: BTreeSet::from([id(1)]),
@@ -129,7 +129,7 @@ fn a_joining_life_is_removed_when_another_life_of_its_address_gets_listed() {
     gossip.take_roster(&next, &BTreeSet::new());
     assert!(gossip.tombstones.contains(&older));
     assert_eq!(gossip.members[&newer].status, Status::Up);
-    // The listed one restarts: its next incarnation joins beside it, whatever else gets listed.
+    // The member restarts: its next incarnation keeps joining, whichever others are admitted.
     let third = Identity::new(Address::new("h", 9), Incarnation(3));
     gossip.members.insert(third.clone(), joining(&third));
     let mut after = roster(6, &[1, 7]);
@@ -196,7 +196,7 @@ fn each_broken_invariant_is_named() {
     }
 }
 
-/// A sound state of one roster out of arbitrary bytes: three listed servers, four others.
+/// A valid state of one roster from arbitrary bytes: three members, four other servers.
 fn sound(bytes: &[u8]) -> Gossip {
     let mut bytes = bytes.iter().copied().chain(std::iter::repeat(0));
     let mut draw = |below: u8| bytes.next().unwrap_or(0) % below;
@@ -263,7 +263,7 @@ proptest! {
         prop_assert_eq!(a.merge(&b).merge(&b), a.merge(&b));
     }
 
-    /// Whatever is merged, the result is sound and has both.
+    /// Every merged state is valid and includes both inputs.
     #[test]
     fn a_merged_state_is_sound_and_nobody_removed_is_in_it(a in any_state(), b in any_state()) {
         let merged = a.merge(&b);

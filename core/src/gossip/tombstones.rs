@@ -1,11 +1,11 @@
-//! Who was removed and must not come back by a lagging peer's gossip.
+//! Removed incarnations, which a lagging peer's gossip must not bring back.
 
 use crate::identity::Identity;
 use crate::records::cluster::Generation;
 use std::collections::BTreeMap;
 
-/// The most removed members that are remembered. A state of an older generation is never merged
-/// (rule R2), so a tombstone only has to outlive the gossip of its own generation.
+/// The maximum number of tombstones. A state of an older generation is never merged (rule R2), so a
+/// tombstone only has to outlive the gossip of its own generation.
 pub const TOMBSTONES_MAX: usize = 256;
 
 /// Removed incarnations, each with the generation of the roster at its removal: an age that needs
@@ -16,7 +16,7 @@ pub struct Tombstones {
 }
 
 impl Tombstones {
-    /// Tombstones of these, the oldest beyond the bound left out.
+    /// A set of these tombstones, without the oldest beyond the limit.
     #[must_use]
     pub fn new(removed: BTreeMap<Identity, Generation>) -> Self {
         let mut tombstones = Self { removed };
@@ -24,8 +24,9 @@ impl Tombstones {
         tombstones
     }
 
-    /// Adds one. In a full set it counts as later than all others: a joiner that waits for long leaves
-    /// any number of incarnations in one generation, and the latest must not be forgotten first.
+    /// Adds a tombstone. In a full set it counts as later than all others: a joiner that waits for
+    /// long leaves any number of incarnations in one generation, and the latest must not be
+    /// forgotten first.
     pub fn add(&mut self, identity: Identity, generation: Generation) {
         let latest = self
             .removed
@@ -37,7 +38,7 @@ impl Tombstones {
         self.forget_oldest();
     }
 
-    /// Takes in those of another state.
+    /// Merges the tombstones of another state.
     pub fn merge(&mut self, other: &Self) {
         for (identity, generation) in &other.removed {
             self.raise(identity.clone(), *generation);
@@ -45,8 +46,8 @@ impl Tombstones {
         self.forget_oldest();
     }
 
-    /// Takes back the removal of a joining member that a roster lists after all: the record of the
-    /// store decides who is a member.
+    /// Undoes the removal of a joiner that a roster contains after all: the record in the store
+    /// decides who is a member.
     pub fn take_back(&mut self, identity: &Identity) {
         self.removed.remove(identity);
     }

@@ -62,7 +62,7 @@ impl VectorClock {
         self.entries.remove(member);
     }
 
-    /// Drops the entries of all others.
+    /// Drops the entries of the members that `stays` rejects.
     pub fn retain(&mut self, stays: impl Fn(&Identity) -> bool) {
         self.entries.retain(|one, _| stays(one));
     }
