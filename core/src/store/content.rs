@@ -1,4 +1,4 @@
-//! What a record says: JSON, and beside it the value that it was made of.
+//! The content of a record: its JSON text, and the value that was serialised to it.
 
 use serde::{Deserialize, Serialize, Serializer};
 use std::any::Any;
@@ -7,31 +7,31 @@ use std::ops::Deref;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-/// A record's value: what it can be made of and read as.
+/// A value that can be stored as a record.
 pub trait Record: Serialize + for<'de> Deserialize<'de> + Clone + Send + Sync + 'static {}
 
 impl<T: Serialize + for<'de> Deserialize<'de> + Clone + Send + Sync + 'static> Record for T {}
 
-/// The content of a record: a JSON text, shared by the transaction that writes it, the store that holds
-/// it and those who read it there.
+/// The content of a record: a JSON text, shared by the transaction that writes it, the store and
+/// its readers.
 ///
-/// Within one process it still knows what it was made of: a writer need not parse its own words, and
-/// nobody in a simulation need. Two contents are equal when their texts are.
+/// Within one process it also keeps the original value, so a writer need not parse its own writes,
+/// and a simulation need not parse any. Two contents are equal when their texts are.
 #[derive(Clone, Deserialize)]
 #[serde(from = "String")]
 pub struct Content(Arc<Inner>);
 
 struct Inner {
     text: String,
-    /// What the text was made of; `None` when it came from outside.
+    /// The value that the text was serialised from; `None` if the text came from outside.
     made_of: Option<Box<dyn Any + Send + Sync>>,
 }
 
-// Nobody changes what is in there.
+// The contents are immutable.
 impl RefUnwindSafe for Inner {}
 
 impl Content {
-    /// The content that says this.
+    /// Serialises a value.
     #[must_use]
     pub fn of<T: Record>(value: &T) -> Self {
         // Records are plain structures with text keys, for which serde_json cannot fail.
@@ -46,10 +46,10 @@ impl Content {
         &self.0.text
     }
 
-    /// What it says.
+    /// The value, parsed from the text unless the original is at hand.
     ///
     /// # Errors
-    /// The parser's, when the text is none of a `T`.
+    /// The parser's error, if the text is not a `T`.
     pub fn read<T: Record>(&self) -> Result<T, serde_json::Error> {
         match self.made_of::<T>() {
             Some(value) => Ok(value.clone()),
@@ -57,8 +57,8 @@ impl Content {
         }
     }
 
-    /// Whether this is what it was made of, as far as that is known: a text that says something else
-    /// was not written as its maker meant it.
+    /// Whether `value` equals the original value, if that is known. A difference shows that the
+    /// text does not represent what its writer meant.
     #[must_use]
     pub fn means<T: Record + PartialEq>(&self, value: &T) -> bool {
         self.made_of::<T>().is_none_or(|made_of| made_of == value)

@@ -1,4 +1,4 @@
-//! Whether the store answers, and what time it is there, judged by the outcomes of own operations.
+//! The store's availability and time, judged by the outcomes of this process's operations.
 
 use super::transaction::{CommitOutcome, ReadOutcome};
 use crate::planted::planted;
@@ -52,7 +52,7 @@ impl Health {
         }
     }
 
-    /// Follows whether writes get through, whatever reads do. A pause of `window` begins a new run.
+    /// Tracks runs of failed writes, regardless of reads. A pause of `window` begins a new run.
     pub(crate) fn wrote(&mut self, now: Time, window: Duration, outcome: &CommitOutcome) {
         let run = self
             .failed_writes
@@ -100,7 +100,7 @@ impl Health {
         planted!(LeapBelieved => self.clock.observe(now, stamp));
     }
 
-    /// A success counts from when it was sent: the answer may miss what happened since.
+    /// A success counts from when it was sent: the response may miss what happened since.
     fn succeeded(&mut self, now: Time, sent: Time) {
         self.last_success = self.last_success.max(Some(sent));
         if !self.reachable {

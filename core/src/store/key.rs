@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub struct Key(Arc<str>);
 
 impl Key {
-    /// A key of this path. Parts that come from people must be escaped: see [`escape`].
+    /// A key of this path. Parts that come from users must be escaped: see [`escape`].
     #[must_use]
     pub fn new(path: impl Into<Arc<str>>) -> Self {
         Self(path.into())
@@ -25,7 +25,7 @@ impl Key {
     /// The key of a child.
     #[must_use]
     pub fn child(&self, name: &str) -> Self {
-        // Keys are made all the time: this takes a third of the time of `format!`.
+        // Keys are built on hot paths, and this takes a third of the time of `format!`.
         Self([&*self.0, "/", name].concat().into())
     }
 
@@ -59,9 +59,9 @@ impl fmt::Display for Key {
     }
 }
 
-/// A name from people as one part of a path: bytes outside `[A-Za-z0-9_-]` become `%XX`.
+/// Escapes a user-given name as one part of a path: bytes outside `[A-Za-z0-9_-]` become `%XX`.
 ///
-/// ZooKeeper refuses some characters and the parts `.` and `..`; so no dot is left either.
+/// ZooKeeper refuses some characters and the parts `.` and `..`, so dots are escaped too.
 #[must_use]
 pub fn escape(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
@@ -84,7 +84,7 @@ pub(crate) fn escape_into(out: &mut String, name: &str) {
     }
 }
 
-/// The name that [`escape`] was given; `None` when the text is no escaped name.
+/// The inverse of [`escape`]; `None` if the text is not an escaped name.
 #[must_use]
 pub fn unescape(part: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(part.len());

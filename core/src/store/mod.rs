@@ -14,22 +14,22 @@ use transaction::{Stored, Version};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record `{key}` cannot be read as {what}: {reason}")]
 pub struct RecordError {
-    /// Which record.
+    /// The record's key.
     pub key: String,
-    /// What it should be.
+    /// The expected kind of record.
     pub what: &'static str,
-    /// Why it is not.
+    /// The parser's error.
     pub reason: String,
 }
 
-/// A record's content together with what guards on it need.
+/// A record's content together with the metadata that guards need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versioned<T> {
     /// The content.
     pub value: T,
     /// The version that was read.
     pub version: Version,
-    /// When the record was made and last written, by the store's clock.
+    /// When the record was created, by the store's clock.
     pub created: crate::time::Stamp,
     /// When it was last written, by the store's clock.
     pub modified: crate::time::Stamp,
@@ -38,8 +38,7 @@ pub struct Versioned<T> {
 }
 
 impl<T> Versioned<T> {
-    /// Whether the store still holds this very write of the record, so that its content need not
-    /// be read again.
+    /// Whether `stored` is the same write of the record, so that it need not be decoded again.
     #[must_use]
     pub fn is_of(&self, stored: &Stored) -> bool {
         self.version == stored.version
@@ -73,7 +72,7 @@ pub fn decode<T: Record>(
     })
 }
 
-/// The content of a record that says this.
+/// Serialises a record.
 #[must_use]
 pub fn encode<T: Record>(record: &T) -> Content {
     Content::of(record)

@@ -1,4 +1,4 @@
-//! The store as a pure value: what every backend must behave like.
+//! The store as a pure value: the specification of every backend.
 //!
 //! It serves the in-memory store of the runtime, the simulated store, and the conformance suite as
 //! the model that backends are compared with. It imposes the limits that ZooKeeper has.
@@ -26,7 +26,7 @@ impl StoreModel {
         Self::default()
     }
 
-    /// Carries out a transaction at this time, whole or not at all; also says what changed.
+    /// Applies a transaction atomically at this time; also returns the keys that changed.
     pub fn commit(
         &mut self,
         transaction: &Transaction,
@@ -113,7 +113,7 @@ impl StoreModel {
             .filter(move |(key, _)| key.is_in(folder) && key.name() > after)
     }
 
-    /// One record, to look at.
+    /// One record, for inspection.
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<&Stored> {
         self.records.get(key).map(|stored| &**stored)

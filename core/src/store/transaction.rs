@@ -7,14 +7,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most bytes of an encoded transaction, on every backend (W6).
+/// The maximum size of an encoded transaction, on every backend (W6).
 pub const TRANSACTION_BYTES_MAX: usize = 256 * 1024;
-/// The most operations of one transaction.
+/// The maximum number of operations in one transaction.
 pub const TRANSACTION_OPERATIONS_MAX: usize = 128;
-/// The most children that one folder may be listed with (ZooKeeper breaks at about 27,000; C1).
+/// The maximum number of children in a folder that is listed (ZooKeeper breaks at about 27,000;
+/// C1).
 pub const FOLDER_RECORDS_MAX: usize = 20_000;
 
-/// The bytes after which a page ends early: names and values of all pages of one answer together.
+/// The size at which pages end early, counted over the names and values of all pages of one
+/// response.
 pub const PAGES_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// How often a record was written since it was made: 0 when new, one more with each put.
@@ -34,7 +36,7 @@ impl Version {
     }
 }
 
-/// A number that a process gives a transaction; with its identity it is unique forever (W4).
+/// A transaction's id: the writer's identity and a number, which together are unique forever (W4).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct TransactionId(pub String);
@@ -43,37 +45,37 @@ pub struct TransactionId(pub String);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub enum Operation {
-    /// Guard: the record is there in this version.
+    /// Guard: the record exists and has this version.
     Check {
-        /// Which record.
+        /// The record's key.
         key: Key,
-        /// In which version.
+        /// The required version.
         version: Version,
     },
-    /// Guard: the record is not there (in ZooKeeper: create and delete of its path).
+    /// Guard: the record does not exist (in ZooKeeper: create and delete of its path).
     CheckAbsent {
-        /// Which record.
+        /// The record's key.
         key: Key,
     },
-    /// Makes a record; refused when it is there. Folders on the way are made as needed.
+    /// Creates a record; refused if it exists. Parent folders are created as needed.
     Create {
-        /// Which record.
+        /// The record's key.
         key: Key,
         /// Its content: JSON.
         value: Content,
     },
-    /// Replaces a record's content; refused when it is not there or in another version.
+    /// Replaces a record's content; refused if it is missing or has another version.
     Put {
-        /// Which record.
+        /// The record's key.
         key: Key,
         /// Its new content: JSON.
         value: Content,
         /// The version it must have; `None` for any.
         version: Option<Version>,
     },
-    /// Removes a record; refused when it is not there or in another version.
+    /// Removes a record; refused if it is missing or has another version.
     Delete {
-        /// Which record.
+        /// The record's key.
         key: Key,
         /// The version it must have; `None` for any.
         version: Option<Version>,
@@ -94,7 +96,7 @@ impl Operation {
     }
 }
 
-/// All of its operations are carried out, or none; the first that fails is named.
+/// An atomic list of operations. A refusal names the first operation that fails.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
     /// Its id, stored by the backend with the commit so that an unknown outcome can be settled.
@@ -226,9 +228,9 @@ pub enum CommitOutcome {
         /// The index of the first operation that failed.
         operation: usize,
     },
-    /// The answer was lost: it may have been carried out, and may still be.
+    /// The response was lost: the transaction may have been committed, and may still be.
     Unknown,
-    /// Certainly not carried out: it was never sent (out of reach, over its bound).
+    /// Certainly not committed: it was never sent (store unreachable, or over a limit).
     NotSent {
         /// Why, for logs.
         reason: String,
@@ -247,9 +249,9 @@ impl CommitOutcome {
 /// An empty query is a bare barrier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
-    /// Single records. Shared: what is asked again and again is not copied each time.
+    /// Single records. Shared, so that a repeated query is not copied each time.
     pub keys: Arc<BTreeSet<Key>>,
-    /// Folders, whose direct children are read, whole.
+    /// Folders, of which all direct children are read.
     pub folders: BTreeSet<Key>,
     /// Folders of which a part is read: those that may be too large for one answer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -258,24 +260,24 @@ pub struct Query {
 
 /// A part of a folder: its next direct children, in order of their names.
 ///
-/// At least one if there is any, but for what other pages of the query took of
-/// [`PAGES_BYTES_MAX`]; [`Snapshot::more`] says whether any are left behind it.
+/// A page has at least one record if there is any, unless the query's other pages have used up
+/// [`PAGES_BYTES_MAX`]. [`Snapshot::more`] says whether more follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// Only names behind this one, in the page's order; the empty name for the first page.
+    /// Only names after this one, in the page's order; empty for the first page.
     pub after: String,
-    /// At most so many, at least one.
+    /// The maximum number of records; 0 counts as 1.
     pub records: usize,
     /// From the last name to the first: where names grow with time, the newest come first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backwards: bool,
 }
 
-/// Behind every name of a record.
+/// Sorts after every name of a record.
 pub(crate) const LAST_NAME: &str = "\u{10FFFF}";
 
 impl Page {
-    /// The name that the page starts behind, or before when it goes backwards; itself never read.
+    /// The exclusive start of the page, in its direction.
     #[must_use]
     pub fn start(&self) -> &str {
         match self.after.as_str() {
@@ -285,21 +287,21 @@ impl Page {
     }
 }
 
-/// What the pages of one answer still have room for: the same for every backend.
+/// The remaining byte budget for the pages of one response; the same for every backend.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PageRoom {
     bytes: usize,
 }
 
 impl PageRoom {
-    /// So many bytes fit yet.
+    /// The bytes that still fit.
     #[must_use]
     pub const fn left(&self) -> usize {
         PAGES_BYTES_MAX.saturating_sub(self.bytes)
     }
 
-    /// Whether this record belongs to its page, which ends before it if not. The first record of an
-    /// answer always does.
+    /// Counts this record if it fits; otherwise its page ends before it. The first record of a
+    /// response always fits.
     pub const fn takes(&mut self, name: &str, value: &str) -> bool {
         let bytes = self.bytes + name.len() + value.len();
         let fits = self.bytes == 0 || bytes <= PAGES_BYTES_MAX;
@@ -333,13 +335,13 @@ impl Query {
         self
     }
 
-    /// Adds the first page of a folder, of at most so many records.
+    /// Adds the first page of a folder, with at most this many records.
     #[must_use]
     pub fn with_page(self, folder: Key, records: usize) -> Self {
         self.with_first_page(folder, records, false)
     }
 
-    /// Adds the last records of a folder, at most so many; the pages behind go back from there.
+    /// Adds the last page of a folder, with at most this many records; further pages go backwards.
     #[must_use]
     pub fn with_last_page(self, folder: Key, records: usize) -> Self {
         self.with_first_page(folder, records, true)
@@ -355,8 +357,8 @@ impl Query {
         self
     }
 
-    /// The pages behind those of this query that `found` answers; `None` when nothing is left, or
-    /// when the answer brought nothing on.
+    /// The query for the pages after those that `found` returned; `None` if nothing is left, or if
+    /// the response made no progress.
     #[must_use]
     pub fn next_pages(&self, found: &Snapshot) -> Option<Self> {
         let mut brought_on = false;
@@ -407,7 +409,7 @@ pub struct Snapshot {
     pub records: Arc<BTreeMap<Key, Arc<Stored>>>,
     /// The store's time of the read.
     pub stamp: Stamp,
-    /// Folders of the query's pages that have more records, behind the last one of their page.
+    /// The paged folders that have more records after their page.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub more: BTreeSet<Key>,
 }
@@ -433,20 +435,20 @@ impl Snapshot {
     }
 }
 
-/// What a read gives.
+/// The outcome of a read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadOutcome {
     /// The store answered.
     Snapshot(Snapshot),
-    /// It did not, within the time of a store operation.
+    /// It did not answer within the store timeout.
     Failed {
         /// Why, for logs.
         reason: String,
     },
 }
 
-/// That something changed; events carry no data, may be merged and may be lost (B1).
+/// A change event. Events carry no data, may be merged and may be lost (B1).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Change {
@@ -456,8 +458,9 @@ pub enum Change {
     Everything,
 }
 
-/// The records that a committed transaction wrote or removed, as they are now, so that its writer
-/// need not read them again. Those put under no version are left out: theirs is not known.
+/// The records that a committed transaction wrote or removed, in their new state, so that its
+/// writer need not read them again. Records put without a version guard are omitted: their new
+/// version is unknown.
 #[must_use]
 pub fn written(transaction: &Transaction, stamp: Stamp) -> Vec<(Key, Option<Stored>)> {
     let stored = |value: &Content, version: Version| {
