@@ -1,4 +1,4 @@
-//! What members say to each other, and the bounds of it. The encoding is in [`codec`].
+//! The messages between members, and their limits. The encoding is in [`codec`].
 
 pub mod codec;
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The version of the wire protocol; peers of another one are refused.
 pub const PROTOCOL_VERSION: u32 = 1;
-/// The most bytes of one frame.
+/// The maximum size of one frame.
 pub const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// A message between members.
@@ -24,37 +24,37 @@ pub enum Message {
         /// A digest of the sender's seed list, to notice lists that differ (F6).
         seeds: String,
     },
-    /// Yes: join through me.
+    /// The sender is a member, and can be joined through.
     ContactAck {
         /// A digest of the sender's seed list.
         seeds: String,
-        /// The roster that the sender is listed in.
+        /// The generation of the sender's roster.
         generation: Generation,
     },
-    /// No.
+    /// The sender cannot be joined through.
     ContactNack {
         /// A digest of the sender's seed list.
         seeds: String,
-        /// Why.
+        /// The reason.
         reason: NackReason,
     },
-    /// List me as the successor of the generation that I read (F2).
+    /// Asks to be admitted in the successor of the generation that the sender read (F2).
     Join {
         /// That generation.
         generation: Generation,
         /// The program's version, for users.
         version: String,
     },
-    /// The generation has moved: come again as a fresh incarnation (F2).
+    /// The generation has changed: the joiner must retry as a new incarnation (F2).
     JoinRefused {
         /// The current one.
         generation: Generation,
     },
     /// The sender's whole state of membership.
     Gossip {
-        /// For which incarnation it is meant.
+        /// The incarnation that it is addressed to.
         to: Identity,
-        /// The state, as its sender and others have it.
+        /// The state, shared with the sender and other receivers.
         gossip: Arc<Gossip>,
     },
     /// A call was written: the holder need not wait for the watch (C1).
@@ -64,35 +64,35 @@ pub enum Message {
     },
     /// A job was written: the driver need not wait for the watch (J1).
     JobHint {
-        /// In which context.
+        /// The job's context.
         context: ContextId,
         /// The id of the job's record.
         job: JobId,
     },
-    /// A driver's sign of life to a server (E8).
+    /// A driver's heartbeat to a server (E8).
     DriverBeat {
-        /// Which heartbeat, counted by the driver.
+        /// The heartbeat's number, counted by the driver.
         sequence: u64,
-        /// Of which context.
+        /// The driver's context.
         context: ContextId,
-        /// Its name.
+        /// The context's name.
         context_name: String,
-        /// By which intent.
+        /// The intent that launched the driver.
         intent: IntentNumber,
         /// Whether it owns its record.
         owns: bool,
     },
-    /// A server hears the driver, and so does the holder by it (E8).
+    /// A server confirms a driver's heartbeat, which also reaches the holder through it (E8).
     DriverHeard {
-        /// Which heartbeat is confirmed.
+        /// The number of the confirmed heartbeat.
         sequence: u64,
         /// The roster's addresses, so that a driver finds servers that came after it started.
         servers: Vec<Identity>,
     },
-    /// A server that is not the holder hears a driver: the holder counts from the last heartbeat that
-    /// any server reports (E8).
+    /// A server other than the holder reports a driver's heartbeat. The holder counts from the last
+    /// heartbeat that any server reports (E8).
     DriverSeen {
-        /// Which incarnation of a driver.
+        /// The driver's incarnation.
         driver: Incarnation,
     },
     /// Between the holder and a server on whose host it places drivers (E10). Servers of release 0.1
@@ -136,7 +136,7 @@ pub enum Placement {
     },
 }
 
-/// Why a server is no member to join through.
+/// Why a server cannot be joined through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NackReason {
     /// It is in no cluster: counts towards "all others are uninitialised" (F3).
@@ -145,14 +145,14 @@ pub enum NackReason {
     Joining,
     /// It is about to leave.
     Leaving,
-    /// It is a member, but the store does not answer it.
+    /// It is a member, but cannot use the store.
     Storeless,
 }
 
-/// A heartbeat: one-way, small, on a lane of its own.
+/// A heartbeat: one-way, small, on a connection of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// Who beats.
+    /// The sender.
     pub from: Identity,
     /// Counts up within one incarnation; added by the heartbeat thread.
     pub sequence: u64,
@@ -160,13 +160,14 @@ pub struct Beat {
     pub generation: Generation,
     /// The epoch that the sender knows.
     pub epoch: Epoch,
-    /// Who holds that epoch, as far as the sender knows.
+    /// The holder in that epoch, as far as the sender knows.
     pub holder: Option<Incarnation>,
-    /// Whom the sender hears (R3). It rarely changes from one beat to the next, and every copy of a
-    /// beat has it.
+    /// The peers whose heartbeats the sender receives (R3). Shared, because it rarely changes and
+    /// every copy of a heartbeat has it.
     pub hears: Arc<BTreeSet<Identity>>,
     /// Milliseconds since the sender's last success with the store (S7).
     pub store_age_ms: u64,
-    /// The sender holds the singleton but has no store: whoever has it may take the singleton (S7).
+    /// The sender holds the singleton but has lost the store, so a member that has the store may
+    /// take over (S7).
     pub vacant: bool,
 }

@@ -1,10 +1,10 @@
-//! Checks of single fields: what a peer sent is believed only within its bounds.
+//! Checks of single fields: a peer's input is accepted only within its limits.
 
 use super::{TEXT_BYTES_MAX, WireError, frames};
 use crate::identity::{Address, Identity, Incarnation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The bytes of one struct of numbered fields.
+/// Decodes one protobuf message of at most `bytes_max` bytes.
 pub(super) fn parse<M: prost::Message + Default>(
     field: &'static str,
     bytes: &[u8],
@@ -43,7 +43,7 @@ pub(super) fn id(field: &'static str, id: String) -> Result<String, WireError> {
     text(field, id)
 }
 
-/// A list of at most so many things.
+/// A list of at most `max` entries.
 pub(super) fn bounded<T>(
     field: &'static str,
     list: Vec<T>,
@@ -59,7 +59,7 @@ pub(super) fn bounded<T>(
     Ok(list)
 }
 
-/// A list that names nothing twice.
+/// A list without duplicates.
 pub(super) fn set<T: Ord>(
     field: &'static str,
     list: impl IntoIterator<Item = Result<T, WireError>>,
@@ -73,7 +73,7 @@ pub(super) fn set<T: Ord>(
     Ok(set)
 }
 
-/// A list that says nothing twice about the same thing.
+/// A list without duplicate keys.
 pub(super) fn map<K: Ord, V>(
     field: &'static str,
     list: impl IntoIterator<Item = Result<(K, V), WireError>>,
@@ -106,7 +106,7 @@ pub(super) fn identity(
         value: format!("port {}", frame.port),
     })?;
     let address = Address::new(host, port);
-    // Only what an address may be written as: hosts go into logs, file names and dials.
+    // Accept only valid addresses: hosts go into logs, file names and dials.
     if address.to_string().parse().as_ref() != Ok(&address) {
         return Err(WireError::Invalid {
             field,

@@ -3,7 +3,7 @@
 
 use prost::Message;
 
-/// Around every message: which kind, and its fields.
+/// The envelope of every message: its kind and its encoded fields.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
     #[prost(uint32, tag = "1")]
@@ -126,7 +126,7 @@ pub(super) struct Holder {
     pub(super) incarnation: u64,
 }
 
-/// Every identity is written once, in `identities`; all else names it by its place there.
+/// Every identity is written once, in `identities`; other fields refer to it by index.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Gossip {
     #[prost(message, optional, tag = "1")]

@@ -1,5 +1,5 @@
-//! The encoding of a state of membership. Whether the state is sound is for its receiver to check
-//! ([`Gossip::check`]); here only its form and its bounds are.
+//! The encoding of a gossip state. Only its form and limits are checked here; the receiver checks
+//! its invariants ([`Gossip::check`]).
 
 use super::fields::{bounded, encode_identity, identity, map, set, text};
 use super::{WireError, frames};
@@ -85,10 +85,10 @@ pub(super) fn decode(frame: frames::Gossip) -> Result<Gossip, WireError> {
     })
 }
 
-/// A sound state names no more: everybody that it speaks of is a member or was removed.
+/// A valid state has no more identities: each is of a member or a tombstone.
 const IDENTITIES_MAX: usize = MEMBERS_MAX + TOMBSTONES_MAX;
 
-/// Where each identity of a state lies in the list of its identities.
+/// The index of each identity in a state's list of identities.
 struct Indexes<'a>(BTreeMap<&'a Identity, u32>);
 
 impl<'a> Indexes<'a> {
@@ -107,7 +107,7 @@ impl<'a> Indexes<'a> {
     }
 
     fn index(&self, identity: &Identity) -> u32 {
-        self.0[identity] // Everybody that the state names is in.
+        self.0[identity] // The map has every identity of the state.
     }
 
     fn indexes<'b>(&self, identities: impl IntoIterator<Item = &'b Identity>) -> Vec<u32> {

@@ -1,9 +1,9 @@
-//! The encoding of messages and beats: numbered fields, so that versions can differ.
+//! The encoding of messages and heartbeats: numbered fields, so that versions can differ.
 //!
-//! Fields that are not known are ignored, kinds that are not known have an error of their own, so
-//! that what a newer release says can be skipped. Everything else that is not as it should be is an
-//! error that names the field; nothing panics, and nothing is allocated beyond a small multiple of
-//! the bytes that came, which are bounded.
+//! Unknown fields are ignored and unknown kinds have an error of their own, so that a newer
+//! release's messages can be skipped. Any other invalid input is an error that names the field.
+//! Nothing panics, and allocations stay within a small multiple of the input's size, which is
+//! limited.
 
 mod fields;
 mod frames;
@@ -19,15 +19,15 @@ use fields::{bounded, encode_identity, id, parse, required, set, text};
 use prost::Message as _;
 use std::sync::Arc;
 
-/// The most bytes of one text: a host, an id, a name, a version.
+/// The maximum size of one text: a host, an id, a name, a version.
 pub const TEXT_BYTES_MAX: usize = 256;
-/// The most bytes of the fields of one message. A state of membership at all of its bounds, with
-/// hosts as long as they may be, is below it.
+/// The maximum size of one message's fields. A gossip state at all of its limits, with the longest
+/// hosts, is smaller.
 pub const MESSAGE_BYTES_MAX: usize = 128 * 1024;
-/// The most bytes of one heartbeat.
+/// The maximum size of one heartbeat.
 pub const BEAT_BYTES_MAX: usize = 32 * 1024;
 
-/// Why bytes are no message. Nothing of such bytes has been taken.
+/// Why bytes are not a valid message. No part of them has been used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// A newer release sent a kind that this one does not know: to be skipped.
@@ -38,21 +38,21 @@ pub enum WireError {
     Malformed {
         /// The name of the message or field that cannot be decoded.
         field: &'static str,
-        /// What the decoder says.
+        /// The decoder's error.
         reason: String,
     },
-    /// A field that must be there is not.
+    /// A required field is missing.
     #[error("{field} is missing")]
     Missing {
         /// The name of the field that is missing.
         field: &'static str,
     },
-    /// A field is not what it may be.
+    /// A field has an invalid value.
     #[error("{field} is invalid: {value}")]
     Invalid {
         /// The name of the field with this value.
         field: &'static str,
-        /// What it is.
+        /// The value.
         value: String,
     },
     /// A field has too many bytes.
@@ -97,8 +97,8 @@ const DRIVER_SEEN: u32 = 11;
 /// Its body is JSON, like the records that it carries.
 const PLACEMENT: u32 = 12;
 
-/// The bytes of a message. Peers take them if its texts and lists are within the bounds of this
-/// module, which who makes the message has to see to.
+/// Encodes a message. The caller must keep its texts and lists within this module's limits, or
+/// peers reject it.
 #[must_use]
 pub fn encode_message(message: &Message) -> Vec<u8> {
     let body = match message {
@@ -177,7 +177,7 @@ const fn kind_of(message: &Message) -> u32 {
     }
 }
 
-/// The message of these bytes.
+/// Decodes a message.
 ///
 /// # Errors
 /// See [`WireError`]; [`WireError::UnknownKind`] is a newer release's message, to be skipped.
@@ -229,7 +229,7 @@ pub fn decode_message(bytes: &[u8]) -> Result<Message, WireError> {
     }
 }
 
-/// The bytes of a heartbeat.
+/// Encodes a heartbeat.
 #[must_use]
 pub fn encode_beat(beat: &Beat) -> Vec<u8> {
     let holder = beat.holder.map(|holder| frames::Holder {
@@ -248,7 +248,7 @@ pub fn encode_beat(beat: &Beat) -> Vec<u8> {
     frame.encode_to_vec()
 }
 
-/// The heartbeat of these bytes.
+/// Decodes a heartbeat.
 ///
 /// # Errors
 /// See [`WireError`].

@@ -33,7 +33,7 @@ fn any_id() -> impl Strategy<Value = String> {
     "[ -~äβ]{1,40}"
 }
 
-/// Any state of this form, sound or not: the codec does not judge.
+/// Any state of this form, valid or not: the codec does not check invariants.
 fn any_gossip() -> impl Strategy<Value = Gossip> {
     use Status::{Down, Exiting, Joining, Leaving, Up, WeaklyUp};
     let status = select(vec![Joining, WeaklyUp, Up, Leaving, Exiting, Down]);

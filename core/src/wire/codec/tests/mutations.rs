@@ -1,23 +1,23 @@
-//! What the fuzz target `wire_decode` asserts, on valid frames with several things broken at once:
-//! the same cases in every run. `PROPTEST_CASES` asks for more of them.
+//! What the fuzz target `wire_decode` asserts, on valid frames with several mutations at once.
+//! Every run has the same cases. `PROPTEST_CASES` asks for more of them.
 
 use super::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 
-/// One thing that goes wrong with bytes.
+/// One mutation of a frame's bytes.
 #[derive(Clone, Debug)]
 enum Mutation {
     /// A byte becomes another.
     Set(Index, u8),
     /// One bit changes.
     Flip(Index, u8),
-    /// A part is left out.
+    /// A part is removed.
     Remove(Index, Index),
-    /// A part comes twice, right behind itself.
+    /// A part is repeated in place.
     Repeat(Index, Index),
-    /// Bytes come in between: lengths and numbers at their ends among them.
+    /// Bytes are inserted, including extreme lengths and numbers.
     Insert(Index, Vec<u8>),
-    /// The rest is of another frame.
+    /// The rest comes from another frame.
     Splice(Index, Index),
 }
 
@@ -83,7 +83,7 @@ fn mutate(bytes: &mut Vec<u8>, mutation: &Mutation, other: &[u8]) {
     }
 }
 
-/// Nothing panics, and what is taken is what it would be said as.
+/// Nothing panics, and whatever decodes survives a round trip.
 fn check(bytes: &[u8]) -> Result<u32, TestCaseError> {
     let mut taken = 0;
     if let Ok(message) = decode_message(bytes) {
