@@ -8,16 +8,16 @@ use std::time::Duration;
 pub use strategy::{Strategy, StrategyError};
 pub use units::{duration, size};
 
-/// Every time and bound that a decision uses.
+/// Every time and limit that a decision uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The seed list, in the order that founds (`spark.jobserver.ha.masters`, or own address).
+    /// The seed nodes, in bootstrap order (`spark.jobserver.ha.masters`, or the own address).
     pub seeds: Vec<Address>,
-    /// What the program calls its version, for users.
+    /// The program's version, for users.
     pub version: String,
     /// The times.
     pub times: Times,
-    /// The bounds.
+    /// The limits.
     pub limits: Limits,
     /// Under keep-oldest: whether a lone oldest goes down when at least two others stay together.
     pub down_if_alone: bool,
@@ -26,48 +26,49 @@ pub struct Config {
 /// Times that decisions use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// The holder's heartbeat.
+    /// The holder's heartbeat interval.
     pub beat: Duration,
-    /// Everybody else's beat.
+    /// The heartbeat interval of the other members.
     pub slow_beat: Duration,
-    /// The first input so long after the last renewal renews the heartbeat thread's beat; without one a
-    /// timer does after twice the time. The thread stops after 500 ms without (S6).
+    /// The interval at which an input renews the heartbeat thread's plan; without an input, a timer
+    /// renews it after twice this time. The thread stops after 500 ms without a renewal (S6).
     pub beat_renewal: Duration,
-    /// A member that is not heard for so long is unreachable.
+    /// A member without a heartbeat for this long is unreachable.
     pub detection: Duration,
-    /// Silence of the holder before a challenge (S5).
+    /// How long the holder's heartbeats may be missing before it is challenged (S5).
     pub claim_after: Duration,
     /// How long the holder may take to answer a challenge (S5).
     pub challenge_wait: Duration,
-    /// The least pause between two challenges of one server (S5).
+    /// The minimum pause between two challenges by one server (S5).
     pub challenge_pause: Duration,
-    /// The wait of each further candidate (S8).
+    /// The additional wait of each further candidate (S8).
     pub candidate_step: Duration,
-    /// How often the holder raises `pulse`.
+    /// The interval of the holder's store heartbeat.
     pub pulse: Duration,
-    /// `pulse` unmoved for so long: the holder hangs (S6).
+    /// A holder whose store heartbeat stalls for this long is challenged as hung (S6).
     pub hung_after: Duration,
-    /// How often an idle server makes a barrier (S7).
+    /// The interval at which an idle server reads from the store (S7).
     pub idle_barrier: Duration,
-    /// A holder without store for so long says `vacant` (S7).
+    /// A holder without the store for this long reports `vacant` (S7).
     pub vacant_after: Duration,
-    /// The wait before a split is decided (R4).
+    /// How long a network partition must be stable before it is resolved (R4).
     pub stable_after: Duration,
-    /// The wait between announcing a split and acting on it, for a side not preferred (R4).
+    /// How long a partition that is not preferred waits between its announcement and downing the
+    /// others (R4).
     pub witness_delay: Duration,
-    /// The wait of the first seed for a member's answer (F3).
+    /// How long the first seed node waits for a member's answer (F3).
     pub seed_node_timeout: Duration,
-    /// The further wait of each later seed (F3).
+    /// The additional wait of each later seed node (F3).
     pub seed_takeover: Duration,
     /// How long `pulse` must stall before a cluster is bootstrapped again (F4).
     pub refound_after: Duration,
-    /// How long a joiner waits to be listed before it begins again (F1).
+    /// How long a joiner waits to be admitted before it retries (F1).
     pub join_retry: Duration,
     /// How long a leaving holder goes on serving (S3).
     pub drain_delay: Duration,
-    /// The bound of leaving, also without an answer of anybody (S3).
+    /// The timeout of a graceful leave, even if nobody responds (S3).
     pub leave_bound: Duration,
-    /// The bound of one store operation, kept by the runtime.
+    /// The timeout of one store operation, enforced by the runtime.
     pub store_call: Duration,
     /// How long a gateway holds a call (C4).
     pub gateway_hold: Duration,
@@ -79,34 +80,35 @@ pub struct Times {
     pub context_init: Duration,
     /// How long a stop may take before the call answers 202 (`context-deletion-timeout`).
     pub context_stop: Duration,
-    /// A driver that nobody hears for so long is lost (E8).
+    /// A driver without a heartbeat for this long is declared lost (E8).
     pub driver_lost_after: Duration,
-    /// A driver stamps `life` so often (E8).
+    /// The interval of a driver's store heartbeat, which it writes to `life` (E8).
     pub driver_stamp: Duration,
-    /// A driver beats so often to every listed server.
+    /// The interval of a driver's heartbeats to every member.
     pub driver_beat: Duration,
-    /// An ad-hoc context that gets no job for so long stops.
+    /// An ad-hoc context that gets no job for this long stops.
     pub adhoc_idle: Duration,
-    /// Final records are deleted after so long (`dao-cleanup-after`).
+    /// The records of ended jobs, contexts and calls are deleted after this long
+    /// (`dao-cleanup-after`).
     pub cleanup_after: Duration,
 }
 
-/// Bounds that decisions keep.
+/// Limits that decisions enforce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Open and accepted calls of the whole cluster (C1).
     pub calls_max: usize,
     /// Requests that one gateway holds (C6).
     pub held_max: usize,
-    /// Members by full gossip.
+    /// Servers in the roster; every member gossips its full state.
     pub members_max: usize,
-    /// Contexts that are not final.
+    /// Contexts that have not ended.
     pub contexts_max: usize,
-    /// How many servers beat to each other (`monitored-by-nr-of-members`).
+    /// How many members monitor each member (`monitored-by-nr-of-members`).
     pub monitored_by: usize,
     /// Jobs that run in one context (`max-jobs-per-context`).
     pub jobs_per_context: u32,
-    /// Jobs that wait for a slot in one context; with none a job without a slot is refused.
+    /// Jobs that wait for a slot in one context; with 0, a job without a slot is refused.
     pub queued_per_context: u32,
 }
 
@@ -115,7 +117,7 @@ const fn ms(millis: u64) -> Duration {
 }
 
 impl Times {
-    /// How old the heartbeat thread's beat gets while core runs.
+    /// The maximum age of the heartbeat thread's plan while the state machine runs.
     #[must_use]
     pub const fn beat_age_max(&self) -> Duration {
         self.beat_renewal.saturating_mul(2)
@@ -182,7 +184,7 @@ pub struct ConfigError {
     pub left: &'static str,
     /// Its value in milliseconds.
     pub left_ms: u128,
-    /// How the two must stand to each other.
+    /// The required relation between the two.
     pub relation: &'static str,
     /// The right side.
     pub right: &'static str,
@@ -219,7 +221,7 @@ impl ValidConfig {
         &self.0.times
     }
 
-    /// The bounds.
+    /// The limits.
     #[must_use]
     pub const fn limits(&self) -> &Limits {
         &self.0.limits
@@ -288,8 +290,9 @@ impl Config {
                 "stable-after",
                 t.stable_after,
             ),
-            // Two signs of life may fail in a row, each for as long as it and the look at what
-            // became of it may take, before a driver counts as alone (E8).
+            // Two store heartbeats may fail in a row before a driver counts as isolated (E8). Each
+            // may take one store timeout for the write, and one for the read that checks its
+            // outcome.
             (
                 "3 × driver-stamp + 4 × store call",
                 t.driver_stamp
@@ -332,7 +335,7 @@ pub(crate) fn seed_digest(seeds: &[Address]) -> String {
     format!("{hash:016x}")
 }
 
-/// What a text means where HOCON wants true or false: `true`/`yes`/`on` and `false`/`no`/`off`.
+/// Parses a HOCON boolean: `true`/`yes`/`on` or `false`/`no`/`off`.
 #[must_use]
 pub fn switch(text: &str) -> Option<bool> {
     match text {

@@ -28,12 +28,12 @@ pub enum Strategy {
     KeepMajority,
     /// A side with at least `quorum_size` members.
     StaticQuorum {
-        /// More than half of the most members that the cluster will have, and fewer than all.
+        /// More than half of the cluster's largest size, and less than that size.
         quorum_size: NonZeroUsize,
     },
 }
 
-/// Why a name and a quorum size are no strategy.
+/// Why a name and a quorum size are not a valid strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StrategyError {

@@ -30,20 +30,20 @@ const SIZES: &[(&[&str], u128)] = &[
     (&["TB", "terabyte", "terabytes"], 1_000_000_000_000),
 ];
 
-/// A duration: a number and an optional unit, without one milliseconds.
+/// Parses a duration: a number and an optional unit, by default milliseconds.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
     let nanos = amount(text, DURATIONS)?;
     Some(Duration::from_nanos(u64::try_from(nanos).ok()?))
 }
 
-/// A size in bytes: a number and an optional unit, without one bytes.
+/// Parses a size in bytes: a number and an optional unit, by default bytes.
 #[must_use]
 pub fn size(text: &str) -> Option<u64> {
     u64::try_from(amount(text, SIZES)?).ok()
 }
 
-/// A number with a fraction, times its unit, in whole parts of the smallest unit; exact.
+/// A decimal number times its unit, rounded down to the smallest unit, in integer arithmetic.
 fn amount(text: &str, units: &[(&[&str], u128)]) -> Option<u128> {
     let text = text.trim();
     let end = text
