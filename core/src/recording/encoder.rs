@@ -86,7 +86,8 @@ impl Encoder {
         self.batch.entries.push(entry);
     }
 
-    /// The bytes since the last call. A recording that is cut behind them can be replayed up to there.
+    /// The bytes since the last call. A recording that is truncated after them can be replayed up
+    /// to there.
     pub fn take(&mut self) -> Vec<u8> {
         let mut bytes = std::mem::take(&mut self.head);
         let batch = std::mem::take(&mut self.batch);

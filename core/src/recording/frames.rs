@@ -5,13 +5,14 @@
 //! frame = length, its complement, checksum (three little-endian u32), then the payload
 //! ```
 //!
-//! The complement tells a damaged length from a file that ends early. A field number keeps its meaning.
+//! The complement distinguishes a damaged length from a file that ends early. A field number keeps
+//! its meaning.
 
 use super::{Ending, FORMAT, MAGIC, ReplayError};
 use prost::{Message, Oneof};
 use std::io::{ErrorKind, Read};
 
-/// The most digits of a format's number.
+/// The maximum number of digits in a format's number.
 const FORMAT_DIGITS_MAX: usize = 9;
 /// Each ending is written as its position here, from 1.
 const ENDINGS: [Ending; 4] = [

@@ -1,4 +1,4 @@
-//! What a server was started with, but for its secret.
+//! The arguments that a server was started with, except its secret.
 //!
 //! The configuration's types are mirrored here, so a new setting does not compile until it is recorded.
 

@@ -74,7 +74,7 @@ impl Redaction<'_> {
         self.value(shape, &serde_json::to_value(data).unwrap_or_default())
     }
 
-    /// A stored record. One that is no JSON stays unreadable.
+    /// A stored record. One that is not JSON stays unreadable.
     pub(super) fn record(self, shape: Shape, text: &str) -> Option<Value> {
         let value = serde_json::from_str(text).ok()?;
         Some(self.value(shape, &value))
