@@ -21,14 +21,14 @@ use std::time::Duration;
 const SEAT_ROUND_TRIPS: u32 = 8;
 /// A request needs some time to reach the store, however fast that is.
 const SEAT_TIME_MIN: Duration = Duration::from_millis(10);
-/// Seats beyond the limit, for flows that hold less than an equal share. Those that stop work may
-/// take twice as many. So nobody waits for the seats that a flood took before the limit fell.
+/// Seats beyond the limit, for flows that hold less than an equal share. Flows that stop work may
+/// take twice as many. So no request waits for the seats that a flood took before the limit fell.
 const RESERVE_SEATS: usize = 4;
 /// Waiting requests of all users together.
 pub(super) const WAITING_MAX: usize = 1_024;
 /// How often the timeouts of waiting requests are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// A server counts as overloaded for so long after a refusal.
+/// A server counts as overloaded for this long after a refusal.
 const OVERLOADED_FOR: Duration = Duration::from_secs(10);
 
 /// What becomes of a request.
@@ -75,12 +75,12 @@ pub struct Admission {
     outage_timeout: Duration,
     limit: Limit,
     store: ResponseTime,
-    /// Those with a seat or a waiting request.
+    /// The flows with a seat or a waiting request.
     flows: BTreeMap<FlowKey, Flow>,
     waiting: BTreeMap<EntryId, FlowKey>,
     /// Oldest first.
     seats: VecDeque<Seat>,
-    /// How many of them are of the reserve.
+    /// How many of the seats are reserve seats.
     reserve_taken: usize,
     decisions: VecDeque<(EntryId, Decision)>,
     /// Counts arrivals and admissions.
@@ -251,7 +251,7 @@ impl Admission {
         self.seats.len() - self.reserve_taken >= self.limit.get()
     }
 
-    /// Whether a flow that holds so many seats gets one more.
+    /// Whether a flow that holds `held` seats gets one more.
     fn has_seat_for(&self, class: Class, held: usize) -> bool {
         let reserve = match class {
             Class::Stop => 2 * RESERVE_SEATS,

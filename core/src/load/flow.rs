@@ -4,7 +4,7 @@ use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A request behind so few others of its flow is never refused on arrival.
+/// A request behind at most this many others of its flow is never refused on arrival.
 const SHORT_QUEUE: usize = 4;
 
 /// Names a request from its arrival until it has left.
@@ -41,8 +41,8 @@ pub(super) struct Flow {
     /// When a request of it was last refused on arrival.
     pub(super) refused: Option<Time>,
     queue: VecDeque<Waiter>,
-    /// Those that have waited through an outage. They get the capacity that `queue` leaves, so that
-    /// new requests are served as soon as the store is back.
+    /// The requests that have waited through an outage. They get the capacity that `queue` leaves,
+    /// so that new requests are served as soon as the store is back.
     deferred: VecDeque<Waiter>,
     admitted: u64,
 }
@@ -68,12 +68,12 @@ impl Flow {
         newest.map(|waiter| waiter.id)
     }
 
-    /// Takes a request that has waited for so long while the store responded.
+    /// Takes a request that has waited for `timeout` while the store responded.
     pub(super) fn pop_expired(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
         pop_older(&mut self.queue, now, timeout)
     }
 
-    /// Takes a request that has waited for so long through an outage.
+    /// Takes a request that has waited for `timeout` through an outage.
     pub(super) fn pop_expired_deferred(&mut self, now: Time, timeout: Duration) -> Option<EntryId> {
         pop_older(&mut self.deferred, now, timeout)
     }
