@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Hosts of at most so many bytes (every IPv4 address) lie in the address itself.
+/// Hosts of at most this many bytes (every IPv4 address) are stored inline.
 const SHORT: usize = 15;
 
 /// Where a member listens for its peers: host and port.
@@ -19,15 +19,15 @@ const SHORT: usize = 15;
 #[serde(try_from = "String", into = "String")]
 pub struct Address {
     /// The first [`SHORT`] bytes of the host, padded with zeros, then its length, at most
-    /// `SHORT + 1`. The order of these bytes is the order of hosts, but for two long ones that
-    /// begin alike.
+    /// `SHORT + 1`. The order of these bytes is the order of hosts, except for two long hosts with
+    /// the same prefix.
     head: [u8; SHORT + 1],
     /// The whole host, if it is longer than [`SHORT`].
     long: Option<Arc<str>>,
     port: u16,
 }
 
-/// Why a text is no address.
+/// The error for a text that is not an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an address: expected HOST:PORT, e.g. 10.0.0.11:2552")]
 pub struct AddressError(pub String);
@@ -53,7 +53,7 @@ impl Address {
     #[must_use]
     pub fn host(&self) -> &str {
         let short = self.head.get(..usize::from(self.head[SHORT]));
-        // A short host was text when it was taken in, whole.
+        // A short host is a complete string, so it is valid UTF-8.
         let short = || std::str::from_utf8(short.unwrap_or_default()).unwrap_or_default();
         self.long.as_deref().unwrap_or_else(short)
     }
@@ -83,7 +83,7 @@ impl Ord for Address {
     fn cmp(&self, other: &Self) -> Ordering {
         let (mine, theirs) = (self.head(), other.head());
         if mine != theirs {
-            // Nearly always: tables of members are searched all the time.
+            // The common case, and a hot path: tables of members are searched all the time.
             return if mine < theirs {
                 Ordering::Less
             } else {
@@ -101,7 +101,7 @@ impl PartialOrd for Address {
     }
 }
 
-/// People read these in the middle of a sentence or of a record: `{:?}` says no more than `{}`.
+/// Makes `{:?}` equal to `{}`, because these values appear inside messages and records.
 macro_rules! debug_as_displayed {
     ($($name:ident),+) => {
         $(impl fmt::Debug for $name {
@@ -158,7 +158,7 @@ impl From<Address> for String {
     }
 }
 
-/// Tells the processes at one address apart: a random number, drawn at each start.
+/// Distinguishes the processes at one address: a random number, drawn at each start.
 ///
 /// Written as 16 hexadecimal digits, since JSON readers lose 64-bit integers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -190,7 +190,7 @@ impl TryFrom<String> for Incarnation {
 pub struct Identity {
     /// Where it listens.
     pub address: Address,
-    /// Which incarnation.
+    /// Its incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -215,7 +215,7 @@ impl fmt::Display for Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A job server: listed in the roster, votes, may hold the singleton.
+    /// A job server: it is in the roster, votes, and may hold the singleton.
     Server,
     /// The driver of one context: dials every server, listens nowhere, has no vote (E9).
     Driver,
@@ -253,7 +253,8 @@ macro_rules! text_id {
 }
 
 text_id!(
-    /// The random id that the founder gave the cluster; every record but `cluster` lies under it.
+    /// The random id that a cluster gets at bootstrap; every record but `cluster` is stored under
+    /// it.
     ClusterId
 );
 text_id!(
@@ -271,7 +272,8 @@ text_id!(
 
 /// The hour since the Unix epoch in which a UUID of version 7 was made; `None` for another text.
 ///
-/// Finished records lie in folders by the hour of their id, so that they are found by id alone.
+/// Finished records are stored in folders by the hour of their id, so that they are found by id
+/// alone.
 #[must_use]
 pub fn hour_of(id: &str) -> Option<u64> {
     let version_seven = id.len() == 36 && id.as_bytes().get(14) == Some(&b'7');

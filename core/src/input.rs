@@ -11,95 +11,96 @@ use crate::wire::{Beat, Message};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Names one store operation of one process; answers carry it back.
+/// Identifies one store operation of one process; the outcome carries it back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ticket(pub u64);
 
-/// Names one request that the process's host waits for; drawn by the host.
+/// Identifies one request that the process's host waits for; the host chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u64);
 
-/// One thing that a process is told.
+/// One input of a process.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// A peer sent this.
+    /// A message from a peer.
     Message {
-        /// Which incarnation of which address, as its handshake proved.
+        /// The sender, as its handshake proved.
         from: Identity,
-        /// What it sent.
+        /// The message.
         message: Message,
     },
-    /// A peer's heartbeat, from the lane of its own.
+    /// A peer's heartbeat, from the separate heartbeat connection.
     Beat(Beat),
-    /// A connection came, broke, or could not be made.
+    /// A connection was made, broke, or could not be made.
     Link(LinkEvent),
-    /// The time that `poll_timeout` named has come.
+    /// The time that `poll_timeout` returned has come.
     Timeout,
-    /// The host asks for something.
+    /// A command from the host.
     Command(Command),
-    /// The store answered a commit, or did not.
+    /// The outcome of a commit, which may be unknown.
     Committed {
-        /// Which commit.
+        /// The commit's ticket.
         ticket: Ticket,
-        /// The answer.
+        /// Its outcome.
         outcome: CommitOutcome,
     },
-    /// The store answered a read, or did not.
+    /// The outcome of a read, which may have failed.
     Read {
-        /// Which read.
+        /// The read's ticket.
         ticket: Ticket,
-        /// The answer.
+        /// Its outcome.
         outcome: ReadOutcome,
     },
     /// Something changed in the store.
     StoreChanged(Change),
-    /// What became of an effect, or what an engine did.
+    /// The outcome of an effect, or an event of an engine.
     EffectReport(EffectReport),
 }
 
 /// What the transport learned of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkEvent {
-    /// A connection to this incarnation is there and proved.
+    /// An authenticated connection to this incarnation is up.
     Up {
-        /// Who is at the other end.
+        /// The peer.
         peer: Identity,
     },
     /// The last connection to this incarnation broke.
     Down {
-        /// Who was at the other end.
+        /// The peer.
         peer: Identity,
     },
     /// A new dial was refused by the peer itself (a reset): nothing listens there (S4).
     Refused {
-        /// Who was dialled.
+        /// The dialled address.
         address: Address,
     },
-    /// A new dial was not answered: no route, filtered, unreachable or timed out. Silence (S4).
+    /// A new dial was not answered: no route, filtered, unreachable or timed out. This is no proof
+    /// of death (S4).
     Silent {
-        /// Who was dialled.
+        /// The dialled address.
         address: Address,
     },
-    /// The peer is none of ours: another cluster, store or protocol version (F7).
+    /// The peer has another cluster, store or protocol version (F7).
     Rejected {
-        /// Who was dialled.
+        /// The dialled address.
         address: Address,
         /// The refusal, naming both sides.
         reason: String,
     },
 }
 
-/// What the host asks of its process.
+/// A request of the host to its process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Take a call that changes contexts.
+    /// Accept a call that changes contexts.
     Call {
         /// Where the answer goes.
         request: RequestId,
         /// The call.
         call: Box<NewCall>,
     },
-    /// Take a job.
+    /// Submit a job.
     Submit {
         /// Where the answer goes.
         request: RequestId,
@@ -113,9 +114,9 @@ pub enum Command {
         /// The id of the job to kill.
         job: JobId,
     },
-    /// The client that waits is gone; whatever was asked goes on.
+    /// The waiting client is gone; its operation continues.
     Forget {
-        /// Which request.
+        /// The client's request.
         request: RequestId,
     },
     /// Leave the cluster gracefully and stop (S3).
@@ -128,7 +129,8 @@ pub enum Command {
         /// A [`Self::Submit`] or a [`Self::Call`].
         command: Box<Self>,
     },
-    /// A submission or a creation that must fit its user's quotas (Q1). A pin goes around it.
+    /// A submission or a creation that must fit its user's quotas (Q1). If it is also pinned,
+    /// `Pinned` is the outer command.
     Charged {
         /// The user and the quotas.
         account: Box<Account>,
@@ -146,7 +148,7 @@ pub enum Command {
         request: RequestId,
         /// The id of the job to kill.
         job: JobId,
-        /// Who asks.
+        /// The requesting user.
         user: String,
     },
 }
@@ -200,30 +202,31 @@ impl Command {
     }
 }
 
-/// A key of idempotency that came with a request (C5).
+/// An idempotency key that came with a request (C5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestKey {
-    /// The digest of user, route and key: where the record lies.
+    /// The digest of user, route and key, under which the record is stored.
     pub digest: String,
     /// The digest of the request's content.
     pub request: String,
 }
 
-/// A call as the gateway takes it.
+/// A call as the gateway receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewCall {
     /// A fresh id.
     pub id: CallId,
-    /// Who asks.
+    /// The requesting user.
     pub user: String,
     /// The route, as `POST /contexts`.
     pub route: String,
-    /// Its key of idempotency.
+    /// Its idempotency key.
     pub key: Option<RequestKey>,
-    /// What it asks.
+    /// The requested operation.
     pub operation: CallOperation,
-    /// How long the client waits for the object to get where the route wants it, and within how
-    /// long it must be decided, both bounded by `gateway_hold` (C4); zero: as long as that.
+    /// How long the client waits for the context to reach the requested state, and the time within
+    /// which the call must be decided. Both are limited by `gateway_hold` (C4); zero means that
+    /// limit.
     pub wait: Duration,
 }
 
@@ -248,7 +251,7 @@ impl NewCall {
     }
 }
 
-/// The context of its own that a job gets.
+/// The ad-hoc context that is created for a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAdhoc {
     /// A fresh id: that of the call that creates the context, and so of the context.
@@ -259,7 +262,7 @@ pub struct NewAdhoc {
     pub wait: Duration,
 }
 
-/// A job as the gateway takes it.
+/// A job as the gateway receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewJob {
     /// A fresh id.
@@ -277,9 +280,9 @@ pub struct NewJob {
     pub config: Payload,
     /// Wait for the result.
     pub sync: bool,
-    /// Who submits.
+    /// The submitting user.
     pub user: String,
-    /// Its key of idempotency.
+    /// Its idempotency key.
     pub key: Option<RequestKey>,
     /// How long the client waits, once the context runs.
     pub wait: Duration,
@@ -290,16 +293,16 @@ pub struct NewJob {
 pub enum EffectReport {
     /// Server: the driver process of this intent was started, or could not be.
     Launched {
-        /// For which context.
+        /// The context.
         context: ContextId,
-        /// By which intent.
+        /// The intent of the launch.
         intent: IntentNumber,
         /// Why it could not be started.
         error: Option<JobError>,
     },
     /// Server: whether an attempt's processes are gone (E3).
     Verified {
-        /// Of which context.
+        /// The context.
         context: ContextId,
         /// The driver of the attempt; `None` when no driver had taken it.
         driver: Option<Incarnation>,
@@ -317,9 +320,9 @@ pub enum EffectReport {
     },
     /// Driver: the engine could not be started, or it died. Its last output is in the stack.
     EngineEnded {
-        /// Whether it ended because it was told to.
+        /// Whether it ended on request.
         orderly: bool,
-        /// Why, otherwise.
+        /// The cause, if it did not.
         error: Option<JobError>,
     },
     /// Driver: the job is loaded and its validation has passed; it runs.
@@ -331,7 +334,7 @@ pub enum EffectReport {
     JobRefused {
         /// The job that was refused.
         job: JobId,
-        /// Why, for the answer to its client.
+        /// The reason, for the response to its client.
         refusal: JobRefusal,
     },
     /// Driver: the job returned, and its result is kept (J4).
@@ -345,19 +348,19 @@ pub enum EffectReport {
     JobFailed {
         /// The job that failed.
         job: JobId,
-        /// What went wrong, as answers show it.
+        /// The error, as responses show it.
         error: JobError,
     },
-    /// Driver: the job's process is gone because it was told to kill it.
+    /// Driver: the job's process was killed on request.
     JobKilled {
         /// The job that was killed.
         job: JobId,
-        /// What it took: `cancelled`, `terminated` or `killed`.
+        /// The step that ended it: `cancelled`, `terminated` or `killed`.
         rung: String,
     },
     /// Server: the response to a `Verify` without an owner, while the launch is known to wait.
     LaunchWaiting {
-        /// For which context.
+        /// The context.
         context: ContextId,
         /// What it waits for, worded to follow "waiting for".
         cause: String,
@@ -374,9 +377,9 @@ pub enum EffectReport {
 pub enum Verdict {
     /// Proof: its lock is free and no process carries its mark, or the host has booted since.
     Dead,
-    /// It lives.
+    /// It is alive.
     Alive,
-    /// Cannot be told: another host, no permission.
+    /// It cannot be determined: it is on another host, or permission is missing.
     Unknown,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// The first `MAX` things that were told; further ones are not told at all.
+/// Remembers the first `MAX` things that were reported; further ones are not reported at all.
 #[derive(Clone, Debug)]
 pub(crate) struct Once<T, const MAX: usize>(BTreeSet<T>);
 
@@ -13,7 +13,7 @@ impl<T, const MAX: usize> Default for Once<T, MAX> {
 }
 
 impl<T: Ord, const MAX: usize> Once<T, MAX> {
-    /// Whether this is to be told: it was not yet.
+    /// Whether to report this: it is new, and the limit is not reached.
     pub(crate) fn is_new(&mut self, thing: T) -> bool {
         self.0.len() < MAX && self.0.insert(thing)
     }

@@ -50,13 +50,13 @@ impl Outbox {
         self.queue.pop_front()
     }
 
-    /// Whether everything was taken.
+    /// Whether all outputs were taken.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Whether nothing waits but messages to peers and questions to the store.
+    /// Whether the queue holds only messages to peers and store reads.
     #[must_use]
     pub fn has_only_words(&self) -> bool {
         let mut waiting = self.queue.iter();
@@ -80,7 +80,7 @@ impl Outbox {
         ticket
     }
 
-    /// Reads.
+    /// Reads from the store.
     pub fn read(&mut self, query: Query) -> Ticket {
         let ticket = self.ticket();
         self.push(Output::Read { ticket, query });

@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One thing that a process wants done.
+/// One action that a process requests of its host.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Send this over a connection to that incarnation; dropped when there is none.
     Send {
-        /// The life of a process that it is for; no later one gets it.
+        /// The incarnation that it is for; a later one at that address does not get it.
         to: Identity,
         /// The message itself.
         message: Message,
@@ -28,24 +28,24 @@ pub enum Output {
     /// From now on keep connections dialled to these addresses and no others. A broken connection
     /// is dialled again at once, then with growing pauses of at most a second.
     Dial {
-        /// All that are to be dialled from now on.
+        /// The complete set of addresses to dial.
         addresses: BTreeSet<Address>,
     },
-    /// What to prove in handshakes from now on; `None` before a cluster is known.
+    /// The credentials for handshakes from now on; `None` before a cluster is known.
     Credentials(Option<Credentials>),
-    /// Repeat this beat to these addresses, each at its interval, until another one replaces it.
-    /// The heartbeat thread stops when it was not renewed for 500 ms (S6).
+    /// Repeat this heartbeat to these addresses, each at its interval, until another plan replaces
+    /// it. The heartbeat thread stops when the plan has not been renewed for 500 ms (S6).
     Beat(Box<BeatPlan>),
     /// Commit this transaction; answer with `Input::Committed`.
     Commit {
-        /// Names the answer.
+        /// Identifies the outcome.
         ticket: Ticket,
         /// What to commit.
         transaction: Transaction,
     },
     /// Read this in a round of the store that begins now; answer with `Input::Read`.
     Read {
-        /// Names the answer.
+        /// Identifies the outcome.
         ticket: Ticket,
         /// What to read.
         query: Query,
@@ -56,12 +56,12 @@ pub enum Output {
     Answer {
         /// The request, as the host numbered it.
         request: RequestId,
-        /// What the host tells the client.
+        /// The response for the client.
         answer: Answer,
     },
-    /// Something that people and metrics want to know.
+    /// An event for logs and metrics.
     Event(ClusterEvent),
-    /// Stop this process; the last output of a life.
+    /// Stop this process; the last output of an incarnation.
     Stop(StopReason),
 }
 
@@ -74,12 +74,12 @@ pub struct Credentials {
     pub secret: Secret,
 }
 
-/// What to beat, and to whom.
+/// The content and targets of outgoing heartbeats.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BeatPlan {
     /// The content; the heartbeat thread adds the sequence number.
     pub beat: Option<Beat>,
-    /// Whom to send it, and how often. Shared: they are the same for most beats.
+    /// The targets, each with its interval. Shared, because most plans have the same.
     pub targets: Arc<BTreeMap<Address, Duration>>,
 }
 
@@ -88,23 +88,23 @@ pub struct BeatPlan {
 pub enum Effect {
     /// Server: start `doyen driver` for this context, detached (E1).
     Launch {
-        /// The context, whole.
+        /// The context's record.
         context: Box<ContextRecord>,
         /// The intent that the driver must find when it takes its record.
         intent: IntentNumber,
     },
     /// Server: find out whether an attempt's processes are gone (E3).
     Verify {
-        /// Of which context.
+        /// The context.
         context: ContextId,
         /// The owner, `None` when no driver had taken it.
         owner: Option<Owner>,
     },
     /// Server: kill an attempt's processes, then report as for `Verify` (E5).
     Kill {
-        /// Of which context.
+        /// The context.
         context: ContextId,
-        /// By which intent.
+        /// The intent of the attempt.
         intent: IntentNumber,
         /// Exactly this process.
         owner: Owner,
@@ -116,14 +116,14 @@ pub enum Effect {
     },
     /// Driver: start the engine of this context.
     StartEngine {
-        /// The context, whole.
+        /// The context's record.
         context: Box<ContextRecord>,
     },
     /// Driver: end the engine and everything that it started.
     StopEngine,
     /// Driver: load, validate and run this job.
     StartJob {
-        /// The job, whole.
+        /// The job's record.
         job: Box<JobRecord>,
     },
     /// Driver: kill this job: cancel its job group, then end its process.
@@ -131,7 +131,7 @@ pub enum Effect {
         /// The id of the job to kill.
         job: JobId,
     },
-    /// Driver: have the keeper kill the engine at this time, unless a later one is named first. The
+    /// Driver: have the keeper kill the engine at this time, unless the lease is renewed first. The
     /// first lease precedes `StartEngine`. Nothing is reported (E7).
     Lease {
         /// By the driver's clock.
@@ -140,7 +140,7 @@ pub enum Effect {
     /// Driver: the spare has an owner; its jobs get this name and these settings. Nothing is
     /// reported (P3).
     Adopt {
-        /// The context, whole.
+        /// The context's record.
         context: Box<ContextRecord>,
     },
 }
@@ -150,20 +150,22 @@ pub enum Effect {
 pub enum Answer {
     /// The call is settled.
     Call(CallOutcome),
-    /// The call is accepted, but its object is not there yet: 503 `in progress` (C4). For a
-    /// submission: its context is starting or restarting, and no job is stored (J7).
+    /// The call is accepted, but its context has not reached the requested state yet: 503
+    /// `in progress` (C4). For a submission: its context is starting or restarting, and no job is
+    /// stored (J7).
     CallInProgress {
-        /// The object.
+        /// The context.
         context: ContextId,
     },
-    /// Whether it was taken is not known: 503 `unknown`; the key tells later (C4).
+    /// It is unknown whether the request was accepted: 503 `unknown`. A repeat with the same
+    /// idempotency key finds out (C4).
     Unknown,
     /// A limit is reached: 503, nothing was written (C6).
     TooMany {
         /// Which limit, with its number.
         limit: String,
     },
-    /// This server takes no calls now (not listed, leaving, left out): 503.
+    /// This server accepts no calls, because it has not joined yet, has left or was downed: 503.
     NotReady {
         /// Why, for users.
         reason: String,
@@ -174,14 +176,14 @@ pub enum Answer {
     ContextNotFound,
     /// A job with this id does not exist: 404.
     JobNotFound,
-    /// The job runs, or is over after it ran: for a request that does not wait for the result.
+    /// The job runs, or has ended after it ran: for a request that does not wait for the result.
     JobAccepted(Box<JobRecord>),
-    /// The job is over: for a request that waits for the result, or a kill; and for every request
+    /// The job has ended: for a request that waits for the result, or a kill; and for every request
     /// if it never ran (J2).
     JobDone(Box<JobRecord>),
-    /// The job was refused before it ran; nothing of it is listed.
+    /// The job was refused before it ran; it appears in no list.
     JobRefused(JobRefusal),
-    /// The job did not get where the request wanted it within its time; it goes on.
+    /// The job did not reach the requested state before the request's timeout; it continues.
     JobWaiting {
         /// The id by which the client can ask again.
         job: JobId,
@@ -190,29 +192,29 @@ pub enum Answer {
     QuotaExceeded(Exceeded),
 }
 
-/// What people and metrics want to know.
+/// An event for logs and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterEvent {
-    /// This process founded the cluster (F3).
+    /// This process bootstrapped the cluster (F3).
     Founded {
         /// Its id.
         cluster: ClusterId,
     },
-    /// This process founded the cluster again from its record (F4, F5).
+    /// This process bootstrapped the cluster again from its record (F4, F5).
     Refounded {
         /// The new generation.
         generation: Generation,
     },
-    /// This server is listed.
+    /// This server has become a member.
     Listed {
-        /// In which generation.
+        /// The generation that admitted it.
         generation: Generation,
     },
     /// The roster changed.
     RosterChanged {
         /// Its generation.
         generation: Generation,
-        /// The listed servers, oldest first.
+        /// The members, oldest first.
         listed: Vec<Identity>,
     },
     /// The singleton moved.
@@ -222,11 +224,11 @@ pub enum ClusterEvent {
         /// The new holder.
         holder: Identity,
     },
-    /// This server took the singleton, and why.
+    /// This server acquired the singleton.
     OfficeTaken {
         /// The new epoch.
         epoch: Epoch,
-        /// By grant, proof, challenge, vacancy, split or founding.
+        /// How it was acquired.
         by: TakenBy,
     },
     /// This server finished taking over: calls are served (S9).
@@ -234,22 +236,22 @@ pub enum ClusterEvent {
         /// The epoch.
         epoch: Epoch,
     },
-    /// This server lost the singleton to another one and serves on (W1).
+    /// This server lost the singleton to another one, and remains a member (W1).
     SteppedDown {
         /// The epoch of the new holder.
         epoch: Epoch,
     },
-    /// A member is not heard any more.
+    /// A member has become unreachable.
     Unreachable {
-        /// The member that fell silent.
+        /// The unreachable member.
         member: Identity,
     },
-    /// A member is heard again.
+    /// A member is reachable again.
     Reachable {
-        /// The member that was silent.
+        /// The member.
         member: Identity,
     },
-    /// The holder is silent or hangs, and was asked through the store whether it lives (S5, S6).
+    /// The holder is silent or hangs, and was challenged through the store (S5, S6).
     Challenged {
         /// The holder.
         member: Identity,
@@ -261,23 +263,23 @@ pub enum ClusterEvent {
         /// How: `refused` or `replaced`.
         how: &'static str,
     },
-    /// A peer has another seed list (F6) or is none of ours (F7).
+    /// A warning, such as a peer with another seed list (F6) or of another cluster (F7).
     Warning {
-        /// In words, naming the thing and the remedy.
+        /// The problem and its remedy.
         text: String,
     },
-    /// The store does not answer, or does again.
+    /// The store has become unavailable, or available again.
     StoreReachable {
-        /// Whether it does.
+        /// Whether it is available.
         reachable: bool,
     },
     /// A driver's attempt was ended.
     AttemptEnded {
-        /// Of which context.
+        /// The context.
         context: ContextId,
         /// The driver, if one had taken it.
         driver: Option<Incarnation>,
-        /// Whether it ended as it was asked to.
+        /// Whether it ended gracefully.
         orderly: bool,
         /// Why, for users.
         why: String,
@@ -324,20 +326,20 @@ impl ClusterEvent {
     }
 }
 
-/// How the singleton was taken.
+/// How the singleton was acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TakenBy {
-    /// As founder.
+    /// By bootstrapping the cluster.
     Founding,
-    /// Given by the holder (S3).
+    /// By a hand-over from the holder (S3).
     Grant,
     /// The holder is dead (S4).
     Proof,
     /// The holder did not answer a challenge (S5, S6).
     Challenge,
-    /// The holder said that it has no store (S7).
+    /// The holder reported that it cannot reach the store (S7).
     Vacancy,
-    /// The holder was left out of the roster (R5).
+    /// The holder was removed from the roster (R5).
     Split,
 }
 
@@ -361,24 +363,25 @@ impl TakenBy {
 pub enum StopReason {
     /// It left gracefully: exit 0.
     Left,
-    /// A later roster does not list it: exit 75 (R6).
+    /// It was downed and removed from the roster: exit 75 (R6).
     LeftOut {
-        /// The generation that leaves it out.
+        /// The generation that removed it.
         generation: Generation,
     },
     /// The `cluster` record vanished or changed its id: exit 75 (F7).
     ClusterChanged {
-        /// In words.
+        /// A description of the change.
         what: String,
     },
-    /// Its place went to another generation: the host builds a new process with a fresh
-    /// incarnation, without exit (F2).
+    /// Its attempt to join is outdated: the host builds a new process with a new incarnation,
+    /// without exiting (F2).
     Reincarnate,
-    /// Driver: its context is over, its engine is gone: exit 0.
+    /// Driver: its context has ended and its engine is gone: exit 0.
     DriverDone,
-    /// Driver: it came too late or lost its owner record; its engine is gone: exit 0 (W1, E2).
+    /// Driver: its launch was outdated or it lost its owner record; its engine is gone: exit 0 (W1,
+    /// E2).
     DriverFenced {
-        /// In words.
+        /// A description of the cause.
         what: String,
     },
 }

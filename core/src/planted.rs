@@ -50,7 +50,7 @@ mod catalogue {
 
     macro_rules! bugs {
         ($($(#[doc = $doc:literal])+ $bug:ident $name:literal $oracles:tt,)+) => {
-            /// A bug that can be planted: the kind that a tired engineer makes.
+            /// A bug that can be planted: a plausible programming mistake.
             #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
             pub enum Bug {
                 $($(#[doc = $doc])+ $bug,)+
@@ -68,7 +68,7 @@ mod catalogue {
                     }
                 }
 
-                /// The oracles that should see it.
+                /// The oracles that should detect it.
                 #[must_use]
                 pub const fn oracles(self) -> &'static [&'static str] {
                     match self {
@@ -76,7 +76,7 @@ mod catalogue {
                     }
                 }
 
-                /// What is wrong, in words.
+                /// A description of the bug.
                 #[must_use]
                 pub const fn about(self) -> &'static str {
                     match self {
@@ -88,57 +88,57 @@ mod catalogue {
     }
 
     bugs! {
-        /// Every run fails: the check of the check.
+        /// Every run fails, which shows that failures are detected.
         Canary "canary" ["no_panic"],
 
         // Join and formation
-        /// A joiner whose generation moved joins again as the same incarnation (F2).
+        /// A joiner retries as the same incarnation after the generation changed (F2).
         JoinKeepsIncarnation "join-keeps-incarnation" ["no_resurrection"],
-        /// The leader lists a joiner that only itself is connected with (F2).
+        /// The leader admits a joiner that is connected only with the leader (F2).
         ListsUnconnected "lists-unconnected" ["someone_survives"],
-        /// Bootstrapping again counts from its own start, though `pulse` moved since (F4).
+        /// The wait to bootstrap again counts from the start, though `pulse` advanced (F4).
         RefoundIgnoresPulse "refound-ignores-pulse" ["rightful_moves", "someone_survives"],
         /// Bootstrapping again is not guarded by `pulse` (F4).
         RefoundUnguarded "refound-unguarded" ["sane_records"],
-        /// A later seed founds again without waiting for its turn, after half the time (F4).
+        /// A later seed node bootstraps again too early, without waiting for its turn (F4).
         RefoundTooSoon "refound-too-soon" ["rightful_moves", "sane_records"],
-        /// Only members that may list it are told of a joiner.
+        /// A joiner sends `Join` only to the members that can admit it.
         BystandersUntold "bystanders-untold" ["newcomers"],
 
         // Roster and splits
-        /// A side acts on those that it was connected with when it announced itself (R4).
+        /// A partition keeps the members that it was connected with at its announcement (R4).
         SplitNotRecomputed "split-not-recomputed" ["splits"],
         /// An announcement is not void when all are connected again (R4).
         AnnouncementNotVoided "announcement-not-voided" ["someone_survives"],
         /// A side that is not preferred acts without announcing itself (R4).
         SplitUnannounced "split-unannounced" ["splits", "someone_survives"],
-        /// Leaving someone out is not guarded by `singleton` (R5).
+        /// The removal of a member is not guarded by `singleton` (R5).
         LeavesOutUnguarded "leaves-out-unguarded" ["sane_records"],
-        /// Who leaves the holder out does not take the singleton (R5).
+        /// A member that removes the holder does not take the singleton (R5).
         LeftOutKeepsOffice "left-out-keeps-office" ["single_effective_singleton"],
-        /// A lone oldest already yields to a single other one.
+        /// A lone oldest member yields even to a single other member.
         AloneOffByOne "alone-off-by-one" ["one_survivor"],
-        /// The quiet time goes on although the set of the unconnected changed.
+        /// `stable-after` does not restart when the set of disconnected members changes.
         QuietNotRestarted "quiet-not-restarted" ["splits"],
-        /// A server that stalled takes its own silence for that of the others (S5).
+        /// A server that was paused blames the others for the silence during its pause (S5).
         WakesDeciding "wakes-deciding" ["someone_survives"],
-        /// Two are connected when one of them hears the other (R3).
+        /// Two members count as connected when only one of them reaches the other (R3).
         OneEarSuffices "one-ear-suffices" ["splits"],
 
         // Singleton
         /// A claim after a challenge is not guarded by `pulse` (S5).
         ClaimIgnoresAnswer "claim-ignores-answer" ["rightful_moves", "sane_records"],
-        /// A claim is not guarded by the roster that lists the claimant (S2).
+        /// A claim is not guarded by the roster that contains the claimant (S2).
         ClaimSkipsCluster "claim-skips-cluster" ["sane_records"],
         /// A challenge is not guarded by `pulse` (S5).
         ChallengeUnguarded "challenge-unguarded" ["sane_records"],
         /// The holder answers only the first challenge of its tenure.
         AnswersOnce "answers-once" ["owed", "rightful_moves"],
-        /// Taking the singleton does not raise `pulse` (S9).
+        /// Taking the singleton does not advance `pulse` (S9).
         ClaimKeepsPulse "claim-keeps-pulse" ["sane_records"],
-        /// A holder that left gracefully keeps the singleton: no grant (S3).
+        /// A holder that leaves gracefully keeps the singleton: no hand-over (S3).
         LeavesWithoutGrant "leaves-without-grant" ["leaving", "converges"],
-        /// After a claim the epoch stays.
+        /// A claim does not increment the epoch.
         EpochNotRaised "epoch-not-raised" ["single_effective_singleton"],
 
         // Fencing
@@ -164,27 +164,27 @@ mod catalogue {
         JobsLeftBehind "jobs-left-behind" ["no_lost_job"],
         /// The end of an attempt does not raise the intent number (E2).
         IntentNotRaised "intent-not-raised" ["sane_records"],
-        /// What cannot be told of an attempt is taken for its death (E6).
+        /// An attempt whose state is unknown counts as dead (E6).
         UnknownIsDead "unknown-is-dead" ["no_stale_effect"],
         /// The engine child neither holds the lock of its attempt nor carries its mark (E3).
         ChildWithoutLock "child-without-lock" ["no_stale_effect"],
-        /// Each old state is answered, however many come at once.
+        /// Every outdated gossip state gets a reply, however many arrive at once.
         AnswersAllGossip "answers-all-gossip" ["bounded"],
         /// A server confirms drivers although it has neither the store nor the holder (E8).
         ConfirmsBlindly "confirms-blindly" ["alone"],
-        /// A holder without the store is trusted, however few are with it (E8).
+        /// A holder without the store is trusted even in a minority partition (E8).
         PastHolderTrusted "past-holder-trusted" ["rightful_endings"],
-        /// The end of an attempt is not guarded by its sign of life (E8).
+        /// The end of an attempt is not guarded by its driver's status (E8).
         EndsLivingAttempt "ends-living-attempt" ["sane_records"],
         /// A launch goes to the context's first intent, whichever is current.
         LaunchesOldIntent "launches-old-intent" ["converges"],
 
         // Drivers
-        /// A driver takes its context whoever owns it (E2).
+        /// A driver takes its context even if another driver owns it (E2).
         TakesOwned "takes-owned" ["no_double_run"],
         /// A driver takes its context for an intent that is not its own (E2).
         TakesAnyIntent "takes-any-intent" ["sane_records", "no_stale_effect"],
-        /// A driver takes an unknown outcome of its take for a failure (W4).
+        /// A driver treats an unknown outcome of taking its context as a failure (W4).
         TakeUnknownFails "take-unknown-fails" ["converges"],
         /// A job that waits in doubt is started again.
         StartsTwice "starts-twice" ["no_double_run"],
@@ -196,63 +196,63 @@ mod catalogue {
         // Store use
         /// After a lost session nothing is read again (B1).
         SessionLossIgnored "session-loss-ignored" ["owed"],
-        /// An older read may take the followed records back.
+        /// An older read can overwrite newer cached cluster records.
         OldReadWins "old-read-wins" ["agreement"],
 
         // Membership and detector
-        /// Who has seen a view is kept although the view changed.
+        /// The seen set is not cleared when the state changes.
         SeenNotCleared "seen-not-cleared" ["agreement"],
         /// Removed members are forgotten at once, so that old gossip brings them back.
         NoTombstones "no-tombstones" ["no_resurrection"],
 
-        // Held out: written before anybody knew which of them would be found
-        /// An old heartbeat that comes once more is taken for news.
+        // Held out: written before it was known which of them would be found
+        /// A replayed old heartbeat counts as a new one.
         StaleBeatTaken "stale-beat-taken" ["hearing"],
-        /// Who stalled counts the others' silence on (S5).
+        /// A server that was paused keeps counting the others' silence (S5).
         SilenceNotReset "silence-not-reset" ["hearing"],
-        /// Who exchanges no heartbeats with us is taken for connected (R3).
+        /// A member that exchanges no heartbeats with us always counts as connected (R3).
         FarIsConnected "far-is-connected" ["splits"],
-        /// A joiner that asked for an earlier generation is listed (F2).
+        /// A joiner that asked for an earlier generation is admitted (F2).
         ListsAnyGeneration "lists-any-generation" ["owed", "listing"],
-        /// Whoever saw either of two states is said to have seen the merged one.
+        /// A member that saw either of two states counts as having seen the merged one.
         SeenMergedBlindly "seen-merged-blindly" ["agreement"],
-        /// What was to be told is forgotten when gossip is not due yet.
+        /// A pending change is forgotten if gossip is not due yet.
         GossipForgotten "gossip-forgotten" ["owed"],
-        /// Who leaves does not tell that it goes.
+        /// A leaving member never reports that it is exiting.
         ExitsUntold "exits-untold" ["leaving"],
         /// A holder that was vacant once is vacant forever (S7).
         VacancyKept "vacancy-kept" ["rightful_moves"],
-        /// Proof is taken again against a victim that lived (S4).
+        /// A proof of death is accepted again against a member that survived one (S4).
         ProvedAgain "proved-again" ["rightful_moves"],
         /// A challenge that was not written is waited for.
         ChallengeNotForgotten "challenge-not-forgotten" ["failover"],
-        /// A read that was overtaken by an own write is believed.
+        /// The result of a read that our own write overtook is used.
         OvertakenTaken "overtaken-taken" ["rightful_exits"],
-        /// The store's time is believed when it leaps.
+        /// A leap of the store's clock is accepted without confirmation.
         LeapBelieved "leap-believed" ["clocks"],
-        /// An expiry whose outcome is unknown is told as done (W4).
+        /// An expiry whose outcome is unknown is reported as done (W4).
         UnknownIsExpired "unknown-is-expired" ["no_lost_call"],
-        /// A kill whose outcome is unknown is taken for written (W4).
+        /// A kill whose outcome is unknown counts as written (W4).
         KillUnknownIsDone "kill-unknown-is-done" ["slots"],
-        /// A job that may not be written is acknowledged (J2).
+        /// A job that may not have been written is acknowledged (J2).
         UnwrittenAcknowledged "unwritten-acknowledged" ["slots"],
         /// One job more than the context has slots is started.
         SlotTooMany "slot-too-many" ["slots"],
         /// A confirmed heartbeat counts from when its confirmation came (E8).
         ConfirmedNow "confirmed-now" ["alone"],
-        /// The next sign of life stays due forever.
+        /// A driver's next store heartbeat stays due forever.
         StampNotRearmed "stamp-not-rearmed" ["bounded"],
-        /// Signs of life do not count when a driver is given up (E8).
+        /// A driver is declared lost despite its store heartbeats (E8).
         LifeNotCounted "life-not-counted" ["rightful_endings"],
 
         // Fresh: planted after all oracles were written, to measure how general they are
-        /// A job that one read misses is taken for gone: no second look (B2).
+        /// A job that one read misses counts as gone, without a second read (B2).
         MissedOnceIsGone "missed-once-is-gone" ["no_lost_call"],
         /// A gateway holds one request more than it may (C6).
         OneHeldTooMany "one-held-too-many" ["bounded"],
         /// New jobs start while an end could not be stored (J4).
         StartsWhileBlocked "starts-while-blocked" ["no_lost_job"],
-        /// All candidates claim at once, whoever is older (S8).
+        /// All candidates claim at once, regardless of age (S8).
         CandidatesAtOnce "candidates-at-once" ["rightful_moves"],
         /// A holder that leaves gives the singleton away at once, without draining (S3).
         LeavesUndrained "leaves-undrained" ["leaving"],
@@ -260,45 +260,45 @@ mod catalogue {
         KeepsOldRoster "keeps-old-roster" ["owed"],
         /// A driver that is killed is killed again without a pause (E5).
         KillsForEver "kills-for-ever" ["bounded"],
-        /// One context more than may be is created.
+        /// One context more than the limit is created.
         ContextTooMany "context-too-many" ["sane_records"],
-        /// Who reads the split of another waits for stable-after all the same (R4).
+        /// A member that reads another's announcement still waits for stable-after (R4).
         SplitNeverHurries "split-never-hurries" ["owed"],
-        /// A driver says that it has ended before the end of its last job is stored (J4).
+        /// A driver reports that it has ended before the end of its last job is stored (J4).
         EndsBeforeStored "ends-before-stored" ["no_lost_job"],
-        /// Nobody but the leader lists a joiner, however long it waits.
+        /// Only the leader admits a joiner, however long the joiner waits.
         LeaderAloneLists "leader-alone-lists" ["newcomers"],
         /// A server without the store is ready until all others have it (F8, S7).
         OthersAllHaveStore "others-all-have-store" ["says"],
-        /// Who stops sends the client of a written request to another server (R6).
+        /// A stopping server sends the client of a written request to another server (R6).
         WrittenIsNotReady "written-is-not-ready" ["no_lost_call"],
         /// Whether a job ran is read from its record, which may lack it.
         RanByRecord "ran-by-record" ["no_double_run"],
-        /// The store's time is not believed when it steps back.
+        /// A step back of the store's clock is ignored.
         TimeNeverStepsBack "time-never-steps-back" ["clocks"],
-        /// The read of what an ending context left is not made again when it failed.
+        /// A failed read of an ending context's remaining records is not repeated.
         FailedReadIsUnderWay "failed-read-is-under-way" ["prompt"],
-        /// Who kills a job that is not listed yet is told that there is none.
+        /// The kill of a job that does not appear in lists yet is answered with "not found".
         UnlistedNotFound "unlisted-not-found" ["no_lost_call"],
-        /// The time that the client of a job in a context of its own waits begins again at each look.
+        /// The client's timeout for a job in an ad-hoc context restarts at each read.
         WaitsAnew "waits-anew" ["no_lost_call"],
-        /// A sign of life that was never sent is taken for written.
+        /// A store heartbeat that was never sent counts as written.
         UnsentIsWritten "unsent-is-written" ["says"],
-        /// Time without the store counts as time in which `pulse` stood still (F4, S6).
+        /// Time without the store counts as time in which `pulse` stalled (F4, S6).
         OutageCounts "outage-counts" ["rightful_moves"],
         /// A job that waits in the queue for an hour is deleted as if it had been refused.
         WaitingIsRefused "waiting-is-refused" ["sane_records", "no_lost_job"],
         /// An answer to a challenge counts although it was not written (S5).
         LostAnswerCounts "lost-answer-counts" ["owed"],
-        /// Who can prove that the holder is dead waits for its silence all the same (S4).
+        /// A candidate with proof of the holder's death still waits for its silence (S4).
         ProofWaitsForSilence "proof-waits-for-silence" ["proof"],
         /// A context's time to start goes on while the store is unavailable.
         StartCountsOutage "start-counts-outage" ["patience"],
-        /// Who stalled hears those again that it had missed before.
+        /// After a pause, members that were already unreachable count as reachable again.
         StandstillForgives "standstill-forgives" ["hearing"],
-        /// A call that fails late counts as an outage, though a later one was answered.
+        /// An operation that fails late counts as an outage, though a later one succeeded.
         LateFailureIsOutage "late-failure-is-outage" ["owed"],
-        /// A context that was not ready when it was last seen is not found, though the store is silent since.
+        /// A context last seen as not ready is "not found", though the store is silent since.
         SilenceIsNotFound "silence-is-not-found" ["no_lost_call"],
         /// The death of an engine does not end the jobs that it was validating (J5).
         ValidatedForEver "validated-for-ever" ["converges", "no_lost_call"],
@@ -332,7 +332,7 @@ mod catalogue {
         DeletesUnpinned "deletes-unpinned" ["no_foreign_context"],
         /// A server claims a callback whose claim by another has not expired.
         CallbackClaimIgnored "callback-claim-ignored" ["callback_delivery"],
-        /// A callback is given up after its first failure.
+        /// A callback is abandoned after its first failure.
         CallbackNotRetried "callback-not-retried" ["callback_delivery"],
         /// A callback is deleted before its job could be written (K1).
         CallbackDroppedEarly "callback-dropped-early" ["callback_delivery"],
@@ -440,7 +440,7 @@ mod catalogue {
         QuotaIgnoresLivy "quota-ignores-livy" ["exact_quotas"],
         /// A retry is refused for the place that its first request has taken (Q5).
         QuotaRefusesRetry "quota-refuses-retry" ["exact_quotas"],
-        /// The bound is taken for the use, so what has ended keeps its place (Q2).
+        /// The upper bound counts as the use, so ended contexts and jobs are still charged (Q2).
         QuotaLeaks "quota-leaks" ["exact_quotas"],
 
         // Livy's batches and sessions

@@ -1,4 +1,4 @@
-//! One process of the cluster, whichever its role: the face that production and simulation drive.
+//! One process of the cluster, in either role: the interface that production and simulation drive.
 
 pub use crate::view::{ClusterView, MemberView};
 
@@ -19,7 +19,7 @@ pub enum Process {
 }
 
 impl Process {
-    /// Tells the process one thing. `now` never decreases. Drain `poll_output` before the next one.
+    /// Handles one input. `now` never decreases. Drain `poll_output` before the next one.
     pub fn handle(&mut self, now: Time, input: Input) {
         planted!(Canary => panic!("the canary"));
         match self {
@@ -28,7 +28,7 @@ impl Process {
         }
     }
 
-    /// What it wants done next; `None` when there is nothing more.
+    /// The next output to carry out; `None` when all are drained.
     pub fn poll_output(&mut self) -> Option<Output> {
         match self {
             Self::Server(server) => server.poll_output(),
@@ -36,7 +36,7 @@ impl Process {
         }
     }
 
-    /// When it wants `Input::Timeout`, whatever happens before.
+    /// When it needs `Input::Timeout`, regardless of earlier inputs.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         match self {

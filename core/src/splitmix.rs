@@ -1,6 +1,6 @@
 //! SplitMix64 (Steele, Lea, Flood 2014): equal seeds give equal numbers, in every release.
 
-/// What a state grows by with each number.
+/// The increment of the state for each number.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The number that follows from a state: a bijection, so that only equal states give equal numbers.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// Whoever is woken so late has slept, or so have its host and all on it: that it heard nobody says nothing of
-/// them, nor that nobody heard it.
+/// A timer that fires this late shows that the process was suspended, perhaps with its whole host.
+/// Missing heartbeats in either direction then prove nothing.
 pub(crate) const SLEPT: Duration = Duration::from_secs(10);
 
 /// Monotonic nanoseconds since the host of a process started.
@@ -21,13 +21,13 @@ impl Time {
     /// The start of the process.
     pub const ZERO: Self = Self(0);
 
-    /// A time of so many nanoseconds since start.
+    /// The time this many nanoseconds after the start.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// A time of so many milliseconds since start.
+    /// The time this many milliseconds after the start.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000_000))
@@ -45,20 +45,20 @@ impl Time {
         self.0 / 1_000_000
     }
 
-    /// This time plus a duration; saturates at the end of time.
+    /// This time plus a duration, saturating.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(nanos(duration)))
     }
 
-    /// This time less a duration; not before the start.
+    /// This time minus a duration, saturating at the start.
     #[must_use]
     pub fn before(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(duration)))
     }
 
-    /// The next time after this one that is a multiple of `period`, which is not zero: processes whose
-    /// clocks agree do what they do so often at once.
+    /// The next time after this one that is a multiple of `period`, which is not zero. Processes
+    /// whose clocks agree thus do their periodic work at the same moments.
     #[must_use]
     pub fn next(self, period: Duration) -> Self {
         let period = nanos(period).max(1);
@@ -72,7 +72,7 @@ impl Time {
     }
 }
 
-/// As many as fit: nearly six hundred years.
+/// A duration in nanoseconds, saturating at nearly six hundred years.
 fn nanos(duration: Duration) -> u64 {
     let seconds = duration.as_secs().saturating_mul(1_000_000_000);
     seconds.saturating_add(u64::from(duration.subsec_nanos()))
@@ -108,18 +108,18 @@ impl Stamp {
         )
     }
 
-    /// Which hour since the Unix epoch this stamp lies in; history is kept in folders by hour (C1).
+    /// The hour of this stamp since the Unix epoch; history is kept in folders by hour (C1).
     #[must_use]
     pub const fn hour(self) -> u64 {
         self.0 / 3_600_000
     }
 }
 
-/// Follows the store's clock, answer by answer.
+/// Tracks the store's clock from the stamps in its responses.
 ///
-/// A stamp that steps back delays: what is counted from earlier stamps takes so much longer, what is
-/// counted from later ones does not notice. One that leaps by more than the own clock can explain
-/// is believed only after a second answer confirms it.
+/// A step back delays deadlines that count from earlier stamps, and does not affect those that
+/// count from later ones. A leap forward that our own clock cannot explain is accepted only after a
+/// second response confirms it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StampClock {
     latest: Stamp,
@@ -127,11 +127,11 @@ pub struct StampClock {
     leap: Option<Stamp>,
 }
 
-/// Well above the bound of a store operation, well below the deadline of a call.
+/// Well above the store timeout, well below the deadline of a call.
 const LEAP_MS: u64 = 5_000;
 
 impl StampClock {
-    /// Takes note of a stamp that an answer of the store carried.
+    /// Records the stamp of a response from the store.
     pub fn observe(&mut self, now: Time, stamp: Stamp) {
         let expected = self.now(now);
         let leaps = self.latest != Stamp(0) && stamp.0 > expected.0.saturating_add(LEAP_MS);
@@ -144,15 +144,15 @@ impl StampClock {
         }
     }
 
-    /// The last stamp that is believed: so far the store's clock has come for certain. Deadlines are
-    /// judged by it (C4). `Stamp(0)` before the first answer.
+    /// The last accepted stamp, which the store's clock has certainly reached. Deadlines are judged
+    /// by it (C4). `Stamp(0)` before the first response.
     #[must_use]
     pub const fn reached(&self) -> Stamp {
         self.latest
     }
 
-    /// The store's time as far as this process can tell, counted on by its own clock since the last
-    /// answer; `Stamp(0)` before the first one.
+    /// The store's time, extrapolated with our own clock from the last response; `Stamp(0)` before
+    /// the first one.
     #[must_use]
     pub fn now(&self, now: Time) -> Stamp {
         if self.latest == Stamp(0) {

@@ -16,9 +16,9 @@ pub struct MemberView {
     pub role: Role,
     /// Its status.
     pub status: Status,
-    /// Its place in the order of age, 0 for the oldest; drivers have none.
+    /// Its position by age, 0 for the oldest; drivers have none.
     pub age: Option<usize>,
-    /// Whether this process hears it (a driver: whether it is connected).
+    /// Whether it is reachable in this view (for a driver: whether it is connected).
     pub reachable: bool,
     /// The program's version.
     pub version: String,
@@ -36,7 +36,7 @@ pub struct ClusterView {
     pub cluster: Option<ClusterId>,
     /// The last known epoch.
     pub epoch: Epoch,
-    /// Who holds it.
+    /// The last known holder of the singleton.
     pub holder: Option<Identity>,
     /// The last known generation of the roster.
     pub generation: Generation,
@@ -44,10 +44,11 @@ pub struct ClusterView {
     pub leader: Option<Identity>,
     /// Whether all reachable members have seen this view.
     pub converged: bool,
-    /// Whether it should be sent requests: listed, not leaving, not the only one without the store.
+    /// Whether it should be sent requests: it is a member, is not leaving, and is not alone in
+    /// having lost the store.
     pub ready: bool,
-    /// Whether it takes calls that come all the same: also while it drains, and while it waits for
-    /// the store (F8, S3).
+    /// Whether it accepts calls that arrive anyway. It does so also while it drains, and while it
+    /// waits for the store (F8, S3).
     #[serde(default)]
     pub takes_calls: bool,
     /// Why it is not ready.
@@ -55,8 +56,8 @@ pub struct ClusterView {
     pub not_ready: Option<String>,
     /// Milliseconds since the last success with the store; `None` before the first.
     pub store_age_ms: Option<u64>,
-    /// Whether another listed server had the store while this one had none of it for `vacant-after`
-    /// (S7), as its heartbeats tell.
+    /// Whether another member's heartbeats show that it had the store when this server had been
+    /// without it for `vacant-after` (S7).
     #[serde(default)]
     pub others_have_store: bool,
     /// The members, servers by age, then drivers.
