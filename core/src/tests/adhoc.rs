@@ -11,7 +11,7 @@ use crate::records::context::{ContextState, DriverPhase, OwnerRecord};
 use crate::records::job::{JobError, JobRecord, JobRefusal, JobState};
 use crate::store::key::Key;
 
-/// The n-th request of the same client: its ids, and a name for its context, are its own.
+/// The n-th request of the same client, with its own ids and context name.
 fn asked(n: u64) -> NewJob {
     let mut job = new_job(n, false);
     job.context_name = format!("{n}-words.Count");
@@ -25,7 +25,7 @@ fn asked(n: u64) -> NewJob {
 }
 
 impl World {
-    /// The context of the first request is there, and its job on its way to the store.
+    /// The first request's context is ready, and the write of its job is held.
     fn about_to_write() -> Self {
         let mut world = Self::holder();
         world.repeats(1);
@@ -38,7 +38,7 @@ impl World {
         self.submits_job(n, asked(n));
     }
 
-    /// The driver of context n is there.
+    /// The driver of context n becomes ready.
     fn serves(&mut self, n: u64) {
         self.driver_takes(n);
         self.driver_is_linked(n);
@@ -54,7 +54,7 @@ impl World {
         assert_eq!(self.ended(n).unwrap().state, ContextState::Finished);
     }
 
-    /// What keys are left: of the creation, of the job.
+    /// Which idempotency keys are left: the creation's, and the job's.
     fn keys(&self) -> (bool, bool) {
         let left = self.keys_with("/key/");
         let has = |end: &str| left.iter().any(|one| one.ends_with(end));
@@ -116,7 +116,7 @@ fn c5_the_same_key_at_the_same_time_makes_one_context_and_one_job() {
     }
 }
 
-/// The other order: the later request writes the job before the first one comes to it.
+/// The other order: the later request writes the job before the first one does.
 #[test]
 fn c5_the_job_of_a_later_request_in_the_context_of_the_first_is_the_job_of_both() {
     let mut world = World::about_to_write();
@@ -149,8 +149,8 @@ fn c5_a_repetition_at_any_later_time_gets_the_same_job_and_no_context() {
     assert_eq!(world.call(4), None);
 }
 
-/// It looked before there was a job, and writes its creation after all is over and the creation's
-/// key is free again: the job's key keeps it from that.
+/// The request read before there was a job, and writes its creation after everything has ended and
+/// the creation's key is free again. The job's key prevents that write.
 #[test]
 fn c5_a_creation_that_comes_after_the_job_is_not_written() {
     for say in [Say::Commit, Say::Lost, Say::Unknown, Say::NotSent] {
@@ -170,7 +170,7 @@ fn c5_a_creation_that_comes_after_the_job_is_not_written() {
     }
 }
 
-/// The first request found its context, and the job of another one was over before it looked.
+/// The first request found its context, and another request's job ended before its next read.
 #[test]
 fn c5_who_made_the_context_follows_a_job_that_is_over_already() {
     let mut world = World::about_to_write();
@@ -207,7 +207,7 @@ fn c5_a_repetition_gives_the_job_to_the_context_that_was_made_for_it() {
     }
 }
 
-/// No job came in time: the key is free, and who repeats the request begins again.
+/// No job came in time: the key is free, and a repeated request starts afresh.
 #[test]
 fn c5_a_context_that_got_no_job_frees_its_key_with_its_end() {
     let mut world = World::about_to_write();
@@ -258,8 +258,8 @@ fn c5_a_refused_job_frees_both_keys() {
     assert_eq!(world.keys(), (false, false));
 }
 
-/// Another server saw the refusal first, and removed the job: its key is free, and who followed it
-/// is the first one now. Who wrote it cannot know why it was refused.
+/// Another server saw the refusal first and removed the job. Its key is free, so the request that
+/// followed it becomes the first. The request that wrote it cannot know why it was refused.
 #[test]
 fn c5_who_follows_a_job_that_was_refused_and_is_gone_begins_anew() {
     let mut world = World::holder();
@@ -341,7 +341,7 @@ fn c5_a_job_that_another_request_withdrew_is_written_again_in_a_context_of_its_o
     assert!(world.job_in(2, 2).is_some());
 }
 
-/// W4: whether the refused record is gone is not known, so nothing is begun again beside it.
+/// W4: it is unknown whether the refused record is gone, so no new job is started beside it.
 #[test]
 fn c5_a_refused_job_whose_removal_failed_is_told_as_refused() {
     let mut world = World::holder();
@@ -451,7 +451,7 @@ fn c5_another_body_is_refused_in_time_if_the_first_context_does_not_end() {
     assert_eq!(world.made(), [1]);
 }
 
-/// The context takes its time, the job has its own.
+/// The context and the job have separate timeouts.
 #[test]
 fn the_client_waits_for_the_context_and_then_for_the_job() {
     // The context's client waits 25 s, the job's 20 s.

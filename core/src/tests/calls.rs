@@ -1,4 +1,4 @@
-//! Calls that change contexts, and keys of idempotency (rules C1 to C3, C5, C6; C4 is in
+//! Calls that change contexts, and idempotency keys (rules C1 to C3, C5, C6; C4 is in
 //! `deadlines.rs`).
 
 use super::fixtures::{call_id, context_id, creation, deletion, gateway, key};
@@ -154,7 +154,7 @@ fn w3_a_refusal_is_void_when_what_it_was_decided_from_changed() {
     );
 }
 
-/// W3, the other way round: a name that was absent is there now.
+/// W3, the other way round: a name that was absent has been created meanwhile.
 #[test]
 fn w3_a_refused_deletion_is_void_when_the_name_appeared() {
     let mut world = World::holder();
@@ -174,7 +174,7 @@ fn w3_a_refused_deletion_is_void_when_the_name_appeared() {
     );
 }
 
-/// Each refusal carries its guards, so that a slow store is no queue for a name that is in demand.
+/// Each refusal carries its own guards, so calls for one name do not queue behind a slow store.
 #[test]
 fn c2_refusals_of_one_name_do_not_wait_for_each_other() {
     let mut world = World::holder();
@@ -261,7 +261,7 @@ fn c3_a_name_is_held_while_its_context_is_not_final() {
     assert_eq!(world.keys_with("context-name/").len(), 1);
 }
 
-/// C2, W3: the stop is guarded by the owner whose driver it tells, the answer by the stopping
+/// C2, W3: the stop is guarded by the owner record of its driver, the answer by the stopping
 /// context.
 #[test]
 fn c2_a_second_deletion_answers_that_the_stop_is_under_way() {
@@ -348,7 +348,7 @@ fn c5_a_call_whose_key_is_gone_is_settled_all_the_same() {
     assert_eq!(world.settled(1), Some(CallOutcome::ContextNotFound));
 }
 
-/// Seed 65324: when its context ended, it was known as open. Nobody else would ever settle it.
+/// When its context ended, the call was still known as open, so nothing else would ever settle it.
 #[test]
 fn c2_an_accepted_call_is_settled_though_its_context_is_gone() {
     let mut world = World::holder();
@@ -390,7 +390,7 @@ fn c6_a_gateway_that_is_full_refuses_at_once_and_writes_nothing() {
     );
 }
 
-/// C1: `call/` is bounded; what comes beyond the bound is settled at once.
+/// C1: `call/` is limited; calls beyond the limit are settled at once.
 #[test]
 fn c1_calls_beyond_the_bound_of_the_cluster_are_refused() {
     let mut config = config();
@@ -407,7 +407,7 @@ fn c1_calls_beyond_the_bound_of_the_cluster_are_refused() {
     assert_eq!((world.answer_to(1), world.answer_to(2)), (None, None));
 }
 
-/// Another release had a higher bound.
+/// Another release had a higher limit.
 #[test]
 fn c1_a_new_holder_refuses_only_the_calls_beyond_the_bound() {
     let mut config = config();
@@ -436,7 +436,7 @@ fn c2_a_limit_of_the_cluster_refuses_a_creation() {
     );
 }
 
-/// Nor do two that come at once pass it.
+/// Two concurrent creations do not exceed the limit either.
 #[test]
 fn c2_a_creation_under_way_counts() {
     let mut config = config();

@@ -1,4 +1,4 @@
-//! The holder deletes what is past, and nothing else (C5, J3, W2, W4, W6).
+//! The holder deletes expired records, and nothing else (C5, J3, W2, W4, W6).
 
 use super::fixtures::{context_id, job};
 use super::world::{Say, World, config, layout, ms, s, secs};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Times that let an hour pass in seconds: what is due every moment is none of these tests' affair.
+/// Times that let an hour pass quickly: these tests do not depend on the frequent timers.
 fn calm() -> Config {
     let mut config = config();
     let times = &mut config.times;
@@ -112,7 +112,7 @@ fn final_context(world: &mut World, n: u64) -> (Key, ContextId) {
     (key, context)
 }
 
-/// A job in its place, as its driver or the holder left it.
+/// A job's live record, as its driver or the holder left it.
 fn live_job(world: &mut World, n: u64, state: JobState, key: Option<&str>) -> [Key; 2] {
     let mut record = job(n, state);
     record.id = JobId::new(id(world, n));
@@ -139,7 +139,7 @@ fn is_there(world: &World, key: &Key) -> bool {
     world.store.records().any(|(one, _)| one == key)
 }
 
-/// Time leaps, but for its last hour: a pass that looks far back is over within 50 minutes.
+/// Skips all but the last hour: a cleanup pass that looks far back ends within 50 minutes.
 fn later(world: &mut World, hours: u32) {
     world.sleep(HOUR * (hours - 1));
     world.pass(HOUR);
@@ -215,13 +215,14 @@ fn an_imported_job_goes_by_its_end_and_takes_its_pointer_along() {
     assert_eq!(objects(&world), ["result-1"]);
 }
 
-/// They lie by the hours of their ids, where no pass looks, and are found by the hour of their end.
+/// They are stored by the hours of their ids, which no pass reads, and are found by the hour of
+/// their end.
 #[test]
 fn what_lived_for_months_goes_as_soon_after_its_end_as_anything_else() {
     let mut world = holder().runs_context();
     world.puts_job(1, JobState::Running);
     world.sleep(HOUR * 24 * 300);
-    // Nobody hears its driver any more.
+    // Its driver sends no more heartbeats.
     world.pass(HOUR);
     assert!(world.ended(1).is_some() && world.done_job(1).is_some());
     assert_eq!(world.keys_with("/long-lived/").len(), 2);
@@ -233,7 +234,7 @@ fn what_lived_for_months_goes_as_soon_after_its_end_as_anything_else() {
     assert_eq!(world.keys_with("/long-lived/"), [""; 0]);
 }
 
-/// A later context of that name is the last one now.
+/// A later context has become the last one of that name.
 #[test]
 fn a_last_name_goes_only_while_it_names_that_context() {
     let mut world = holder();
@@ -246,7 +247,7 @@ fn a_last_name_goes_only_while_it_names_that_context() {
     assert_eq!(last.unwrap().value.context, id);
 }
 
-/// C5: keys go 24 h after their object's end, their records later.
+/// C5: keys are deleted 24 h after their object's end, their records later.
 #[test]
 fn c5_a_key_goes_a_day_after_its_object_and_before_its_record() {
     let mut world = holder();
@@ -260,7 +261,7 @@ fn c5_a_key_goes_a_day_after_its_object_and_before_its_record() {
     assert!(!is_there(&world, &done));
 }
 
-/// C5: nothing but its record leads to a key, so a record that has one stays as long.
+/// C5: only its record points to a key, so a record that has one is kept as long as the key.
 #[test]
 fn c5_a_key_is_kept_for_a_day_though_records_are_kept_for_an_hour() {
     let mut config = calm();
@@ -421,7 +422,7 @@ fn an_hour_that_is_over_full_is_worked_through_in_pages() {
     for n in 0..2_500 {
         final_job(&mut world, n, |_| {});
     }
-    // One that stays does not keep the pages behind it from being read.
+    // A record that stays does not keep the pages after it from being read.
     let first = world.keys_with("/done/")[0].clone();
     world.other(|one| one.put_any(Key::new(first.as_str()), "{".into()));
     world.sleep(HOUR * 73);
@@ -433,7 +434,7 @@ fn an_hour_that_is_over_full_is_worked_through_in_pages() {
     assert_eq!(looks, [1_000; 3]);
 }
 
-/// `store-call` bounds every read: a slow store is asked for less at once.
+/// Every read has the store timeout, so a slow store is asked for smaller pages.
 #[test]
 fn an_hour_that_is_too_much_to_read_in_time_is_read_in_smaller_pages() {
     let mut world = holder();
@@ -446,7 +447,8 @@ fn an_hour_that_is_too_much_to_read_in_time_is_read_in_smaller_pages() {
     assert_eq!(world.keys_with("/done/"), [""; 0]);
 }
 
-/// A look is not urgent: never two store operations at once, and not more than one hour in a second.
+/// Cleanup is not urgent: it has one store operation at a time, and reads at most one hour's folder
+/// per second.
 #[test]
 fn a_pass_begins_two_minutes_after_the_take_over_and_looks_at_one_hour_a_second() {
     let mut world = holder();
@@ -463,7 +465,7 @@ fn a_pass_begins_two_minutes_after_the_take_over_and_looks_at_one_hour_a_second(
     assert_eq!(looks(&world), 10);
 }
 
-/// W1: one record that was changed meanwhile keeps no other from going.
+/// W1: one record that was changed meanwhile does not prevent the deletion of the others.
 #[test]
 fn a_refused_deletion_is_tried_again_one_by_one() {
     let mut world = holder();
@@ -479,7 +481,7 @@ fn a_refused_deletion_is_tried_again_one_by_one() {
     assert_eq!(left, [false, true, false]);
 }
 
-/// W4: objects go only when their records are known to be gone.
+/// W4: objects are deleted only when their records are known to be gone.
 #[test]
 fn w4_a_lost_answer_is_settled_by_a_read_before_objects_go() {
     for (say, left) in [(Say::Lost, false), (Say::Unknown, true)] {
@@ -499,7 +501,7 @@ fn w4_a_lost_answer_is_settled_by_a_read_before_objects_go() {
     }
 }
 
-/// S, W1: whoever lost the singleton deletes nothing any more.
+/// S, W1: a server that has lost the singleton deletes nothing more.
 #[test]
 fn a_tenure_that_ended_deletes_nothing() {
     let mut world = World::member(1, &[1, 2], 1);

@@ -64,7 +64,7 @@ fn accepts(world: &mut World) {
     world.puts(key, &record);
 }
 
-/// C4: an accepted call does not expire; the gateway says so and names the object.
+/// C4: an accepted call does not expire; the gateway reports it as in progress, with its context.
 #[test]
 fn c4_an_accepted_call_past_its_deadline_is_in_progress_and_stays() {
     let mut world = gateway();
@@ -110,7 +110,7 @@ fn c4_an_expiry_of_unknown_outcome_is_answered_as_unknown() {
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
 }
 
-/// The record says what is left when it is written, so that a late one ends with its request.
+/// The record gets the time that is left when it is written, so a late one ends with its request.
 #[test]
 fn c4_a_call_that_is_written_late_has_the_rest_of_its_time() {
     let mut world = gateway();
@@ -146,7 +146,8 @@ fn c4_a_call_is_decided_within_the_time_that_its_client_waits() {
     }
 }
 
-/// C4: the own clock does not expire a call; by the store's it has time left, and is left open.
+/// C4: the gateway's own clock does not expire a call. By the store's clock it has time left, so it
+/// stays open.
 #[test]
 fn c4_a_gateway_expires_nothing_before_the_stores_clock_is_past_the_deadline() {
     for (late, expires) in [(ms(500), true), (secs(10), false)] {
@@ -176,7 +177,7 @@ fn c4_a_call_whose_key_is_gone_expires_all_the_same() {
     assert_eq!(world.settled(1), Some(CallOutcome::Expired));
 }
 
-/// A server that does not hold the singleton, in whose cluster nobody decides.
+/// A server that does not hold the singleton, in a cluster whose holder decides nothing.
 fn undecided(n: u64) -> World {
     let mut world = World::member(2, &[1, 2], 1);
     world.others_call(n, creation("etl"));
@@ -250,7 +251,7 @@ fn c4_the_holder_expires_a_call_that_it_could_not_decide_in_time() {
     assert_eq!(world.context(1).unwrap().intent, None, "nothing was begun");
 }
 
-/// C4: guarded by its version: another one settled it first.
+/// C4: the expiry is guarded by the call's version, and another server changed the call first.
 #[test]
 fn c4_an_expiry_of_the_holder_is_void_when_the_call_was_changed() {
     let mut world = undecided(1);
@@ -265,7 +266,8 @@ fn c4_an_expiry_of_the_holder_is_void_when_the_call_was_changed() {
     assert_eq!(world.settled(1), None);
 }
 
-/// Terms: a stamp that steps back delays, also what was written before it, but expires nothing.
+/// Terms: a step back of the store's clock delays deadlines, also of earlier records, but expires
+/// nothing.
 #[test]
 fn c4_a_store_whose_clock_steps_back_goes_on_having_its_calls_decided() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -281,13 +283,13 @@ fn c4_a_store_whose_clock_steps_back_goes_on_having_its_calls_decided() {
     assert!(matches!(world.call(2), Some(CallState::Accepted { .. })));
 }
 
-/// Terms: one that leaps is believed only after a second answer confirms it.
+/// Terms: a leap of the store's clock is accepted only after a second response confirms it.
 #[test]
 fn c4_one_stamp_that_leaps_expires_nothing() {
     let mut world = undecided(1);
     world.slow_reads = true;
     world.takes_office(&s(2));
-    // The read that shows the singleton is of a clock that is an hour ahead; what follows is not.
+    // The read that shows the singleton has a stamp that is an hour ahead; later ones do not.
     let leaps = world.slow.len() - 1;
     let Input::Read {
         outcome: ReadOutcome::Snapshot(found),
@@ -309,7 +311,7 @@ fn starts() -> World {
     world
 }
 
-/// E1: its driver could not say so.
+/// E1: its driver could not report that it was ready.
 #[test]
 fn e1_an_engine_that_got_ready_while_the_store_was_away_is_not_stopped() {
     let mut world = starts();

@@ -1,5 +1,5 @@
-//! Rule E8: who confirms that it hears a driver, and the holder that counts from the last heartbeat that any
-//! server reports.
+//! Rule E8: which servers confirm a driver's heartbeats, and how the holder counts from the last
+//! heartbeat that any server reports.
 
 use super::fixtures::{driver, is_running};
 use super::world::{World, ms, s, secs};
@@ -18,7 +18,7 @@ fn reports(world: &World) -> Vec<Identity> {
     all.map(|(to, _)| to.clone()).collect()
 }
 
-/// The driver beats every second for so long.
+/// The driver sends a heartbeat every second for this long.
 fn beats(world: &mut World, seconds: u64) {
     for sequence in 0..seconds {
         world.driver_beats(1, sequence);
@@ -38,7 +38,7 @@ fn e8_a_server_reports_a_driver_to_the_holder_every_ten_seconds() {
     assert_eq!(reports(&world), vec![s(1); 4]);
 }
 
-/// It counts from its take-over, but what it knows it has from us.
+/// The new holder counts from its take-over, but depends on our reports.
 #[test]
 fn e8_a_new_holder_is_told_at_once() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -87,8 +87,8 @@ fn e8_a_report_of_a_server_that_is_not_listed_counts_for_nothing() {
     assert!(world.ended(1).is_some());
 }
 
-/// Many drivers come and go. One that only another server hears, and lately did, is not forgotten for
-/// them.
+/// Many drivers come and go. They do not displace one whose recent heartbeats reach only another
+/// server.
 #[test]
 fn e8_a_driver_that_another_server_hears_outlives_thousands_of_others() {
     let mut world = World::member(1, &[1, 2], 1).runs_context();
@@ -148,7 +148,7 @@ fn e8_a_server_without_store_confirms_only_while_it_is_connected_with_the_holder
     assert_eq!(confirmed(&world), [1], "the holder is not heard");
 }
 
-/// E8: a holder that has no store either may be a past one, cut off with us.
+/// E8: a holder that has no store either may be a former one, on our side of a partition.
 #[test]
 fn e8_a_server_without_store_trusts_a_holder_that_has_it_or_is_with_most() {
     const AWAY: u64 = 60_000;

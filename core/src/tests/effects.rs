@@ -46,7 +46,7 @@ fn launched_by_another() -> World {
     world
 }
 
-/// The old holder is dead and gone: its link too.
+/// The old holder is dead, and its connection is gone too.
 fn holder_dies(world: &mut World) {
     world.silence(&s(1));
     world.tell(Input::Link(crate::input::LinkEvent::Down { peer: s(1) }));
@@ -72,7 +72,8 @@ fn launch_fails(world: &mut World) {
     }));
 }
 
-/// The key of its call is gone, with a restored copy: its deletion would refuse every step.
+/// Its call's key is missing, as after a restore from a copy: deleting it would make every step
+/// fail.
 #[test]
 fn e1_a_context_ends_whose_call_has_lost_its_key() {
     let mut world = World::holder();
@@ -83,7 +84,7 @@ fn e1_a_context_ends_whose_call_has_lost_its_key() {
     assert!(world.ended(1).is_some());
 }
 
-/// Seed 16195: the launch failed and the context was over before the answer to its creation came.
+/// The launch failed and the context ended before the outcome of its creation arrived.
 #[test]
 fn e1_an_answer_that_later_reads_overtook_launches_nothing_again() {
     let mut world = World::holder();
@@ -125,7 +126,7 @@ fn e2_a_superseding_is_void_when_a_driver_took_the_context_first() {
     assert_eq!(world.owner(1).owner, Some(owner()));
 }
 
-/// The old holder lost the singleton between its commit and its launch: somebody must launch.
+/// The old holder lost the singleton between its commit and its launch, so the new one must launch.
 #[test]
 fn e2_an_intent_of_a_holder_that_lives_on_is_superseded_after_a_while() {
     let mut world = launched_by_another();
@@ -198,7 +199,7 @@ fn e6_an_attempt_is_ended_by_proof() {
     assert_eq!(ended.error.unwrap().stack, "out of memory");
 }
 
-/// E3: nothing but proof; E6: closed ports are none.
+/// E3: only proof ends an attempt; E6: closed ports are not proof.
 #[test]
 fn e6_a_driver_that_is_gone_from_sight_is_not_ended_without_proof() {
     for verdict in [None, Some(Verdict::Alive), Some(Verdict::Unknown)] {
@@ -215,7 +216,7 @@ fn e6_a_driver_that_is_gone_from_sight_is_not_ended_without_proof() {
     }
 }
 
-/// E3: the proof is of one driver; that of an older one says nothing of its successor.
+/// E3: a proof applies to one driver; that of an older one says nothing about its successor.
 #[test]
 fn e3_the_proof_of_another_drivers_death_ends_nothing() {
     let mut world = World::with_context();
@@ -335,7 +336,7 @@ fn an_attempt_is_said_to_be_over_once_and_only_when_it_is() {
     assert_eq!(said(&world), 1);
 }
 
-/// All on that host slept, the driver with them.
+/// The whole host was suspended, including the driver.
 #[test]
 fn e8_a_driver_gets_its_time_anew_when_the_holder_has_slept() {
     let mut world = World::with_context();
@@ -348,7 +349,7 @@ fn e8_a_driver_gets_its_time_anew_when_the_holder_has_slept() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
-/// E8: it gave a sign of life in the store just now.
+/// E8: the driver has just written a store heartbeat.
 #[test]
 fn e8_an_end_by_time_is_void_when_the_driver_gave_a_sign_of_life() {
     let mut world = World::with_context();
@@ -380,7 +381,7 @@ fn e8_a_driver_that_stamps_its_life_is_not_lost() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
-/// E8: and from its own take-over.
+/// E8: the holder also counts from its own take-over.
 #[test]
 fn e8_a_new_holder_counts_from_its_take_over() {
     let mut world = launched_by_another();
@@ -394,7 +395,7 @@ fn e8_a_new_holder_counts_from_its_take_over() {
     assert!(world.ended(1).is_some());
 }
 
-/// E8: its heartbeats keep it, however long; the connections of a stopped process do not.
+/// E8: its heartbeats keep it alive indefinitely; the open connections of a stopped process do not.
 #[test]
 fn e8_a_driver_is_kept_by_its_beats_and_not_by_its_link() {
     let mut world = World::with_context();
@@ -424,7 +425,7 @@ fn e8_a_driver_is_kept_by_its_beats_and_not_by_its_link() {
     );
 }
 
-/// W5: the old holder had given the driver up, and died before it asked for the kill.
+/// W5: the old holder had declared the driver lost, and died before it requested the kill.
 #[test]
 fn e8_a_later_holder_kills_the_driver_that_was_given_up() {
     let mut world = launched_by_another();
@@ -469,7 +470,7 @@ fn e6_a_launch_that_fails_ends_no_attempt_of_another_driver() {
     assert!(is_running(&world, 1));
 }
 
-/// E9: shown with their status, without age, and in nobody's ring.
+/// E9: drivers are shown with their status, without an age, and are not on the ring.
 #[test]
 fn e9_drivers_are_shown_as_members_without_a_vote() {
     let mut world = World::with_context();

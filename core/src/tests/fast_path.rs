@@ -1,4 +1,4 @@
-//! What tells nothing new makes no work; what does is not taken for that.
+//! Inputs without news take the fast path; inputs with news do not.
 
 use super::world::World;
 use crate::cluster::Service;
@@ -14,7 +14,7 @@ fn a_server_without_the_office_has_nothing_to_decide_when_a_driver_beats() {
     assert!(!world.server.node.service().needs_step());
 }
 
-/// B1: the event came after the read was sent, so nobody knows what it tells.
+/// B1: the event came after the read was sent, so its change is still unknown.
 #[test]
 fn b1_what_changed_during_a_read_that_failed_is_read_at_once() {
     let mut world = World::member(2, &[1, 2, 3], 1);

@@ -95,7 +95,7 @@ impl World {
         self.asks_with(n, operation, None, secs(30));
     }
 
-    /// A client of this server asks; the request has the number of its call.
+    /// A client of this server sends a call; the request has the call's number.
     pub(super) fn asks_with(
         &mut self,
         n: u64,
@@ -135,7 +135,7 @@ impl World {
         self.others_call_is(n, operation, CallState::Open);
     }
 
-    /// The same, as far as this.
+    /// The same, in this state.
     pub(super) fn others_call_is(&mut self, n: u64, operation: CallOperation, progress: CallState) {
         let record = CallRecord {
             id: call_id(n),
@@ -151,7 +151,8 @@ impl World {
         self.other(|one| one.create(key, crate::store::encode(&record)));
     }
 
-    /// The driver of this context takes it: owner and life in one transaction, as drivers do (E2).
+    /// The driver of this context takes it: `owner` and `life` in one transaction, as drivers do
+    /// (E2).
     pub(super) fn driver_takes(&mut self, n: u64) {
         let key = layout().owner(&context_id(n));
         let mut record = self.get::<OwnerRecord>(&key).unwrap().value;
@@ -243,7 +244,7 @@ impl World {
             .map(|one| one.value)
     }
 
-    /// The name of this context goes to a new one that is as ready.
+    /// Replaces this context with a new, equally ready one of the same name.
     pub(super) fn follows_itself(&mut self, n: u64, new: u64) {
         let (old, new) = (context_id(n), context_id(new));
         let mut context = self.context(n).unwrap();
@@ -265,7 +266,7 @@ impl World {
         });
     }
 
-    /// A context that is final.
+    /// A context that has ended.
     pub(super) fn ended(&self, n: u64) -> Option<ContextRecord> {
         self.get(&layout().ended(&context_id(n)))
             .map(|one| one.value)
@@ -296,7 +297,7 @@ impl World {
         all.collect()
     }
 
-    /// A job of context 1, written by somebody.
+    /// A job of context 1, written by another server.
     pub(super) fn puts_job(&mut self, n: u64, state: JobState) {
         let record = job(n, state);
         let place = JobContextRecord {
@@ -309,7 +310,7 @@ impl World {
         });
     }
 
-    /// The driver changes a job's state, in its place.
+    /// The driver changes a job's state in its live record.
     pub(super) fn job_becomes(&mut self, n: u64, state: JobState) {
         self.change_job(n, |job| job.state = state);
     }
@@ -320,7 +321,7 @@ impl World {
         self.puts(job_key(n), &record);
     }
 
-    /// The driver moves a job to what is final.
+    /// The driver moves a job to its final record.
     pub(super) fn job_is_done(&mut self, n: u64, state: JobState) {
         let mut record = self.live_job(n).unwrap();
         record.state = state;

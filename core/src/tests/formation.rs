@@ -1,4 +1,4 @@
-//! Starting servers: contacts, founding, joining (rules F1 to F3, F6 to F8).
+//! Starting servers: contacts, bootstrap, joining (rules F1 to F3, F6 to F8).
 
 use super::races::warnings;
 use super::world::{Say, World, config, ms, s, secs};
@@ -72,7 +72,7 @@ fn f1_everybody_who_is_linked_is_contacted_and_again_each_second() {
     assert_eq!(contacted(&world), BTreeSet::from([1, 2]));
 }
 
-/// Whoever is a member, seed or not.
+/// Any member will do, whether it is a seed node or not.
 #[test]
 fn f1_a_member_that_answers_is_joined_through() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
@@ -81,7 +81,7 @@ fn f1_a_member_that_answers_is_joined_through() {
     assert_eq!(joins(&world), [(1, 3)]);
 }
 
-/// A Nack never stands for a member's answer.
+/// A Nack never counts as a member's answer.
 #[test]
 fn f1_a_nack_is_no_answer_of_a_member() {
     for reason in [
@@ -94,7 +94,7 @@ fn f1_a_nack_is_no_answer_of_a_member() {
         nack(&mut world, 1, reason);
         world.pass(secs(3));
         assert_eq!(joins(&world), []);
-        // What it said before is taken back.
+        // A Nack withdraws an earlier Ack.
         ack(&mut world, 1);
         nack(&mut world, 1, reason);
         world.forget();
@@ -114,7 +114,7 @@ fn f1_a_join_is_repeated_each_second_and_names_the_same_generation() {
     assert_eq!(joins(&world), [(1, 3); 3]);
 }
 
-/// A Join that was sent may still be carried out: coming again means a fresh incarnation (F2).
+/// A Join that was sent may still take effect, so a retry needs a new incarnation (F2).
 #[test]
 fn f1_who_is_not_listed_within_ten_seconds_begins_anew_as_a_fresh_incarnation() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
@@ -146,7 +146,7 @@ fn f2_a_joiner_whose_generation_moved_on_comes_again_as_a_fresh_incarnation() {
     assert_eq!(world.stops, [StopReason::Reincarnate]);
 }
 
-/// Every member that answered is asked, and each names the same place.
+/// Every member that answered gets a Join, for the same generation.
 #[test]
 fn f1_two_members_that_answer_are_both_asked_for_the_same_place() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
@@ -157,7 +157,7 @@ fn f1_two_members_that_answer_are_both_asked_for_the_same_place() {
     assert_eq!(joins(&world), [(1, 3), (2, 3)]);
 }
 
-/// It is listed only once all members beat to it, whether they can list anybody or not.
+/// It is admitted only once all members send it heartbeats, even those that cannot admit it.
 #[test]
 fn f2_members_that_list_nobody_are_told_of_the_joiner_too() {
     for reason in [NackReason::Storeless, NackReason::Leaving] {
@@ -220,7 +220,7 @@ fn f3_the_first_seed_founds_after_its_timeout_when_others_are_silent() {
     assert_eq!(world.written(&cluster_key()), [FOUNDING]);
 }
 
-/// Who is joining is in no position to say that there is no cluster.
+/// A joining server cannot know that there is no cluster.
 #[test]
 fn f3_only_uninitialised_counts_towards_nobody_being_in_a_cluster() {
     for reason in [NackReason::Joining, NackReason::Leaving] {
@@ -229,7 +229,7 @@ fn f3_only_uninitialised_counts_towards_nobody_being_in_a_cluster() {
         nack(&mut world, 3, reason);
         world.pass(ms(4_990));
         assert_eq!(world.commits, []);
-        // And what was said before is forgotten with the link that it was said over.
+        // A later `Uninitialised` from the same seed node counts.
         nack(&mut world, 3, NackReason::Uninitialised);
         assert_eq!(world.written(&cluster_key()), [FOUNDING]);
     }
@@ -270,7 +270,7 @@ fn f3_who_is_no_seed_never_founds() {
     assert_eq!(world.commits, []);
 }
 
-/// Two that found at the same time; the store decides.
+/// Two servers bootstrap at the same time; the store decides.
 #[test]
 fn f3_a_founder_that_comes_second_joins_the_first() {
     let mut world = World::without_cluster(&s(1));
@@ -316,8 +316,7 @@ fn f6_without_store_nothing_is_founded_and_it_is_said_so() {
     assert_eq!(world.written(&cluster_key()).len(), 1);
 }
 
-/// Said once for each peer, by its address.
-/// It could not have anybody listed.
+/// A member without the store could not admit a joiner.
 #[test]
 fn f1_nobody_joins_through_a_member_that_has_lost_the_store() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -377,7 +376,7 @@ fn f7_a_listed_server_whose_cluster_vanished_ends() {
     assert_eq!(world.stops, [StopReason::ClusterChanged { what }]);
 }
 
-/// Nobody listed by another cluster is believed about this one.
+/// A record with another id belongs to another cluster, whatever members it contains.
 #[test]
 fn f7_a_listed_server_whose_cluster_has_another_id_ends_and_a_starting_one_starts_anew() {
     let changed = |world: &mut World| {
@@ -396,14 +395,14 @@ fn f7_a_listed_server_whose_cluster_has_another_id_ends_and_a_starting_one_start
     assert_eq!(world.stops, [StopReason::Reincarnate]);
 }
 
-/// A proxy that still reaches it would go on giving it calls, which it can only hold.
+/// A proxy that still reaches it would keep sending it calls, which it can only hold.
 #[test]
 fn who_reaches_neither_store_nor_servers_is_not_ready() {
     for (is_heard, ready) in [(true, true), (false, false)] {
         let mut world = World::member(1, &[1, 2, 3], 1);
         world.store_away = true;
         for peer in [s(2), s(3)] {
-            // Nobody has the store, or nobody is heard.
+            // Either no peer has the store, or none is reachable.
             world.peer(&peer).store_age_ms = 60_000;
             world.peer(&peer).beats = is_heard;
         }
@@ -435,7 +434,7 @@ fn f8_a_server_that_is_not_listed_takes_no_calls_and_is_not_ready() {
     assert!(!view.ready && view.not_ready.unwrap().contains("not joined"));
 }
 
-/// What was meant for an older incarnation of the address reaches nobody.
+/// A Join from a server that is already a member changes nothing.
 #[test]
 fn f2_who_is_listed_already_is_not_listed_again() {
     let mut world = World::member(1, &[1, 2], 1);

@@ -1,4 +1,4 @@
-//! What every transaction of a server must keep, judged by the store as it is when it is sent.
+//! Invariants of every transaction of a server, checked against the store at the time it is sent.
 
 use super::store::{text, writes};
 use super::unknown_fields::is_newer;
@@ -11,7 +11,7 @@ use crate::records::singleton::SingletonRecord;
 use crate::store::transaction::{Operation, Transaction};
 use std::collections::BTreeSet;
 
-/// The laws of one transaction.
+/// The invariants of one transaction.
 pub(super) fn lawful(world: &World, one: &Transaction) {
     let ops = text(one);
     let has = |prefix: &str| ops.iter().any(|op| op.starts_with(prefix));
@@ -30,9 +30,9 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
     for write in writes(one) {
         let key = write.key().as_str().replace("c/one/", "");
         let decided = decides.iter().any(|folder| key.starts_with(folder));
-        // W2: whatever the holder decides carries the fence on the singleton.
+        // W2: every decision of the holder carries the fence on the singleton.
         assert!(!decided || fenced, "without the fence: {ops:?}");
-        // W3: nothing but `cluster` and `pulse` is written whatever its version.
+        // W3: only `pulse` is written without a version guard.
         let any = matches!(write, Operation::Put { version: None, .. });
         assert!(!any || key == "pulse", "{ops:?}");
         let deletes = matches!(write, Operation::Delete { .. });
@@ -49,7 +49,7 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
         assert!(has("check cluster@"), "R4: {ops:?}");
     }
     if has("put singleton") {
-        // S2, S9: the roster that lists the new holder, and a raise of `pulse`.
+        // S2, S9: guarded by the roster that contains the new holder, and advances `pulse`.
         assert!(has("check cluster@") || has("put cluster@"), "{ops:?}");
         assert!(has("put pulse"), "{ops:?}");
     }
@@ -87,8 +87,8 @@ pub(super) fn lawful(world: &World, one: &Transaction) {
     }
 }
 
-/// W7: what replaces a record in the version that it has now, and what a record moves to when it is
-/// over, has every field that it has.
+/// W7: a record keeps all of its fields when its current version is replaced, and when it moves at
+/// its end.
 fn keeps_unknown_fields(world: &World, one: &Transaction, ops: &[String]) {
     let moves = [
         ("call/", "settled/"),
@@ -147,7 +147,8 @@ fn expires_what_is_past(world: &World, one: &Transaction, ops: &[String]) {
     }
 }
 
-/// R1, R5: one more generation, nobody twice, and whoever is left out costs a guard on the singleton.
+/// R1, R5: the generation grows by one, no address appears twice, and every removal is guarded by
+/// the singleton.
 fn successor(old: &Roster, new: &Roster, ops: &[String]) {
     assert_eq!(new.generation, old.generation.next());
     let once: BTreeSet<_> = new.listed.iter().map(|one| &one.address).collect();

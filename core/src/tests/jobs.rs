@@ -27,7 +27,7 @@ pub(super) fn kill(world: &mut World, request: u64, n: u64) {
     world.tell(Input::Command(Command::KillJob { request, job }));
 }
 
-/// J1: guarded by the owner's version that names the driver that was seen, and by no such job yet.
+/// J1: guarded by the version of the owner record that was read, and by the job's absence.
 #[test]
 fn j1_a_job_is_created_under_the_version_of_the_owner_that_was_seen() {
     let mut world = World::with_context();
@@ -42,7 +42,7 @@ fn j1_a_job_is_created_under_the_version_of_the_owner_that_was_seen() {
     assert_eq!(world.live_job(1).unwrap().state, JobState::Submitted);
 }
 
-/// J1: the driver that was seen is not the owner any more: decided again.
+/// J1: the driver that was seen has lost the context, so the submission is decided again.
 #[test]
 fn j1_a_job_for_an_attempt_that_ended_meanwhile_is_not_created() {
     let mut world = gateway_with_context();
@@ -118,8 +118,8 @@ fn j2_a_synchronous_job_is_answered_with_its_result() {
     assert_eq!(world.answer_to(1), Some(&answer));
 }
 
-/// J2: 202 says that validation has passed. A job that ended before is answered as
-/// it ended, to whoever asks with its key too (C5).
+/// J2: 202 says that validation has passed. A job that ended before that is answered with its
+/// outcome, also for a repeat with its idempotency key (C5).
 #[test]
 fn j2_an_asynchronous_job_that_never_ran_is_answered_as_it_ended() {
     for state in [JobState::Error, JobState::Killed] {
@@ -146,7 +146,7 @@ fn j2_an_asynchronous_job_that_never_ran_is_answered_as_it_ended() {
     }
 }
 
-/// J3: a refused job leaves nothing listed, but its place; its key is free again (C5).
+/// J3: a refused job leaves only its `job-context` record; its key is free again (C5).
 #[test]
 fn j3_a_refused_job_leaves_nothing_but_its_place_behind() {
     let mut world = gateway_with_context();
@@ -194,7 +194,7 @@ fn j1_a_job_for_no_context_is_answered_at_once() {
     assert_eq!(world.commits, []);
 }
 
-/// C4: what the store does not tell is not known; that nothing is there would be a false word.
+/// C4: without a response from the store the outcome is unknown; "not found" could be false.
 #[test]
 fn c4_a_job_whose_context_could_not_be_looked_up_is_answered_as_unknown() {
     let mut world = gateway_with_context();
@@ -210,7 +210,7 @@ fn set(world: &mut World, state: ContextState) {
     world.puts(layout().context(&context_id(1)), &record);
 }
 
-/// Nor that it is not ready still.
+/// It is equally unknown whether the context is still not ready.
 #[test]
 fn c4_a_job_whose_context_was_not_ready_when_the_store_fell_silent_is_answered_as_unknown() {
     for silent in [false, true] {
@@ -294,8 +294,8 @@ fn j3_a_kill_is_recorded_hinted_and_answered_when_the_job_is_over() {
     assert!(matches!(world.answer_to(3), Some(Answer::JobDone(_))));
 }
 
-/// ZooKeeper reads one record at a time: a job that becomes final meanwhile may be missed in both of
-/// its places.
+/// ZooKeeper reads one record at a time: a job that ends meanwhile may be missed under both of its
+/// keys.
 #[test]
 fn b2_a_job_that_a_torn_read_misses_in_both_places_is_found_by_the_next() {
     let mut world = World::with_context();
@@ -312,7 +312,7 @@ fn b2_a_job_that_a_torn_read_misses_in_both_places_is_found_by_the_next() {
     assert!(matches!(world.answer_to(5), Some(Answer::JobDone(_))));
 }
 
-/// A store that takes no commits and answers reads says so at once, again and again.
+/// A read-only store fails every commit at once, however often it is tried.
 #[test]
 fn j3_a_kill_that_cannot_be_written_is_tried_with_pauses_until_its_time_is_over() {
     for say in [Say::NotSent, Say::Unknown] {
@@ -424,7 +424,8 @@ fn j5_the_jobs_of_an_orderly_stop_say_so() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Finished);
 }
 
-/// The index of a job is gone, by hand or with a restored copy: its deletion would refuse every step.
+/// A job's index was deleted by hand, or lost in a restore from a copy: deleting it would make
+/// every step fail.
 #[test]
 fn j5_a_context_ends_whose_job_has_lost_its_index() {
     let mut world = World::with_context();
@@ -436,7 +437,7 @@ fn j5_a_context_ends_whose_job_has_lost_its_index() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
-/// Jobs that were refused stay in their place for their gateways.
+/// Refused jobs keep their live records for their gateways.
 #[test]
 fn j5_refused_jobs_are_not_read_again_at_each_step() {
     let mut world = World::with_context();
@@ -447,7 +448,7 @@ fn j5_refused_jobs_are_not_read_again_at_each_step() {
     assert!(world.pages <= 2 * 200 / 16, "{} pages", world.pages);
 }
 
-/// S9, J5: an ending that another holder began is finished by whoever takes over, at any step.
+/// S9, J5: a new holder finishes an ending that another holder began, from any step.
 #[test]
 fn s9_an_ending_begun_by_another_holder_is_finished() {
     for steps in 0..3 {

@@ -1,4 +1,4 @@
-//! Joining: who lists a joiner, when, and under which guards (rule F2).
+//! Joining: which member admits a joiner, when, and under which guards (rule F2).
 
 use super::races::warnings;
 use super::world::{World, ms, reborn, s, secs};
@@ -44,7 +44,7 @@ fn f2_the_leader_lists_a_joiner_under_the_version_of_the_record_as_the_youngest(
     assert_eq!(status(world.server.view(world.now)), Status::Up);
 }
 
-/// Who asked once and went away is no member to be: nobody dials it, or beats to it, forever.
+/// A joiner that asked once and went away is not dialled or sent heartbeats forever.
 #[test]
 fn f2_a_joiner_that_asks_no_more_is_forgotten() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -59,7 +59,7 @@ fn f2_a_joiner_that_asks_no_more_is_forgotten() {
     assert!(!world.dials.contains(&s(4).address), "{:?}", world.dials);
 }
 
-/// Seed 11396: it was listed meanwhile, and was left out as nobody heard a heartbeat of ours any more.
+/// It may have been admitted meanwhile, and without our heartbeats one of us would be downed.
 #[test]
 fn f2_a_joiner_is_beaten_to_as_long_as_the_store_says_nothing_of_it() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -72,7 +72,7 @@ fn f2_a_joiner_is_beaten_to_as_long_as_the_store_says_nothing_of_it() {
     assert!(!world.plan.targets.contains_key(&s(4).address));
 }
 
-/// Nor does it miss one that speaks of a generation that it could not read.
+/// The same for a joiner that names a generation which this server could not read.
 #[test]
 fn f2_a_joiner_of_a_newer_generation_is_beaten_to() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -82,7 +82,7 @@ fn f2_a_joiner_of_a_newer_generation_is_beaten_to() {
     assert!(world.plan.targets.contains_key(&s(4).address));
 }
 
-/// Else nobody would list it while we drain.
+/// Otherwise no member could admit it while we drain.
 #[test]
 fn f2_a_joiner_is_beaten_to_by_a_server_that_leaves() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -92,7 +92,7 @@ fn f2_a_joiner_is_beaten_to_by_a_server_that_leaves() {
     assert!(world.plan.targets.contains_key(&s(4).address));
 }
 
-/// A server that died again and again, before it was listed, is heard all the same at last.
+/// A server that died repeatedly before it was admitted is still monitored in the end.
 #[test]
 fn f2_a_joiner_is_listed_however_many_lives_it_led_before() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -110,7 +110,7 @@ fn f2_a_joiner_is_listed_however_many_lives_it_led_before() {
     assert_eq!(world.listed(), [s(1), s(2), life(300)]);
 }
 
-/// The leader may read the store and not be able to write there.
+/// The leader may be able to read the store, but not to write to it.
 #[test]
 fn f2_who_does_not_lead_lists_in_its_turn_who_is_connected_with_all() {
     for connected in [true, false] {
@@ -128,7 +128,7 @@ fn f2_who_does_not_lead_lists_in_its_turn_who_is_connected_with_all() {
     }
 }
 
-/// Without it, one bad link ends two servers in turn, forever.
+/// Without this rule, one bad link downs two servers in turn, forever.
 #[test]
 fn f2_a_joiner_is_listed_only_if_connected_with_every_server_that_the_leader_is_connected_with() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -175,7 +175,7 @@ fn f2_a_server_that_the_leader_is_not_connected_with_blocks_no_joiner() {
     assert_eq!(world.listed(), [s(1), s(2), s(4), s(3)]);
 }
 
-/// An incarnation is listed only as the successor of the generation that its Join named.
+/// An incarnation is admitted only in the successor of the generation that its Join named.
 #[test]
 fn f2_an_incarnation_is_listed_only_as_the_successor_of_the_generation_it_read() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -211,7 +211,7 @@ fn f2_a_join_of_another_generation_is_refused_at_once_naming_the_current_one() {
     assert_eq!(refusals(&any), [3], "not the leader only");
 }
 
-/// The leader has not read the generation yet: it looks, and says nothing wrong.
+/// The leader has not read the generation yet: it reads the roster instead of refusing the joiner.
 #[test]
 fn f2_a_join_of_a_later_generation_makes_the_leader_look() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -239,7 +239,7 @@ fn f2_a_new_incarnation_replaces_the_older_one_of_its_address_in_one_write() {
     assert_eq!(world.written(&cluster_key()), [change]);
 }
 
-/// The last of several lives is the one that is listed.
+/// The last of several incarnations is admitted.
 #[test]
 fn f2_of_several_lives_of_one_address_the_last_is_listed() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -252,7 +252,7 @@ fn f2_of_several_lives_of_one_address_the_last_is_listed() {
     assert_eq!(world.listed(), [s(1), s(2), reborn(3)]);
 }
 
-/// Who asked and went away is forgotten, and blocks nobody.
+/// A joiner that asked and went away is forgotten, and blocks nothing.
 #[test]
 fn f2_a_joiner_that_went_away_is_forgotten_with_the_next_generation() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -264,7 +264,7 @@ fn f2_a_joiner_that_went_away_is_forgotten_with_the_next_generation() {
     assert_eq!(members, [s(1), s(2), s(4)]);
 }
 
-/// Nor does it matter how many lives of it could reach us, and were not heard themselves.
+/// Nor does it matter how many of its incarnations sent a Join but no heartbeat.
 #[test]
 fn f2_a_joiner_is_listed_however_many_lives_of_it_were_never_heard() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -275,7 +275,7 @@ fn f2_a_joiner_is_listed_however_many_lives_of_it_were_never_heard() {
     assert_eq!(world.listed(), [s(1), s(2), life(299)]);
 }
 
-/// Who only takes the place of its earlier incarnation needs no free one.
+/// A server that replaces its earlier incarnation needs no free slot.
 #[test]
 fn f2_in_a_full_cluster_a_server_replaces_its_earlier_life_and_nobody_else_comes() {
     let all: Vec<u16> = (1..=16).collect();
@@ -299,7 +299,7 @@ fn f2_in_a_full_cluster_a_server_replaces_its_earlier_life_and_nobody_else_comes
     );
 }
 
-/// Whoever it asked may be gone, too: then only gossip tells of it.
+/// The member that it asked may be gone too, and then only gossip reports it.
 #[test]
 fn a_joiner_that_only_gossip_tells_of_is_forgotten() {
     let mut world = World::member(1, &[1, 2, 3], 1);

@@ -1,5 +1,5 @@
-//! J1 and J2 for a context that took a job of this server before: written without a look, under
-//! guards on what was seen, and acknowledged with that while there is room in the queue.
+//! J1 and J2 for a context to which this server has submitted before: the job is written without a
+//! read, guarded by the cached versions, and acknowledged by that write while the queue has room.
 
 use super::fixtures::{context_id, deletion, is_running, job_key};
 use super::world::{Say, World, layout};
@@ -8,7 +8,7 @@ use crate::records::context::{ContextState, LifeRecord};
 use crate::records::job::JobRefusal;
 use crate::store::transaction::Operation;
 
-/// What a driver says of the room in its queue.
+/// The driver advertises this much room in its queue.
 fn offers(world: &mut World, room: u32) {
     let key = layout().life(&context_id(1));
     let mut life = world.get::<LifeRecord>(&key).unwrap().value;
@@ -39,7 +39,7 @@ fn the_next_job_of_a_context_is_written_without_a_look() {
     assert!(looks(&world) > before);
 }
 
-/// W3: no event came, so only the guards tell.
+/// W3: no event came, so only the guards detect the change.
 #[test]
 fn a_job_for_a_context_that_changed_unseen_is_decided_anew() {
     let mut world = World::with_context();
@@ -74,7 +74,8 @@ fn j2_a_job_is_acknowledged_with_its_write_while_there_is_room() {
     world.submits(4, false);
     assert!(!world.live_job(4).unwrap().queued, "its driver decides");
     assert_eq!(world.answer_to(4), None);
-    // New room; but who waits for the result is not answered by a place in the queue.
+    // There is room again, but a synchronous request is not answered just because its job is
+    // queued.
     offers(&mut world, 1);
     world.submits(5, true);
     assert!(!world.live_job(5).unwrap().queued);

@@ -1,5 +1,6 @@
-//! More servers than beat to each other: whom one is connected with, who leads, who takes the singleton
-//! (rules R2, R3, F2, S3, S8). Only those beat here that owe this server beats.
+//! Clusters too large for all members to monitor each other: connectivity, the leader and the
+//! singleton's successor (rules R2, R3, F2, S3, S8). Only this server's neighbours send it
+//! heartbeats.
 
 use super::world::{World, layout, ms, s, secs};
 use crate::cluster::membership::Membership;
@@ -24,7 +25,7 @@ fn far_from(n: u16, holder: u16) -> Vec<u16> {
     far.collect()
 }
 
-/// A server of twelve that has such a far one: itself, and the far one.
+/// A server of twelve and one that exchanges no heartbeats with it.
 fn pair(holder: u16) -> (u16, u16) {
     let of = |n: u16| far_from(n, holder).first().map(|far| (n, *far));
     (1..=COUNT).rev().find_map(of).unwrap()
@@ -42,7 +43,7 @@ fn crowd(n: u16, holder: u16) -> World {
     world
 }
 
-/// Time passes, and the holder raises its pulse, whether it owes this server beats or not.
+/// Time passes, and the holder advances `pulse`, whether or not it sends this server heartbeats.
 fn lives(world: &mut World, seconds: u64) {
     for _ in 0..seconds {
         if world.office().holder != world.me {
@@ -52,7 +53,7 @@ fn lives(world: &mut World, seconds: u64) {
     }
 }
 
-/// What an observer's gossip says of whom it does not hear.
+/// An observer's gossip reports `lost` unreachable.
 fn gossips(world: &mut World, observer: &Identity, lost: &Identity) {
     let mut theirs = Membership::new(observer.clone(), String::new());
     theirs.adopt(&world.roster().unwrap());
@@ -85,7 +86,7 @@ fn r3_whom_none_of_its_observers_hears_is_left_out() {
     assert_eq!(world.listed(), rest);
 }
 
-/// One broken link parts its two ends, not either of them from everybody else.
+/// One broken link disconnects its two ends only from each other.
 #[test]
 fn r3_whom_one_observer_does_not_hear_is_still_connected_over_the_others() {
     let (me, far) = pair(1);
@@ -96,7 +97,8 @@ fn r3_whom_one_observer_does_not_hear_is_still_connected_over_the_others() {
     assert_eq!(world.written(&cluster_key()), [[""; 0]; 0]);
 }
 
-/// Seed 72186: a new holder left out who could not read that it is the holder, and sent it no heartbeats.
+/// Otherwise a new holder downs a member that cannot read the new epoch, and so sends it no
+/// heartbeats.
 #[test]
 fn r3_who_knows_of_a_later_office_is_beaten_to_at_once() {
     let (me, far) = pair(1);
@@ -112,7 +114,8 @@ fn r3_who_knows_of_a_later_office_is_beaten_to_at_once() {
     assert_eq!(world.plan.targets.contains_key(&far.address), owed);
 }
 
-/// The new holder begins to beat to its candidates: who announced a split does not miss it before.
+/// The new holder starts sending heartbeats to its candidates. A member that announced a split must
+/// wait for them before it downs the holder.
 #[test]
 fn r4_a_new_neighbour_is_heard_before_a_side_acts_on_its_announcement() {
     let holder = 6;
@@ -132,7 +135,7 @@ fn r4_a_new_neighbour_is_heard_before_a_side_acts_on_its_announcement() {
     world.pass(ms(500));
     world.takes_office(&s(far));
     world.meets(&s(far));
-    // Our own heartbeats come to it once a second.
+    // Our own heartbeats reach it only once a second.
     world.peer(&s(far)).hears.remove(&s(me));
     world.pass(ms(1_000));
     world.peer(&s(far)).hears.insert(s(me));
@@ -141,7 +144,7 @@ fn r4_a_new_neighbour_is_heard_before_a_side_acts_on_its_announcement() {
     assert_eq!(world.listed(), rest);
 }
 
-/// R3: for those that exchange heartbeats the heartbeats decide, whatever others say.
+/// R3: between neighbours only their own heartbeats decide, whatever others report.
 #[test]
 fn r3_a_neighbour_that_does_not_hear_one_is_not_connected_over_others() {
     let mut world = crowd(12, 1);
@@ -153,7 +156,7 @@ fn r3_a_neighbour_that_does_not_hear_one_is_not_connected_over_others() {
 
 #[test]
 fn r2_the_leader_is_the_oldest_that_is_reachable_also_over_others() {
-    // Under a holder that is not the oldest, which then may be far from somebody.
+    // The holder is not the oldest, so the oldest need not be every server's neighbour.
     let holder = 12;
     let me = far_from(1, holder)[0];
     let mut world = crowd(me, holder);
@@ -166,7 +169,7 @@ fn r2_the_leader_is_the_oldest_that_is_reachable_also_over_others() {
     assert_eq!(world.server.view(world.now).leader, next.map(s));
 }
 
-/// F2: the joiner beats to all, and says whom it hears.
+/// F2: the joiner sends heartbeats to all members, and reports which it reaches.
 #[test]
 fn f2_a_joiner_is_listed_in_a_crowd_when_it_hears_everybody_that_the_leader_is_connected_with() {
     let holder = 12;
@@ -189,7 +192,7 @@ fn f2_a_joiner_is_listed_in_a_crowd_when_it_hears_everybody_that_the_leader_is_c
     assert_eq!(world.listed().last(), Some(&s(20)));
 }
 
-/// Beats: the holder and its candidates hear each other wherever they lie on the ring.
+/// The holder and its candidates exchange heartbeats wherever they are on the ring.
 #[test]
 fn s5_candidates_beat_to_the_holder() {
     let listed: Vec<_> = (1..=COUNT).map(s).collect();
@@ -211,7 +214,8 @@ fn s5_candidates_beat_to_the_holder() {
     );
 }
 
-/// S4, R3: a firewall may refuse for a server that lives. Of a far one we would never hear that it does.
+/// S4, R3: a firewall may refuse a dial to a live server, and a non-neighbour sends no heartbeat
+/// that would correct the verdict.
 #[test]
 fn s4_a_far_one_that_is_refused_is_left_to_its_neighbours() {
     let (me, far) = pair(1);
@@ -226,7 +230,7 @@ fn s4_a_far_one_that_is_refused_is_left_to_its_neighbours() {
     assert!(there.reachable);
 }
 
-/// S3: the next oldest of twelve is known to live.
+/// S3: the next oldest of twelve is known to be alive.
 #[test]
 fn s3_the_office_is_granted_to_the_next_oldest_of_a_crowd() {
     for holder in [1, 7, 12] {
@@ -238,7 +242,8 @@ fn s3_the_office_is_granted_to_the_next_oldest_of_a_crowd() {
     }
 }
 
-/// S8: older candidates count, also those that owe one no heartbeats, unless they are known to be lost.
+/// S8: older candidates count even if they are not neighbours, unless they are known to be
+/// unreachable.
 #[test]
 fn s8_older_candidates_are_waited_for_in_a_crowd() {
     let holder = 1;

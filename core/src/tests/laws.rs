@@ -1,4 +1,4 @@
-//! Laws that hold whatever a server is told, in whatever order and at whatever time.
+//! Properties that hold for any inputs, in any order and at any time.
 
 use super::fixtures::{context_id, creation, deletion, job_id, job_key, key, new_job};
 use super::invariants::lawful;
@@ -264,7 +264,7 @@ fn store(world: &mut World, step: Step) {
             world.others_call(n, operation);
         }
         Step::Nonsense(n) => {
-            // Tickets of calls that were answered already, or never made.
+            // Tickets of store operations that were already answered, or never sent.
             let ticket = Ticket(if n < 50 { n + 1_000_000 } else { 1 });
             let outcome = ReadOutcome::Snapshot(Snapshot::default());
             world.tell(Input::Read { ticket, outcome });
@@ -362,8 +362,8 @@ fn run(start: Start, steps: &[Step]) -> World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
-    /// No panic, no spinning (a timeout is never due when it was just handled), no output after
-    /// the last one, and every transaction within its laws.
+    /// No panic, no spinning (a timeout is never due when it was just handled), no output after the
+    /// last one, and every transaction keeps its invariants.
     #[test]
     fn whatever_happens_every_transaction_is_guarded_and_no_timer_spins(
         start in prop_oneof![

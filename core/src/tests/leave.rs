@@ -25,7 +25,7 @@ fn grants(world: &World) -> Vec<Vec<String>> {
     world.written(&layout().singleton())
 }
 
-/// Readiness off at once; it serves on while it drains.
+/// It is not ready from the first moment, but keeps serving while it drains.
 #[test]
 fn s3_a_leaving_holder_is_not_ready_and_serves_on_while_it_drains() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -37,7 +37,7 @@ fn s3_a_leaving_holder_is_not_ready_and_serves_on_while_it_drains() {
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
 }
 
-/// S2, S3: one transaction gives epoch + 1 to the next oldest listed server.
+/// S2, S3: one transaction gives epoch + 1 to the next oldest member.
 #[test]
 fn s3_a_leaving_holder_grants_the_office_to_the_next_oldest_and_leaves() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -56,7 +56,7 @@ fn s3_a_leaving_holder_grants_the_office_to_the_next_oldest_and_leaves() {
     );
 }
 
-/// S3: the next oldest that lives.
+/// S3: the successor is the next oldest member that is alive.
 #[test]
 fn s3_the_office_is_granted_to_nobody_who_is_not_heard() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -77,7 +77,7 @@ pub(super) fn says_that_it_leaves(world: &mut World, n: u16) {
     world.says(&s(n), Message::Gossip { to, gossip });
 }
 
-/// S3: else the singleton would move once more.
+/// S3: otherwise the singleton would move a second time.
 #[test]
 fn s3_the_office_is_granted_to_nobody_who_leaves_while_another_one_stays() {
     for (leaving, heir) in [(vec![], 2), (vec![2], 3), (vec![3], 2), (vec![2, 3], 2)] {
@@ -91,7 +91,7 @@ fn s3_the_office_is_granted_to_nobody_who_leaves_while_another_one_stays() {
     }
 }
 
-/// Both would grant it to each other, hundreds of times a second, until one is seen to go.
+/// Both would hand it over to each other, hundreds of times a second, until one is seen to exit.
 #[test]
 fn s3_who_has_only_leaving_heirs_takes_itself_off_with_the_office() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -105,7 +105,7 @@ fn s3_who_has_only_leaving_heirs_takes_itself_off_with_the_office() {
     assert_eq!(world.written(&layout().singleton()), one_step);
 }
 
-/// S8: who leaves is no candidate, and is not waited for.
+/// S8: a leaving member is not a candidate, and is not waited for.
 #[test]
 fn s8_a_leaving_server_is_no_candidate_while_another_one_stays() {
     let mut world = World::member(3, &[1, 2, 3], 1);
@@ -116,8 +116,8 @@ fn s8_a_leaving_server_is_no_candidate_while_another_one_stays() {
     assert_eq!(world.office().holder, s(3), "at once");
 }
 
-/// S8: while it drains it serves on, if nobody else can; then it goes, and leaves the singleton to who
-/// stays.
+/// S8: it serves while it drains if no other member can; then it exits and leaves the singleton to
+/// a remaining member.
 #[test]
 fn s8_a_leaving_server_takes_the_office_if_nobody_else_is_there() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -135,8 +135,8 @@ fn s8_a_leaving_server_takes_the_office_if_nobody_else_is_there() {
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
-/// S3: two leave, and the gossip of one does not reach the other, which gives the singleton
-/// back. It is not given to and fro: it goes with who gave it away before.
+/// S3: two members leave, and one misses the other's gossip and hands the singleton back. It is not
+/// handed over to the same member again.
 #[test]
 fn s3_an_office_that_came_back_is_not_given_to_the_same_heir_again() {
     for (listed, heirs) in [(&[1, 2][..], 0), (&[1, 2, 3], 1)] {
@@ -155,7 +155,7 @@ fn s3_an_office_that_came_back_is_not_given_to_the_same_heir_again() {
     }
 }
 
-/// S2: the successor is listed in the roster that guards the grant.
+/// S2: the successor is in the roster that guards the hand-over.
 #[test]
 fn s3_a_grant_is_void_when_the_roster_moved_and_is_made_again() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -183,7 +183,7 @@ fn s3_a_grant_whose_answer_was_lost_is_not_repeated() {
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
-/// Nobody is left to grant to; the empty roster is bootstrapped again at once (F5).
+/// There is no successor; the empty roster is bootstrapped again at once (F5).
 #[test]
 fn s3_the_last_server_leaves_an_empty_roster() {
     let mut world = World::holder();
@@ -193,7 +193,7 @@ fn s3_the_last_server_leaves_an_empty_roster() {
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
-/// The last server has nobody to drain to, but answers what it holds.
+/// The last server has no peer to drain to, but answers the requests that it holds.
 #[test]
 fn s3_the_last_server_drains_while_it_holds_requests() {
     let mut world = World::holder();
@@ -206,7 +206,7 @@ fn s3_the_last_server_drains_while_it_holds_requests() {
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
-/// S3: bounded, whatever the store and the others do.
+/// S3: leaving has a timeout, whatever the store and the others do.
 #[test]
 fn s3_leaving_is_bounded_without_the_store_and_without_anybody() {
     for n in [1, 2] {
@@ -223,8 +223,8 @@ fn s3_leaving_is_bounded_without_the_store_and_without_anybody() {
     }
 }
 
-/// Whom the leader does not take off in time takes itself off; no convergence is waited
-/// for.
+/// A member that the leader does not remove in time removes itself, without waiting for
+/// convergence.
 #[test]
 fn r1_a_leaving_server_takes_itself_off_without_waiting_for_anybody() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -239,8 +239,8 @@ fn r1_a_leaving_server_takes_itself_off_without_waiting_for_anybody() {
     assert_eq!(world.stops, [StopReason::Left]);
 }
 
-/// W2: with nobody to grant the singleton to it goes to the oldest that stays, in the transaction that
-/// takes its holder off: what that one wrote under the singleton and is still on its way is refused.
+/// W2: without a candidate, the singleton goes to the oldest remaining member, in the transaction
+/// that removes its holder. That holder's fenced writes that are still in flight are refused.
 #[test]
 fn s3_a_holder_that_takes_itself_off_writes_nothing_under_the_office_any_more() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -283,7 +283,7 @@ fn s3_a_starting_server_leaves_at_once() {
     );
 }
 
-/// Who leaves takes no singleton, whatever it sees.
+/// A leaving member does not take over, whatever it sees.
 #[test]
 fn s3_a_leaving_server_claims_nothing() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -296,7 +296,7 @@ fn s3_a_leaving_server_claims_nothing() {
     assert_eq!(world.commits, []);
 }
 
-/// Who leaves is no member to join through, and lists nobody.
+/// A leaving member cannot be joined through, and admits no joiner.
 #[test]
 fn s3_a_leaving_server_takes_no_joiners() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -353,7 +353,7 @@ fn s3_leaving_twice_is_leaving_once() {
     assert_eq!(world.office().epoch.0, 6);
 }
 
-/// A split that comes due while the server leaves is not decided, and nothing spins.
+/// A split that becomes due while the server leaves is not resolved, and no timer spins.
 #[test]
 fn s3_a_leaving_server_decides_no_split() {
     let mut world = World::member(1, &[1, 2, 3], 1);

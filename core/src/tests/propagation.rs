@@ -1,4 +1,4 @@
-//! What is passed on at once, and not with the next second's gossip or the next look.
+//! Changes that are passed on at once, without waiting for periodic gossip or the next read.
 
 use super::fixtures::{call_id, creation, gateway};
 use super::joining::asks_to_join;
@@ -19,7 +19,7 @@ fn at_rest() -> World {
     world
 }
 
-/// Who was sent gossip, each once.
+/// The members that were sent gossip, each once.
 fn told(world: &World) -> Vec<Identity> {
     let all = world.sent.iter();
     let gossip = all.filter(|(_, one)| matches!(one, Message::Gossip { .. }));

@@ -1,8 +1,8 @@
 //! Races of starting servers. The corpus has more of them, as schedules named `seed-join-*`.
 //!
-//! There is no Welcome here that could be lost or late (J24): what lists a joiner is the roster in the
-//! store, and it lists an incarnation. So the row is shown with the roster that lists a joiner after
-//! it gave up.
+//! There is no Welcome message that could be lost or late (J24): the roster in the store admits a
+//! joiner, as one incarnation. So that case is tested with a roster that admits a joiner after it
+//! gave up.
 
 use super::joining::asks_to_join;
 use super::world::{World, cluster, config, ms, reborn, s, secs};
@@ -24,7 +24,7 @@ fn answers(world: &mut World, member: &Identity) {
     world.says(member, Message::ContactAck { seeds, generation });
 }
 
-/// To whom a Join was sent, and for which generation.
+/// The receiver and the generation of each Join that was sent.
 fn joins(world: &World) -> Vec<(Identity, u64)> {
     let all = world.sent.iter().filter_map(|(to, message)| match message {
         Message::Join { generation, .. } => Some((to.clone(), generation.0)),
@@ -33,7 +33,8 @@ fn joins(world: &World) -> Vec<(Identity, u64)> {
     all.collect()
 }
 
-/// J11: all start, the first seed twenty seconds later: the others wait, and join what it founds.
+/// J11: all start, the first seed node twenty seconds later. The others wait, and join the cluster
+/// that it bootstraps.
 #[test]
 fn j11_the_other_seeds_wait_for_a_first_seed_that_is_slower_by_twenty_seconds() {
     for me in [2, 3] {
@@ -67,8 +68,8 @@ fn j11_after_a_restart_of_all_the_others_wait_for_the_first_seed_to_found_again(
     }
 }
 
-/// J18: it only tries to join, so its Nack keeps nobody from bootstrapping again; when that is done it
-/// comes as a fresh incarnation and joins.
+/// J18: it is only joining, so its Nack does not keep another server from bootstrapping again.
+/// After that it joins as a new incarnation.
 #[test]
 fn j18_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_again() {
     let mut world = World::newcomer(&s(2), &[1], 1);
@@ -93,7 +94,7 @@ fn j18_a_joiner_whose_member_restarts_says_that_it_is_only_joining_and_comes_aga
     assert_eq!(joins(&again), [(reborn(1), 4)]);
 }
 
-/// J18, from the other side: a Nack of who is only joining counts for nothing.
+/// J18, from the other side: the Nack of a joining server is ignored.
 #[test]
 fn j18_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
     let mut world = World::newcomer(&reborn(1), &[1], 1);
@@ -108,8 +109,8 @@ fn j18_a_restarted_member_founds_its_own_roster_again_whatever_a_joiner_says() {
     assert_eq!(world.listed(), [reborn(1), reborn(2)]);
 }
 
-/// J24: the roster that lists a joiner comes after it gave up: its next incarnation is not meant, and comes
-/// again as the successor of that roster.
+/// J24: a roster admits a joiner after it gave up. That does not admit its next incarnation, which
+/// joins in the successor of that roster.
 #[test]
 fn j24_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_life() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
@@ -122,7 +123,8 @@ fn j24_a_listing_that_comes_after_the_joiner_gave_up_is_not_taken_for_its_next_l
     assert!(world.events.iter().any(listed) && world.server.view(world.now).ready);
 }
 
-/// J24, when it has asked already: that Join is void, and another life asks for the place.
+/// J24, when the next incarnation has already sent its Join: that Join is void, and another
+/// incarnation retries.
 #[test]
 fn j24_a_late_listing_of_the_former_life_voids_the_join_of_the_next_one() {
     let mut world = World::newcomer(&reborn(3), &[1, 2], 1);
@@ -144,7 +146,8 @@ pub(super) fn warnings(world: &World) -> Vec<&str> {
     all.collect()
 }
 
-/// J26: two servers at one address (misconfigured): never both, and it is said.
+/// J26: of two servers at one address (misconfigured), at most one is a member, and a warning is
+/// logged.
 #[test]
 fn j26_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_aloud() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -171,7 +174,7 @@ fn j26_of_two_servers_with_one_address_at_most_one_is_listed_and_it_is_said_alou
     );
 }
 
-/// A restart is no second server: the old incarnation is not heard after the new one.
+/// A restart is not a second server: the old incarnation sends no heartbeat after the new one.
 #[test]
 fn j26_a_restarted_server_is_not_taken_for_a_second_one() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -188,8 +191,8 @@ fn j26_a_restarted_server_is_not_taken_for_a_second_one() {
     assert_eq!(warnings(&world), [""; 0]);
 }
 
-/// J30: the leader leaves while somebody joins: the next leader lists it, as the successor of the
-/// roster without the old one.
+/// J30: the leader leaves while a server joins. The next leader admits it, in the successor of the
+/// roster without the old leader.
 #[test]
 fn j30_when_the_leader_leaves_the_next_one_lists_the_joiner() {
     let mut world = World::member(2, &[1, 2], 2);

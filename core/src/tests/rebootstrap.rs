@@ -1,4 +1,4 @@
-//! Founding a cluster again from its record (rules F4, F5).
+//! Bootstrapping a cluster again from its record (rules F4, F5).
 
 use super::world::{Say, World, cluster, config, layout, ms, reborn, s, secs};
 use crate::config::seed_digest;
@@ -9,7 +9,7 @@ use crate::records::layout::cluster_key;
 use crate::store::model::StoreModel;
 use crate::wire::{Message, NackReason};
 
-/// Everything that F4 wants guarded: roster, office and pulse, each under the version looked at.
+/// Everything that F4 guards: roster, singleton and `pulse`, each by the version that was read.
 const REFOUNDING: [&str; 3] = ["put cluster@0", "put singleton@0", "put pulse@0"];
 
 fn restarted(n: u16, listed: &[u16]) -> World {
@@ -41,7 +41,7 @@ fn f4_a_pulse_that_stands_still_for_ten_seconds_lets_the_first_seed_found_again(
     assert!(world.server.view(world.now).ready);
 }
 
-/// Without the store nobody can raise `pulse`; its holder does as soon as it can.
+/// While the store is unavailable, the holder cannot advance `pulse`; it does so as soon as it can.
 #[test]
 fn f4_a_pulse_that_stood_still_while_the_store_was_away_proves_nothing() {
     let mut world = restarted(1, &[2, 3]);
@@ -55,7 +55,7 @@ fn f4_a_pulse_that_stood_still_while_the_store_was_away_proves_nothing() {
     assert_eq!(world.written(&cluster_key()), [REFOUNDING]);
 }
 
-/// Whoever reaches nobody, but sees in the store that the cluster lives.
+/// The server reaches no member, but sees in the store that the cluster is alive.
 #[test]
 fn f4_a_pulse_that_moves_keeps_everybody_waiting() {
     for watched in [true, false] {
@@ -69,7 +69,7 @@ fn f4_a_pulse_that_moves_keeps_everybody_waiting() {
     }
 }
 
-/// The look at `pulse` that counts is the guard: it moved after the last read of it.
+/// The guard on `pulse` decides: `pulse` advanced after it was last read.
 #[test]
 fn f4_a_pulse_that_moved_unseen_refuses_the_refounding() {
     let mut world = restarted(1, &[2, 3]);
@@ -105,7 +105,7 @@ fn f4_a_roster_or_an_office_that_moved_refuses_the_refounding() {
     }
 }
 
-/// The store was away between the two looks: they were made by reads, and the second by a guard.
+/// The store was unavailable at first: the wait counts only from the first successful read.
 #[test]
 fn f4_looks_are_counted_by_the_own_clock_and_not_while_nothing_was_read() {
     let mut store = StoreModel::new();
@@ -217,7 +217,7 @@ fn f4_a_cluster_that_was_made_anew_is_not_taken_for_the_old_one() {
     assert_eq!(world.roster(), None);
 }
 
-/// A `singleton` that cannot be read is nobody's to take, and is waited for.
+/// An unreadable `singleton` cannot be taken; the server waits for its repair.
 #[test]
 fn f4_a_cluster_whose_office_cannot_be_read_is_not_founded_again() {
     let mut store = StoreModel::new();
@@ -234,8 +234,8 @@ fn f4_a_cluster_whose_office_cannot_be_read_is_not_founded_again() {
     assert_eq!(world.written(&cluster_key()), [refounding]);
 }
 
-/// Its turn comes before the answers that wait in its queue. The guards
-/// decide, by the store, whether anybody lives; then the answers are heard.
+/// Its turn comes before the answers that wait in its queue. The guards in the store decide whether
+/// the cluster is alive; then the answers are handled.
 #[test]
 fn f4_a_server_that_slept_over_the_answers_joins_all_the_same() {
     let mut world = restarted(1, &[2, 3]);
@@ -274,8 +274,8 @@ fn f4_a_server_that_slept_over_the_answers_joins_all_the_same() {
     assert_eq!(world.listed(), [s(2), s(3)]);
 }
 
-/// F2: its founding was carried out and nobody told it; others bootstrapped again without it since. It was
-/// listed once, so it never is again.
+/// F2: its bootstrap was committed without its knowledge, and others have since bootstrapped again
+/// without it. This incarnation was a member once, so it must never rejoin.
 #[test]
 fn f2_who_may_have_been_listed_without_knowing_comes_again_as_another() {
     for say in [Say::Lost, Say::Unknown] {

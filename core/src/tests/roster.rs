@@ -1,4 +1,4 @@
-//! Changes of the roster: who leads, who is taken off, who goes down (rules R1 to R3, R6 to R8).
+//! Changes of the roster: the leader, removals and downing (rules R1 to R3, R6 to R8).
 
 use super::joining::asks_to_join;
 use super::world::{Say, World, layout, ms, s, secs};
@@ -23,7 +23,7 @@ fn r2_who_has_no_store_does_not_lead() {
     assert_eq!(world.listed(), [s(1), s(2), s(3), s(4)]);
 }
 
-/// R2: the leader is the oldest that one sees reachable.
+/// R2: the leader is the oldest reachable member.
 #[test]
 fn r2_the_next_oldest_lists_when_the_leader_is_not_heard() {
     let mut world = World::member(2, &[1, 2], 2);
@@ -72,7 +72,7 @@ fn r1_a_listing_whose_answer_was_lost_is_not_repeated() {
     assert_eq!(world.roster().unwrap().generation, Generation(4));
 }
 
-/// R1: who is Exiting is taken off at once, whoever is unreachable.
+/// R1: an `Exiting` member is removed at once, even while others are unreachable.
 #[test]
 fn r1_an_unreachable_member_blocks_nobodys_leaving() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -94,7 +94,7 @@ fn r2_only_the_leader_takes_off_who_leaves() {
     assert_eq!(world.listed(), [s(1), s(2), s(3)]);
 }
 
-/// The gossip of a member that has left gracefully and waits to be taken off.
+/// The gossip of a member that has left gracefully and waits to be removed.
 fn exiting(world: &World, n: u16) -> Message {
     let mut membership = Membership::new(s(n), "1".into());
     membership.adopt(&world.roster().unwrap());
@@ -128,7 +128,7 @@ fn r2_gossip_of_a_lower_generation_is_answered_and_not_merged() {
     );
 }
 
-/// Who wakes reads what piled up, a thousand old states of everybody.
+/// A server that resumes from a pause finds a thousand old states of each peer in its queue.
 #[test]
 fn r2_old_gossip_that_piled_up_is_not_answered_one_by_one() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -143,7 +143,7 @@ fn r2_old_gossip_that_piled_up_is_not_answered_one_by_one() {
     assert!(world.sent.iter().filter(gossips).count() < 40);
 }
 
-/// R2: gossip of a higher generation makes one read; only the store says what it is.
+/// R2: gossip of a higher generation triggers one read; only the store is trusted for the roster.
 #[test]
 fn r2_gossip_of_a_higher_generation_makes_one_look_and_ends_nobody() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -163,7 +163,7 @@ fn r2_gossip_of_a_higher_generation_makes_one_look_and_ends_nobody() {
     assert_eq!(world.server.view(world.now).generation, Generation(3));
 }
 
-/// R2: a listed server that was never heard counts as unreachable after the detection time.
+/// R2: a member that never sent a heartbeat is unreachable after the detection time.
 #[test]
 fn r2_a_listed_server_that_is_never_heard_is_unreachable() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -191,7 +191,7 @@ fn call() -> NewCall {
     }
 }
 
-/// R6, R8: a gateway that is left out answers 503, leaves the records open, exits.
+/// R6, R8: a gateway that is downed answers 503, leaves the records open, and exits.
 #[test]
 fn r6_who_a_later_roster_does_not_list_answers_its_calls_and_goes_down() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -212,7 +212,7 @@ fn r6_who_a_later_roster_does_not_list_answers_its_calls_and_goes_down() {
     );
 }
 
-/// R6: what others say ends nobody; the record, read in a round of the store, does.
+/// R6: only the roster read from the store stops a member; other members' reports do not.
 #[test]
 fn r6_nobody_goes_down_before_the_later_roster_is_read() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -224,7 +224,7 @@ fn r6_nobody_goes_down_before_the_later_roster_is_read() {
     assert_eq!(world.stops.len(), 1);
 }
 
-/// R6: the roster that does not list it must be later than the one that did.
+/// R6: a server is downed only by a roster later than one that contained it.
 #[test]
 fn r6_a_starting_server_that_is_not_listed_joins_and_does_not_go_down() {
     let mut world = World::newcomer(&s(3), &[1, 2], 1);
@@ -233,7 +233,7 @@ fn r6_a_starting_server_that_is_not_listed_joins_and_does_not_go_down() {
     assert_eq!(world.stops, []);
 }
 
-/// R7: however unstable; and its heartbeats, its links and its process stay.
+/// R7: this holds however unstable the cluster is, and heartbeats, links and the process stay up.
 #[test]
 fn r7_without_store_nobody_decides_and_nobody_goes_down() {
     for n in 1..=3 {

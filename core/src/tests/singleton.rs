@@ -117,7 +117,8 @@ fn s4_another_incarnation_at_the_holders_address_proves_its_death() {
     assert_eq!(world.office().holder, s(2));
 }
 
-/// A slow link brings the answer of the holder's earlier incarnation when the present one is known.
+/// A slow link delivers the answer of the holder's earlier incarnation after the current one is
+/// known.
 #[test]
 fn s4_a_life_that_was_taken_off_proves_nothing_against_the_one_after_it() {
     let mut world = candidate(2, &[1, 2, 3]);
@@ -139,7 +140,7 @@ fn s4_the_death_of_another_server_moves_no_office() {
     assert_eq!(world.commits, []);
 }
 
-/// S4: if the victim turns out to live, proof is never again taken against that incarnation.
+/// S4: if the member turns out to be alive, no proof is accepted against that incarnation again.
 #[test]
 fn s4_proof_is_never_again_taken_against_a_victim_that_lives() {
     let mut world = candidate(3, &[1, 2, 3]);
@@ -163,7 +164,7 @@ fn s4_proof_is_never_again_taken_against_a_victim_that_lives() {
     assert_eq!(claims(&world), [[""; 0]; 0]);
 }
 
-/// S4: nor when it turns out only after the singleton was taken, and has it again.
+/// S4: the same if that shows only after the take-over, and the member holds the singleton again.
 #[test]
 fn s4_proof_is_never_again_taken_against_a_victim_that_lives_and_holds_the_office_again() {
     let mut world = candidate(2, &[1, 2, 3]);
@@ -180,7 +181,7 @@ fn s4_proof_is_never_again_taken_against_a_victim_that_lives_and_holds_the_offic
     assert_eq!(world.office().holder, s(1));
 }
 
-/// S2: the claim is void when the roster moved, and when the singleton did.
+/// S2: the claim is refused if the roster or the singleton changed.
 #[test]
 fn s2_a_claim_is_guarded_by_the_office_and_by_the_roster_that_lists_the_claimant() {
     let mut world = candidate(2, &[1, 2, 3]);
@@ -220,7 +221,7 @@ fn s2_a_claim_whose_answer_was_lost_is_found_by_reading() {
     assert_eq!(taken_by(&world).len(), 1);
 }
 
-/// W4: it may still be carried out, and only its guards say whether it may.
+/// W4: it may still be committed, and only its guards decide whether it is.
 #[test]
 fn s2_a_claim_of_unknown_outcome_is_decided_anew() {
     let mut world = candidate(2, &[1, 2, 3]);
@@ -309,7 +310,7 @@ fn s5_a_slow_store_gives_the_holder_more_time() {
     assert_eq!(claims(&world), [CLAIM]);
 }
 
-/// Seed 73480: it had been stopped for 4 s after it had sent its challenge, and waited for 12 s more.
+/// The server is paused for 4 s after it sent its challenge. That must not add 12 s to its wait.
 #[test]
 fn s5_a_store_is_at_most_as_slow_as_a_call_of_it_may_be() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -335,7 +336,7 @@ fn s5_a_new_epoch_voids_a_challenge() {
     assert_eq!(claims(&world), [[""; 0]; 0]);
 }
 
-/// The answer of the older challenge comes late: it says nothing of the newer one.
+/// The outcome of the older challenge arrives late, and says nothing about the newer one.
 #[test]
 fn s5_the_late_answer_of_an_older_challenge_starts_no_claim() {
     let mut world = candidate(2, &[1, 2, 3]);
@@ -376,7 +377,7 @@ fn s5_each_server_challenges_at_most_once_a_second() {
     assert_eq!(world.office().holder, s(1));
 }
 
-/// S5: only servers to which the holder owes its fast heartbeats challenge by silence.
+/// S5: only servers that get the holder's fast heartbeats challenge it when they are missing.
 #[test]
 fn s5_only_the_first_five_candidates_challenge_by_silence() {
     let listed: Vec<u16> = (1..=8).collect();
@@ -424,7 +425,7 @@ fn asks(world: &mut World, challenger: u16, epoch: u64) {
     world.puts(layout().challenge(), &record);
 }
 
-/// S5: one raise for every change of `challenge`, after it was read.
+/// S5: one write of `pulse` for every change of `challenge`, after it was read.
 #[test]
 fn s5_the_holder_raises_pulse_once_for_every_challenge() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -456,7 +457,7 @@ fn s5_a_raise_that_the_store_did_not_confirm_is_made_again() {
     }
 }
 
-/// A store that is away is asked again after a pause, however urgent the answer is.
+/// An unavailable store is retried after a pause, however urgent the answer is.
 #[test]
 fn s5_a_holder_that_cannot_answer_tries_again_after_a_pause() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -483,7 +484,7 @@ fn s5_a_challenge_of_an_older_epoch_is_not_answered() {
     assert_eq!(world.commits, []);
 }
 
-/// S5: after it read it, not when it hears of it.
+/// S5: it answers after it has read the challenge, not on the change event.
 #[test]
 fn s5_the_holder_answers_only_a_challenge_that_it_has_read() {
     let mut world = World::member(1, &[1, 2, 3], 1);

@@ -1,4 +1,4 @@
-//! Splits: who decides, when, and under which guards (rules R3 to R5).
+//! Network partitions: which member resolves them, when, and under which guards (rules R3 to R5).
 
 use super::world::{Say, World, config, layout, ms, s, secs};
 use crate::records::cluster::Generation;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// Detection plus `stable-after`: when a side that is preferred decides.
 const DECIDES: u64 = 25_000;
 
-/// From now on these are not heard by anybody, and hear nobody.
+/// From now on these servers are partitioned from all others.
 fn split_off(world: &mut World, gone: &[u16]) {
     for n in gone {
         world.silence(&s(*n));
@@ -38,7 +38,7 @@ fn r4_the_preferred_side_replaces_the_roster_after_stable_after() {
     assert_eq!(announcement(&world), None);
 }
 
-/// A lone oldest is not preferred, its two others are; and the holder is left out.
+/// A lone oldest member is not preferred; the other two are, and they remove the holder.
 #[test]
 fn r5_a_change_that_leaves_out_the_holder_takes_the_office_in_the_same_transaction() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -63,7 +63,7 @@ fn r5_a_change_that_leaves_anyone_out_is_guarded_by_the_office() {
         [["put cluster@0", "check singleton@0"]],
         "the holder, 2, stays"
     );
-    // Just now the server that is about to be left out takes the singleton.
+    // At this moment the server that is about to be removed takes the singleton.
     world.takes_office(&s(3));
     world.let_go(Say::Commit);
     assert_eq!(world.listed(), [s(1), s(2), s(3)]);
@@ -97,7 +97,7 @@ fn r4_a_side_that_is_not_preferred_announces_and_waits_before_it_replaces() {
     assert_eq!(world.listed(), [s(1)]);
 }
 
-/// Where Akka ends the whole cluster, the survivor waits and stays.
+/// Where Akka downs the whole cluster, the survivor waits and stays.
 #[test]
 fn r4_the_survivor_of_two_stays_after_the_witness_delay() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -145,7 +145,7 @@ fn r4_an_announcement_that_was_refused_or_not_answered_is_made_again() {
     }
 }
 
-/// Having been connected with all since it sent the announcement voids it, sent or committed.
+/// An announcement, sent or committed, is void once all members have been connected again.
 #[test]
 fn r4_having_been_connected_with_all_voids_an_announcement() {
     for committed in [false, true] {
@@ -186,7 +186,8 @@ fn r4_an_announcement_is_void_when_the_generation_moves() {
     assert_eq!(world.roster().unwrap().generation, Generation(4));
 }
 
-/// The preferred side's replacement arrives while the other one waits: that is what the wait is for.
+/// The preferred side's roster arrives while the other side waits, which is the purpose of the
+/// wait.
 #[test]
 fn r4_the_preferred_sides_roster_wins_over_an_announcement() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -197,7 +198,8 @@ fn r4_the_preferred_sides_roster_wins_over_an_announcement() {
     assert_eq!(world.listed(), [s(2), s(3)]);
 }
 
-/// Recomputed in the step that sends it: whoever came back meanwhile stays.
+/// Connectivity is recomputed in the step that sends the roster, so a member that reconnected
+/// stays.
 #[test]
 fn r4_whom_it_is_connected_with_is_recomputed_when_the_roster_is_sent() {
     let mut world = World::member(1, &[1, 2, 3, 4], 1);
@@ -221,7 +223,7 @@ fn r4_a_change_of_the_unconnected_begins_stable_after_anew() {
     assert_eq!(world.listed(), [s(1), s(2)]);
 }
 
-/// Not after healing: whoever is heard again in time is not left out.
+/// A member that is reachable again in time is not downed.
 #[test]
 fn r4_a_split_that_heals_in_time_leaves_nobody_out() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -269,7 +271,8 @@ fn announces(world: &mut World, writer: u16, generation: u64) {
     world.puts(layout().split(), &record);
 }
 
-/// Who reads another side's announcement skips `stable-after`, for those it is not connected with.
+/// A member that reads another side's announcement skips `stable-after` for the disconnected
+/// members.
 #[test]
 fn r4_an_announcement_of_the_other_side_hurries_the_preferred_one() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -308,7 +311,7 @@ fn r4_a_hurried_side_that_is_not_preferred_still_announces_and_waits() {
     assert_eq!(world.listed(), [s(2)]);
 }
 
-/// Seen from the others: of two that stalled and go on, one is heard first.
+/// As the others see it: two paused members resume, and one's heartbeats arrive first.
 #[test]
 fn r4_where_one_has_just_come_back_an_announcement_hurries_nobody_for_a_moment() {
     for (comes, left) in [(true, vec![]), (false, vec![s(2)])] {
@@ -355,7 +358,7 @@ fn r4_a_lone_oldest_is_preferred_when_down_if_alone_is_off() {
     assert_eq!((world.listed(), announcement(&world)), (vec![s(1)], None));
 }
 
-/// S5: a pause looks like everybody's silence, and decides nothing.
+/// S5: its own pause looks like the silence of all others, and must not down them.
 #[test]
 fn r4_a_server_that_did_not_run_decides_nothing_when_it_wakes() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -365,8 +368,8 @@ fn r4_a_server_that_did_not_run_decides_nothing_when_it_wakes() {
     assert_eq!(world.roster().unwrap().generation, Generation(3));
 }
 
-/// Servers 3 and 4 did not hear 1, which stalled for 25 s, and announced themselves; what they
-/// said before they hear it again comes first.
+/// Server 1 was paused for 25 s, so 3 and 4 found it unreachable and made an announcement. Their
+/// heartbeats from before they reach it again arrive first.
 fn wakes_among_the_deaf() -> World {
     let mut world = World::member(1, &[1, 2, 3, 4], 1);
     for n in [3, 4] {
@@ -378,7 +381,7 @@ fn wakes_among_the_deaf() -> World {
     world
 }
 
-/// It hears again before an announcement hurries it.
+/// It waits for current heartbeats before it acts on an announcement.
 #[test]
 fn r4_who_just_woke_leaves_nobody_out_that_has_not_heard_it_yet() {
     let mut world = wakes_among_the_deaf();
@@ -399,7 +402,7 @@ fn r4_whom_it_still_does_not_hear_when_it_has_been_awake_is_left_out_hurriedly()
     assert_eq!(world.listed(), [s(1), s(2)]);
 }
 
-/// An announcement that it made before it stalled is no older for that.
+/// Its own pause does not count towards the wait after its announcement.
 #[test]
 fn r4_who_stood_still_after_its_announcement_hears_anew_before_it_acts() {
     let mut world = World::member(1, &[1, 2, 3], 1);

@@ -1,4 +1,5 @@
-//! What the test does to the store: holds commits back, answers them, writes as others do, reads.
+//! The test's control of the store: it holds and answers commits, writes as other servers do, and
+//! reads.
 
 use super::world::{ID, Say, World, layout};
 use crate::identity::Identity;
@@ -70,7 +71,7 @@ impl World {
         self.run();
     }
 
-    /// Somebody else commits.
+    /// Another process commits.
     pub(super) fn other(&mut self, fill: impl FnOnce(Transaction) -> Transaction) {
         self.others += 1;
         let transaction = fill(Transaction::new(TransactionId(format!("o{}", self.others))));
@@ -83,12 +84,12 @@ impl World {
         self.run();
     }
 
-    /// Somebody else replaces a record.
+    /// Another process replaces a record.
     pub(super) fn puts<T: Record>(&mut self, key: Key, record: &T) {
         self.other(|one| one.put_any(key, encode(record)));
     }
 
-    /// Somebody else makes this the roster, of the next generation.
+    /// Another server writes this roster as the next generation.
     pub(super) fn lists(&mut self, listed: &[Identity]) {
         let mut record: ClusterRecord = self.get(&cluster_key()).unwrap().value;
         record.roster = Roster {
@@ -98,7 +99,7 @@ impl World {
         self.puts(cluster_key(), &record);
     }
 
-    /// Somebody takes the singleton.
+    /// `holder` takes the singleton.
     pub(super) fn takes_office(&mut self, holder: &Identity) {
         let mut office = self.office();
         office.epoch = office.epoch.next();
@@ -115,7 +116,7 @@ impl World {
         });
     }
 
-    /// The holder raises its pulse.
+    /// The holder advances `pulse`.
     pub(super) fn pulses(&mut self) {
         let mut pulse: PulseRecord = self.get(&layout().pulse()).unwrap().value;
         pulse.count += 1;

@@ -22,7 +22,7 @@ fn dies(world: &mut World, n: u16) {
     world.tell(Input::Link(LinkEvent::Refused { address }));
 }
 
-/// S6: beats come, but the store shows no sign of life.
+/// S6: heartbeats arrive, but the store heartbeat stalls.
 #[test]
 fn s6_whoever_sees_pulse_unmoved_for_five_seconds_challenges_whatever_it_hears() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -32,15 +32,16 @@ fn s6_whoever_sees_pulse_unmoved_for_five_seconds_challenges_whatever_it_hears()
     world.forget();
     world.pass(ms(4_900));
     assert_eq!(challenges(&world), 0);
-    // An event only tells that it moved; the next read is what is counted from, half a second on.
+    // An event only shows that `pulse` advanced; the count starts at the next read, half a second
+    // later.
     world.pass(ms(700));
     assert_eq!(challenges(&world), 1);
     world.pass(ms(300));
     assert_eq!(world.office().holder, s(2));
 }
 
-/// S6: nobody sees `pulse` stall while the store is unavailable, and a holder that could not raise it
-/// gets its time when the store is back.
+/// S6: nobody sees `pulse` stall while the store is unavailable, and a holder that could not
+/// advance it gets the full timeout when the store is back.
 #[test]
 fn s6_the_time_without_the_store_does_not_count_as_a_look_at_pulse() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -59,7 +60,7 @@ fn s6_the_time_without_the_store_does_not_count_as_a_look_at_pulse() {
     );
 }
 
-/// S6: also one to which no fast heartbeats are owed.
+/// S6: this includes a server that does not get the holder's fast heartbeats.
 #[test]
 fn s6_a_server_without_fast_beats_challenges_a_hung_holder_too() {
     let listed: Vec<u16> = (1..=8).collect();
@@ -69,7 +70,7 @@ fn s6_a_server_without_fast_beats_challenges_a_hung_holder_too() {
     assert_eq!(challenges(&world), 1);
 }
 
-/// S6: the heartbeat is renewed more often than the heartbeat thread stops for lack of it.
+/// S6: the plan is renewed before the heartbeat thread's timeout stops it.
 #[test]
 fn s6_the_beat_is_renewed_often_enough_for_the_beat_thread() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -80,7 +81,7 @@ fn s6_the_beat_is_renewed_often_enough_for_the_beat_thread() {
     }
 }
 
-/// S7: the holder says so in every heartbeat, while another one has the store.
+/// S7: the holder reports `vacant` in every heartbeat while another member has the store.
 #[test]
 fn s7_a_holder_without_store_says_vacant_until_it_can_commit_again() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -105,11 +106,11 @@ fn s7_a_holder_is_not_vacant_while_nobody_else_has_the_store() {
     assert!(!world.plan.beat.as_ref().unwrap().vacant);
 }
 
-/// S7: the store is unavailable for everybody; what the others say of it in their heartbeats grows old with it.
+/// S7: the store is unavailable for all, so the store age in the others' heartbeats grows too.
 #[test]
 fn s7_a_holder_is_not_vacant_when_the_store_itself_is_away() {
-    // Ordinary servers beat once a second, and the last success of an idle one may be half a second
-    // younger than the holder's.
+    // Other servers send a heartbeat once a second, and the last success of an idle one may be half
+    // a second later than the holder's.
     for (last_success, beat_after) in [(0, 0), (0, 900), (500, 300), (500, 990)] {
         let mut world = World::member(1, &[1, 2], 1);
         world.silence(&s(2));
@@ -192,8 +193,8 @@ fn s7_a_vacant_office_is_challenged_at_once_and_claimed_unanswered() {
     assert_eq!(taken_by(&world), [TakenBy::Vacancy]);
 }
 
-/// S1, S7: its word was kept back on the way, and its pulse is not due yet; it has the
-/// store again, so it answers.
+/// S1, S7: its `vacant` heartbeat was delayed, and `pulse` is not due yet. It has the store again,
+/// so it answers the challenge.
 #[test]
 fn s7_a_holder_that_answers_is_not_vacant_whatever_an_old_beat_says() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -206,7 +207,7 @@ fn s7_a_holder_that_answers_is_not_vacant_whatever_an_old_beat_says() {
     assert_eq!(challenges(&world), 1);
 }
 
-/// S1, S7: its word was kept back on the way; it has the store again, as its pulse shows.
+/// S1, S7: its `vacant` heartbeat was delayed; it has the store again, as `pulse` shows.
 #[test]
 fn s7_a_holder_whose_pulse_moves_is_not_vacant_whatever_an_old_beat_says() {
     let mut world = World::member(2, &[1, 2], 1);
@@ -232,8 +233,8 @@ fn s7_a_candidate_without_store_claims_nothing() {
     assert_eq!(world.commits, []);
 }
 
-/// S7: an idle server makes a barrier every 500 ms, or up to a quarter earlier, so that its age stays
-/// below 700 ms.
+/// S7: an idle server reads from the store every 500 ms, or up to a quarter earlier, so that its
+/// store age stays below 700 ms.
 #[test]
 fn s7_an_idle_server_makes_a_barrier_every_half_second() {
     let mut world = World::member(3, &[1, 2, 3], 1);
@@ -243,7 +244,7 @@ fn s7_an_idle_server_makes_a_barrier_every_half_second() {
     assert_eq!(world.queries.len(), 25);
 }
 
-/// S8: 150 ms for each older candidate that is listed, alive and has the store.
+/// S8: 150 ms for each older candidate that is a member, is alive and has the store.
 #[test]
 fn s8_the_ith_candidate_waits_150_ms_times_i() {
     for (me, wait) in [(2, 0), (3, 150), (4, 300)] {
@@ -323,7 +324,7 @@ fn s9_a_take_over_whose_read_failed_reads_again() {
     assert!(world.events.iter().any(ready));
 }
 
-/// S9: every transaction that takes the singleton raises `pulse`, so that F4's looks begin again.
+/// S9: every transaction that takes the singleton advances `pulse`, so that F4's wait restarts.
 #[test]
 fn s9_whoever_takes_the_office_raises_pulse_in_the_same_transaction() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -332,7 +333,7 @@ fn s9_whoever_takes_the_office_raises_pulse_in_the_same_transaction() {
     assert!(claim.contains(&"put pulse".to_owned()), "{claim:?}");
 }
 
-/// Its own write of `singleton` tells all but when that record was first made.
+/// Its own write of `singleton` gives it everything but the record's creation time.
 #[test]
 fn who_took_the_office_does_not_decode_its_record_at_each_look() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -343,7 +344,7 @@ fn who_took_the_office_does_not_decode_its_record_at_each_look() {
     assert_eq!(world.server.node.records_decoded(), decoded);
 }
 
-/// W1: the fence that fails is confirmed by a read; the holder steps down and serves on.
+/// W1: a read confirms the failed fence; the holder steps down and remains a member.
 #[test]
 fn w1_a_holder_whose_fence_failed_steps_down_and_serves_on() {
     let mut world = World::member(1, &[1, 2, 3], 1);
@@ -391,7 +392,7 @@ fn w2_what_a_holder_that_slept_commits_is_refused_by_the_fence() {
     assert_eq!(world.office().holder, s(2));
 }
 
-/// The singleton does not come back with an older read.
+/// An older read does not bring back the former holder.
 #[test]
 fn s2_a_read_from_before_the_own_claim_takes_nobody_back() {
     let mut world = World::member(2, &[1, 2, 3], 1);
@@ -408,7 +409,8 @@ fn s2_a_read_from_before_the_own_claim_takes_nobody_back() {
     assert!(!world.events.iter().any(down));
 }
 
-/// S5: its answer could not be written; nor could anybody see that it did not come.
+/// S5: during the outage the holder could not write its answer, nor could the challenger see that
+/// it was missing.
 #[test]
 fn s5_a_challenge_from_before_an_outage_takes_no_office_after_it() {
     let mut world = World::member(2, &[1, 2, 3], 1);

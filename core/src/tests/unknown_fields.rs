@@ -1,9 +1,9 @@
-//! What a newer release wrote survives every write of this one (rule W7): each record that a
+//! Fields of a newer release survive every write of this one (rule W7), for each record that a
 //! server rewrites or moves, and each way in which it does. `cluster` to `split` are rewritten in
-//! place; a call, a context and a job move when they are over, too. Keys of idempotency, names of
-//! live contexts and places of jobs are only made and removed. The driver's writes (`owner`,
-//! `life`, `job`) are tested with the driver; `binary` is not core's: the HTTP layer changes the record
-//! that it read.
+//! place; a call, a context and a job also move when they end. Idempotency keys, names of live
+//! contexts and `job-context` records are only created and removed. The driver's writes (`owner`,
+//! `life`, `job`) are tested with the driver. `binary` is not written by core: the HTTP layer
+//! changes the record that it read.
 
 use super::fixtures::{call_id, context_id, creation, deletion, job_id, job_key};
 use super::world::{World, cluster, config, layout, ms, reborn, s, secs};

@@ -10,8 +10,8 @@ use crate::records::job::{JobRefusal, JobState, Payload};
 use crate::store::encode;
 use crate::store::transaction::{CommitOutcome, Transaction};
 
-/// Of two submissions one was carried out, and its job refused and withdrawn. The other
-/// one comes late, and does not make the job again.
+/// Of two submissions one was committed, and its job refused and withdrawn. The other arrives late,
+/// and does not create the job again.
 #[test]
 fn j3_a_submission_that_comes_after_its_job_was_withdrawn_is_refused() {
     let mut world = gateway_with_context();
@@ -30,8 +30,8 @@ fn j3_a_submission_that_comes_after_its_job_was_withdrawn_is_refused() {
     assert_eq!(world.live_job(1), None);
 }
 
-/// W4: the commit whose answer was lost is carried out after it was looked for in vain. What was
-/// watched then does not show the context's name, and must not be taken for its absence.
+/// W4: the commit whose response was lost takes effect after a read missed it. The records watched
+/// then do not include the context's name, which must not count as its absence.
 #[test]
 fn w4_a_job_that_appears_after_it_was_looked_for_in_vain_is_followed() {
     let mut world = gateway_with_context();
@@ -75,7 +75,7 @@ fn j1_a_job_that_was_not_committed_is_decided_anew() {
     }
 }
 
-/// W4: what is written once more does not bring back a job that ended meanwhile.
+/// W4: a repeated write does not bring back a job that ended meanwhile.
 #[test]
 fn j1_a_job_that_is_final_is_not_created_again() {
     let mut world = gateway_with_context();
@@ -143,8 +143,8 @@ fn w4_a_job_that_may_have_been_written_is_looked_for_before_it_is_refused() {
     }
 }
 
-/// W4: the name has another context when the gateway decides again, and the first write came into the
-/// one before.
+/// W4: the name belongs to another context when the gateway decides again, and the first write went
+/// to the previous one.
 #[test]
 fn w4_a_job_that_came_into_the_context_before_is_followed_there() {
     let mut world = gateway_with_context();

@@ -1,4 +1,4 @@
-//! A server, a store model, and peers that heartbeat; time passes only when the test says so.
+//! A server, a store model, and peers that send heartbeats; time passes only when the test says so.
 
 use super::store::writes;
 use crate::cluster::Founding;
@@ -25,17 +25,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Peers beat so often; every heartbeat is one that the holder or a neighbour may owe.
+/// The peers' heartbeat interval: at least as fast as a holder or a neighbour must send.
 const BEAT: Duration = Duration::from_millis(100);
 /// The cluster's id.
 pub(super) const ID: &str = "one";
 
-/// What the store says to a commit that the test held back.
+/// The store's response to a commit that the test held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Say {
     /// Carries it out, if its guards hold.
     Commit,
-    /// Refuses this operation, whatever it says.
+    /// Refuses the operation with this index, whatever it is.
     Refuse(usize),
     /// Carries it out, and the answer is lost.
     Lost,
@@ -45,7 +45,7 @@ pub(super) enum Say {
     NotSent,
 }
 
-/// What a peer says in its heartbeats.
+/// The content of a peer's heartbeats.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub(super) beats: bool,
@@ -66,9 +66,9 @@ pub(super) struct World {
     /// Reads are answered, commits are not sent.
     pub(super) read_only: bool,
     pub(super) page_max: usize,
-    /// Whether the watch tells of what others write.
+    /// Whether the watch reports the writes of others.
     pub(super) watched: bool,
-    /// A holder that heartbeats raises `pulse` every 2 s, as it must.
+    /// A holder that sends heartbeats advances `pulse` every 2 s, as it must.
     pub(super) holder_pulses: bool,
     /// The next read that asks for this record misses it: it was written while the read went on.
     pub(super) torn: Option<Key>,
@@ -95,7 +95,7 @@ pub(super) struct World {
     pub(super) dials: BTreeSet<Address>,
     pub(super) credentials: Option<Credentials>,
     pub(super) stops: Vec<StopReason>,
-    /// Looks at every commit when it is sent, before anything of it is carried out.
+    /// Checks every commit when it is sent, before it is applied.
     pub(super) judge: Option<fn(&Self, &Transaction)>,
 }
 
@@ -156,7 +156,7 @@ pub(super) fn config() -> Config {
 }
 
 impl World {
-    /// A server that just started on this store; nothing was told to it yet.
+    /// A server that has just started on this store, and has had no input yet.
     pub(super) fn start(me: &Identity, store: StoreModel, config: Config) -> Self {
         let founding = Founding {
             cluster: ClusterId::new(ID),
@@ -207,7 +207,7 @@ impl World {
         world
     }
 
-    /// A starting server that the roster (generation 3) does not list.
+    /// A starting server that is not in the roster (generation 3).
     pub(super) fn newcomer(me: &Identity, listed: &[u16], holder: u16) -> Self {
         let mut store = StoreModel::new();
         cluster(&mut store, 3, listed, &s(holder));
@@ -216,7 +216,8 @@ impl World {
         world
     }
 
-    /// A listed server (generation 3) that is linked and connected with all others, who all beat.
+    /// A member (generation 3) that is linked and connected with all others, which all send
+    /// heartbeats.
     pub(super) fn member(n: u16, listed: &[u16], holder: u16) -> Self {
         Self::member_with(n, listed, holder, config())
     }
@@ -234,13 +235,13 @@ impl World {
         world
     }
 
-    /// A peer is linked, beats, and hears everybody that heartbeats.
+    /// A peer is linked, sends heartbeats, and reaches every server that sends them.
     pub(super) fn meets(&mut self, peer: &Identity) {
         self.tell(Input::Link(LinkEvent::Up { peer: peer.clone() }));
         self.hears(peer);
     }
 
-    /// A peer begins to beat, and everybody hears everybody.
+    /// A peer starts to send heartbeats, and all servers reach each other.
     pub(super) fn hears(&mut self, peer: &Identity) {
         let new = Peer {
             beats: true,
@@ -260,7 +261,7 @@ impl World {
         self.peers.get_mut(peer).unwrap()
     }
 
-    /// No beat of this peer arrives any more.
+    /// This peer's heartbeats stop.
     pub(super) fn silence(&mut self, peer: &Identity) {
         self.peer(peer).beats = false;
     }
@@ -295,7 +296,7 @@ impl World {
         Stamp(self.store_clock + self.now.as_millis())
     }
 
-    /// Carries out what the server wants, and tells it the answers, until it is quiet.
+    /// Carries out the server's outputs and feeds back their outcomes until there are none left.
     pub(super) fn run(&mut self) {
         for _ in 0..10_000 {
             while let Some(output) = self.server.poll_output() {
@@ -326,7 +327,7 @@ impl World {
         self.tell(Input::Message { from, message });
     }
 
-    /// Lets time pass: timeouts fire at their time, peers beat.
+    /// Lets time pass: timeouts fire when due, and peers send heartbeats.
     pub(super) fn pass(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         loop {
@@ -354,7 +355,7 @@ impl World {
         self.now = end;
     }
 
-    /// The process does not run for so long; then its timeout fires late.
+    /// The process is paused for this long; then its timeout fires late.
     pub(super) fn sleep(&mut self, duration: Duration) {
         self.now = self.now.after(duration);
         self.tell(Input::Timeout);

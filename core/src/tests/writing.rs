@@ -1,6 +1,6 @@
-//! How records are written: fences, guards, unknown outcomes, intents, bounds, records
-//! that cannot be read (rules W2 to W7; B1, B2). Each rule's own guards are tested where the rule
-//! is; unknown fields in `unknown_fields`.
+//! How records are written: fences, guards, unknown outcomes, intents, limits, records that cannot
+//! be read (rules W2 to W7; B1, B2). Each rule's own guards are tested where the rule is; unknown
+//! fields in `unknown_fields`.
 
 use super::fixtures::{call_id, context_id, creation, deletion, job, job_key};
 use super::store::text;
@@ -47,7 +47,7 @@ fn w2_every_deciding_write_of_the_holder_carries_the_fence() {
     }
 }
 
-/// W3: owner and life are cleared in place, and go only with their context.
+/// W3: `owner` and `life` are cleared in place, and deleted only with their context.
 #[test]
 fn w3_owner_and_life_are_deleted_only_with_their_context() {
     let mut world = World::with_context();
@@ -194,7 +194,7 @@ fn w5_intent_numbers_only_rise() {
     assert_eq!(world.owner(1).intent.0, 3);
 }
 
-/// W6: however many jobs end, each as large as it may be, no transaction is over the bound.
+/// W6: no transaction exceeds the size limit, however many jobs of the largest size end.
 #[test]
 fn w6_the_end_of_many_large_jobs_fits_into_bounded_transactions() {
     let mut world = World::with_context();
@@ -236,7 +236,7 @@ fn w7_a_record_that_cannot_be_read_is_reported_and_left() {
     assert!(matches!(world.call(6), Some(CallState::Accepted { .. })));
 }
 
-/// W7: nor does what cannot be read keep the host busy, or anybody decide without it.
+/// W7: an unreadable record causes no busy loop, and nothing is decided without it.
 #[test]
 fn w7_records_of_the_cluster_that_cannot_be_read_are_waited_for() {
     let mut store = crate::store::model::StoreModel::new();
@@ -260,7 +260,7 @@ fn w7_records_of_the_cluster_that_cannot_be_read_are_waited_for() {
     assert_eq!((world.listed(), world.office().holder), (vec![s(2)], s(2)));
 }
 
-/// A starting server looks again, but not at once again and again.
+/// A starting server reads it again, with pauses.
 #[test]
 fn w7_a_cluster_record_that_cannot_be_read_is_waited_for() {
     let mut store = crate::store::model::StoreModel::new();
@@ -287,7 +287,7 @@ fn b1_after_a_reconnect_everything_is_read_again() {
     assert!(matches!(world.call(1), Some(CallState::Accepted { .. })));
 }
 
-/// B1: an event that came while a read was under way makes one more read.
+/// B1: an event that arrives during a read triggers one more read.
 #[test]
 fn b1_a_change_during_a_read_is_read_too() {
     let mut world = World::member(1, &[1, 2], 1);
@@ -298,7 +298,7 @@ fn b1_a_change_during_a_read_is_read_too() {
     assert_eq!(world.server.view(world.now).generation.0, 4);
 }
 
-/// A store that is away is not hammered, whatever is left to be done.
+/// An unavailable store is not flooded, however much work is pending.
 #[test]
 fn w4_a_store_that_is_away_is_asked_with_pauses() {
     let mut world = World::member(1, &[1, 2, 3], 1).runs_context();
@@ -322,7 +322,7 @@ fn w4_a_store_that_is_away_is_asked_with_pauses() {
     assert_eq!(world.ended(1).unwrap().state, ContextState::Killed);
 }
 
-/// W6: what one job's client gave may fill a transaction, so that its end does not fit with a word more.
+/// W6: one job's input may fill a transaction, so that its end would not fit with anything added.
 #[test]
 fn w6_the_end_of_a_job_that_fills_a_transaction_leaves_out_what_is_large() {
     let mut world = World::with_context();
