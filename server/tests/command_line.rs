@@ -225,6 +225,60 @@ const TABLES: [&str; 3] = [
     "| key | why it is ignored |\n| --- | --- |\n",
 ];
 
+/// The subjects of the used keys, each with the beginnings of its keys.
+const SUBJECTS: [(&str, &str); 12] = [
+    (
+        "Server and HTTP",
+        "spark.jobserver.port spark.jobserver.bind-address spark.jobserver.short-timeout \
+         akka.http.server.request-timeout akka.http.server.idle-timeout \
+         akka.http.server.parsing doyen.data-dir doyen.allowed-origins doyen.host-names \
+         doyen.request-memory doyen.stop-drivers doyen.http-client",
+    ),
+    (
+        "Contexts and jobs",
+        "spark.master spark.home spark.context spark.jobserver.max-jobs \
+         spark.jobserver.context- spark.jobserver.dao-cleanup spark.jobserver.named-object \
+         doyen.engine doyen.max-queued doyen.job-config-roots doyen.spares",
+    ),
+    (
+        "Cluster mode",
+        "spark.submit spark.driver doyen.cluster-mode",
+    ),
+    (
+        "The cluster of servers",
+        "spark.jobserver.ha akka.remote akka.cluster custom-downing doyen.arbitration \
+         doyen.cluster-name",
+    ),
+    ("Timeouts and intervals", "doyen.times"),
+    (
+        "Metadata store",
+        "doyen.store doyen.postgres doyen.zookeeper spark.jobserver.metadatadao \
+         spark.jobserver.zookeeperdao spark.jobserver.sqldao",
+    ),
+    (
+        "Binary store",
+        "doyen.binar doyen.hdfs doyen.s3 spark.jobserver.daorootdir spark.jobserver.binarydao",
+    ),
+    (
+        "Logins and permissions",
+        "doyen.token-file doyen.access access-control",
+    ),
+    ("Quotas and locked settings", "doyen.quotas doyen.locks"),
+    (
+        "TLS",
+        "doyen.tls doyen.cluster-tls akka.http.server.ssl akka.http.server.keystore \
+         akka.http.server.truststore",
+    ),
+    (
+        "Livy, Spark Connect and callbacks",
+        "doyen.livy doyen.connect doyen.callbacks",
+    ),
+    (
+        "Logs and recordings",
+        "doyen.max-log-size doyen.max-followers doyen.recorder",
+    ),
+];
+
 /// The table that a key belongs to, and its row there.
 fn row(key: &Value) -> (&'static str, String) {
     let text = |name: &str| key[name].as_str().unwrap_or_default().replace('|', "\\|");
@@ -239,6 +293,15 @@ fn row(key: &Value) -> (&'static str, String) {
     (TABLES[table], format!("| `{name}` | {cells} |\n"))
 }
 
+/// Replaces the rows of the table that begins with `head`.
+fn replace_rows(page: &mut String, head: &str, rows: &str) {
+    let begin = page.find(head).expect("the table's head") + head.len();
+    let end = page[begin..]
+        .find("\n\n")
+        .map_or(page.len(), |end| begin + end + 1);
+    page.replace_range(begin..end, rows);
+}
+
 /// `UPDATE_BOOK=1 cargo test -p doyen --test command_line` writes them.
 #[test]
 fn the_book_lists_the_keys_in_the_programs_words() {
@@ -249,14 +312,19 @@ fn the_book_lists_the_keys_in_the_programs_words() {
     let mut new = old.clone();
     for head in TABLES {
         let rows = keys.as_array().expect("a list").iter().map(row);
-        let rows: String = rows
+        let mut rows: Vec<_> = rows
             .filter_map(|(table, row)| (table == head).then_some(row))
             .collect();
-        let begin = new.find(head).expect("the table's head") + head.len();
-        let end = new[begin..]
-            .find("\n\n")
-            .map_or(new.len(), |end| begin + end + 1);
-        new.replace_range(begin..end, &rows);
+        if head != TABLES[0] {
+            replace_rows(&mut new, head, &rows.concat());
+            continue;
+        }
+        for (subject, prefixes) in SUBJECTS {
+            let is_own = |row: &mut String| prefixes.split(' ').any(|it| row[3..].starts_with(it));
+            let own: String = rows.extract_if(.., is_own).collect();
+            replace_rows(&mut new, &format!("### {subject}\n\n{head}"), &own);
+        }
+        assert_eq!(rows, [""; 0], "give these keys a subject in SUBJECTS");
     }
     if std::env::var_os("UPDATE_BOOK").is_some() {
         std::fs::write(&page, new).expect("the page is written");

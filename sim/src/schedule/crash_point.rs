@@ -49,7 +49,7 @@ pub enum Accident {
 /// So far the store's clock leaps for one commit.
 pub const LEAP: Duration = Duration::from_secs(3_600);
 
-/// A kind of record, by the part of its key that names it (core/src/records/key.rs).
+/// A kind of record, by the part of its key that names it (core/src/records/layout.rs).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Family {
