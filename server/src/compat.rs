@@ -93,7 +93,7 @@ pub(crate) mod modules {
             };
         }
         pub mod settings {
-            pub use doyen_engine::settings::Settings;
+            pub use doyen_jobs::settings::Settings;
         }
         pub mod variables {
             pub use doyen_engine::variables::take;
@@ -150,7 +150,7 @@ pub(crate) mod cli {
 #[cfg(feature = "server")]
 pub(crate) fn log_filter(filter: &str) -> String {
     // In the order of the moves: a later row also applies to what an earlier one added.
-    const MOVED: [(&str, &[&str]); 20] = [
+    const MOVED: [(&str, &[&str]); 21] = [
         ("backup", &["doyen::admin::backup"]),
         ("binaries", &["doyen::storage::binaries"]),
         ("cli", &["doyen::admin::doctor"]),
@@ -181,7 +181,11 @@ pub(crate) fn log_filter(filter: &str) -> String {
         ("storage", &["doyen_stores", "doyen_metadata"]),
         ("storage::metadata", &["doyen_metadata"]),
         ("support", &["doyen_support"]),
-        ("tasks", &["doyen_service::tasks"]),
+        (
+            "tasks",
+            &["doyen_service::tasks", "doyen::app::lost_drivers"],
+        ),
+        ("tasks::lost_drivers", &["doyen::app::lost_drivers"]),
     ];
     let mut directives: Vec<String> = filter.split(',').map(str::to_owned).collect();
     for (old, places) in MOVED {

@@ -7,6 +7,7 @@ mod connect;
 mod driver;
 mod heeded;
 mod import;
+mod lost_drivers;
 mod reload;
 mod request_thread;
 mod server;

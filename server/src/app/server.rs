@@ -23,7 +23,7 @@ use doyen_engine::cluster::{ClusterLauncher, ClusterMode, ClusterSetup};
 use doyen_engine::container::lock_as_main_process;
 use doyen_engine::launcher::{ServerLauncher, Surroundings};
 use doyen_engine::shutdown::stop_drivers;
-use doyen_engine::spark::warehouse::Warehouses;
+use doyen_jobs::warehouse::Warehouses;
 use doyen_metadata::folders::FolderList;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;

@@ -1,5 +1,6 @@
 //! Starts the background tasks of a server.
 
+use super::lost_drivers::{Killer, keep_killing};
 use super::server::Site;
 use doyen_api::console::{Console, Journal};
 use doyen_auth::Logins;
@@ -16,7 +17,6 @@ use doyen_service::tasks::backlog::{LastBacklog, keep_measuring};
 use doyen_service::tasks::callbacks::{self, Counts, Parts};
 use doyen_service::tasks::credentials::{self, Credential, CredentialStatus};
 use doyen_service::tasks::log_cleanup::keep_cleaning;
-use doyen_service::tasks::lost_drivers::{Killer, keep_killing};
 use doyen_service::tasks::sweep::{Sweeper, sweep};
 use doyen_support::exit::Failure;
 use doyen_support::net::client::CA_FILE;

@@ -114,6 +114,20 @@ pub fn current() -> Option<&'static EngineUser> {
     CURRENT.get()
 }
 
+/// Makes a folder and those on the way to it, the last one for its user only.
+///
+/// # Errors
+/// What the file system said, with the path.
+pub fn make_private(folder: &Path) -> io::Result<()> {
+    // With an engine's account, running engines may be using a folder that is shared already.
+    if current().is_some() && folder.is_dir() {
+        return Ok(());
+    }
+    fs::create_dir_all(folder)
+        .and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)))
+        .map_err(|e| named(&e, "cannot make the folder", folder))
+}
+
 /// Gives the engine's account access to something that the driver made. Without one it does nothing.
 pub fn share(path: &Path, access: Access) -> io::Result<()> {
     let Some(user) = current() else {

@@ -16,7 +16,6 @@
 
 #![allow(missing_docs, reason = "items are public only for the crates above")]
 
-pub mod application;
 pub mod attempt;
 mod base;
 pub mod cluster;
@@ -40,11 +39,11 @@ pub mod paths;
 mod process_engine;
 pub mod process_table;
 mod result;
-pub mod settings;
 pub mod shutdown;
 pub mod spark;
 pub mod variables;
 
+use doyen_jobs::{application, settings};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Locks a mutex. A task that panicked with it leaves nothing half-changed here.

@@ -1,14 +1,13 @@
 //! Where a driver's files lie under the data directory.
 
+pub use doyen_auth::engine_user::make_private;
 use doyen_core::identity::ContextId;
+use doyen_jobs::warehouse::WAREHOUSES;
 #[doc(hidden)]
 pub use doyen_support::errors::named;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// The folder of Hive's warehouses in the data directory.
-pub(crate) const WAREHOUSES: &str = "warehouse";
 
 /// The folder of one context's driver: `data-dir/drivers/<context>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,21 +99,6 @@ impl DriverFolder {
     fn data_dir(&self) -> &Path {
         self.0.ancestors().nth(2).unwrap_or(&self.0)
     }
-}
-
-/// Makes a folder and those on the way to it, the last one for its user only.
-///
-/// # Errors
-/// What the file system said, with the path.
-pub fn make_private(folder: &Path) -> io::Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    // With an engine's account, running engines may be using a folder that is shared already.
-    if doyen_auth::engine_user::current().is_some() && folder.is_dir() {
-        return Ok(());
-    }
-    fs::create_dir_all(folder)
-        .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o700)))
-        .map_err(|e| named(&e, "cannot make the folder", folder))
 }
 
 /// A text that is a plain file name: ids of contexts, jobs and binaries come from records.

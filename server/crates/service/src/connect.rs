@@ -11,7 +11,7 @@ use doyen_core::records::context::ContextState;
 use doyen_core::records::grants::Right;
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::Query;
-use doyen_engine::observed::relay::unsuitable;
+use doyen_jobs::connect::unsuitable;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
 use doyen_stores::records::record;
 use doyen_support::net::tunnel::{self, HANDSHAKE_TIMEOUT, Offer, ServerTls, Tunnel, TunnelKey};

@@ -62,7 +62,7 @@ use doyen_config::features::livy::LivySettings;
 use doyen_config::features::locks::Locks;
 use doyen_config::features::memory::RequestMemory;
 use doyen_core::records::ownership::UploadPolicy;
-use doyen_engine::spark::warehouse::Warehouses;
+use doyen_jobs::warehouse::Warehouses;
 use doyen_metadata::folders::FolderList;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_support::lock::lock;

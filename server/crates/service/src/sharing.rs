@@ -12,7 +12,7 @@ use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee, Grants, Right};
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::store::transaction::Query;
-use doyen_engine::spark::warehouse;
+use doyen_jobs::warehouse;
 use doyen_stores::records::record;
 
 /// The owner of an object, and its grants: all for the owner, and for others those that apply to them.

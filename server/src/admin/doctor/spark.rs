@@ -3,9 +3,10 @@
 use super::finding::{Finding, Verdict};
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
+use doyen_engine::environment;
 use doyen_engine::spark::class_archive::{Sharing, Unusable};
 use doyen_engine::spark::{Installation, JvmFolders, default_python, site_files};
-use doyen_engine::{environment, settings};
+use doyen_jobs::settings;
 use doyen_support::text::cut;
 use std::path::Path;
 use std::process::Stdio;

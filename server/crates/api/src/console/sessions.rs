@@ -5,7 +5,7 @@ use crate::App;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
-use doyen_engine::spark::statement::Kind;
+use doyen_jobs::statement::Kind;
 use doyen_service::Error;
 use doyen_service::livy::Client;
 use doyen_service::livy::sessions::{Details, SessionState};

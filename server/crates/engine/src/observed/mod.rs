@@ -18,6 +18,7 @@ use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
+use doyen_jobs::connect::unsuitable;
 use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
 use doyen_stores::logs::SharedStores;
@@ -130,7 +131,7 @@ impl Launcher for ObservedLauncher {
 
 impl Shared {
     fn start_relay(self: &Arc<Self>, context: &ContextRecord, reports: Reports) {
-        let (this, is_suitable) = (Arc::clone(self), relay::unsuitable(context).is_none());
+        let (this, is_suitable) = (Arc::clone(self), unsuitable(context).is_none());
         tokio::spawn(async move {
             if let Some(relay) = this.publication.relay.as_ref().filter(|_| is_suitable) {
                 relay.run(&this.launcher, &this.publication, reports).await;

@@ -5,11 +5,9 @@
 
 use super::{Publication, Reports};
 use crate::driver_launcher::DriverLauncher;
-use crate::settings::Settings;
 use doyen_core::identity::{Address, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::records::cluster::ClusterRecord;
-use doyen_core::records::context::ContextRecord;
 use doyen_core::records::layout::cluster_key;
 use doyen_runtime::transport::Encryption;
 use doyen_stores::logs::StoreResult;
@@ -41,18 +39,6 @@ pub struct Relay {
     pub servers: Vec<Address>,
     pub ports: RangeInclusive<u16>,
     pub tls: Option<Arc<dyn Encryption>>,
-}
-
-/// Why this context has no Spark Connect service, if that follows from its record.
-pub fn unsuitable(context: &ContextRecord) -> Option<&'static str> {
-    let settings = Settings::parse(&context.settings).ok()?;
-    let engine = settings.text("doyen.engine");
-    if engine.is_some_and(|engine| engine != "spark") {
-        return Some("it runs no Spark of its own: its doyen.engine is not spark");
-    }
-    context
-        .adhoc
-        .then_some("it is ad hoc and ends with its job")
 }
 
 impl Relay {

@@ -12,7 +12,7 @@ pub mod class_archive;
 mod conf;
 mod connect;
 mod context_config;
-pub mod context_files;
+mod context_files;
 mod host;
 mod installation;
 mod jvm_job;
@@ -22,10 +22,9 @@ mod python;
 mod query;
 pub(crate) mod secrets;
 pub mod site_files;
-pub mod statement;
+mod statement;
 mod submit;
 mod succession;
-pub mod warehouse;
 mod warm_up;
 
 pub(super) use application::Submitter;
@@ -233,7 +232,7 @@ impl SparkEngine {
         if self.own.is_some() || is_application(job) {
             return application::run(self, base, job, files, control, running).await;
         }
-        if job.main_class == statement::MAIN_CLASS {
+        if job.main_class == doyen_jobs::statement::MAIN_CLASS {
             return self.sessions.run(job, files, control, running).await;
         }
         if job.main_class == QUERY_CLASS {

@@ -2,7 +2,7 @@
 
 use super::class_archive::Sharing;
 use super::conf::SparkConf;
-use super::context_files::{self, StoredFile};
+use super::context_files;
 use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::python::Python;
@@ -18,6 +18,8 @@ use crate::result::RESULT_BYTES_MAX;
 use doyen_auth::engine_user::{Access, share};
 use doyen_config::spark_settings::DEFAULTED;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
+use doyen_jobs::context_files::{LINK_FILES, StoredFile};
+use doyen_jobs::warehouse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -179,7 +181,7 @@ impl Submission<'_> {
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
             "keeps_caches": settings.flag("doyen.sql.keep-caches"),
             "packages": base.folder.packages(),
-            "link_folder": settings.flag(context_files::LINK_FILES).then(|| base.folder.work()),
+            "link_folder": settings.flag(LINK_FILES).then(|| base.folder.work()),
             "program": base.environment.get(PROGRAM),
             "data_files": base.environment.get(DATA_FILES),
             "warehouse": self.warehouse()?,
@@ -231,7 +233,7 @@ impl Submission<'_> {
         if context.adhoc || context.is_spare() {
             return Ok(None);
         }
-        super::warehouse::of_owner(&self.base.folder.warehouses(), &context.name, &context.user)
+        warehouse::of_owner(&self.base.folder.warehouses(), &context.name, &context.user)
             .map(Some)
             .map_err(|error| failed(format!("cannot choose the Hive warehouse: {error}")))
     }

@@ -5,7 +5,7 @@ use crate::{Error, Service};
 use doyen_auth::ANONYMOUS;
 use doyen_core::store::key::unescape;
 use doyen_core::store::transaction::Query;
-use doyen_engine::spark::warehouse::{Warehouses, folder_name};
+use doyen_jobs::warehouse::{Warehouses, folder_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,7 +21,7 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
 use doyen_core::records::orphans::settings_object;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::Query;
-use doyen_engine::application::{PREFIX, Resource, Spec, check_name};
+use doyen_jobs::application::{PREFIX, Resource, Spec, check_name};
 use doyen_stores::records::record;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio_util::io::ReaderStream;
 
-pub use doyen_engine::application::{SparkApplication, exit_code, is_application};
+pub use doyen_jobs::application::{SparkApplication, exit_code, is_application};
 
 /// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
 const UPLOAD: &str = "upload:";

@@ -5,7 +5,7 @@ use super::local_files::{LocalFiles, name_of};
 use crate::jobs::application::{Application, Source};
 use crate::{Error, Service, class_path};
 use doyen_config::spark_settings::spark_key;
-use doyen_engine::application::check_name;
+use doyen_jobs::application::check_name;
 use doyen_support::text::cut;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

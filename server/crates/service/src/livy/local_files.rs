@@ -3,7 +3,7 @@
 use crate::jobs::application::Source;
 use crate::{Error, class_path};
 use doyen_config::features::livy::LOCAL_FOLDERS;
-use doyen_engine::application::check_name;
+use doyen_jobs::application::check_name;
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::os::fd::AsRawFd;

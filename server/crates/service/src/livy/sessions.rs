@@ -13,7 +13,7 @@ use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::Payload;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, Timeouts};
-use doyen_engine::spark::statement::{self, Kind as Language, MAIN_CLASS, ROWS_MAX, Statement};
+use doyen_jobs::statement::{self, Kind as Language, MAIN_CLASS, ROWS_MAX, Statement};
 use doyen_support::text::cut;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};

@@ -13,7 +13,7 @@ use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, Statem
 use doyen_core::records::job::{JobError, JobRecord, JobState, Payload};
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, SESSION_LOST};
 use doyen_core::time::Stamp;
-use doyen_engine::spark::statement::{self, Kind as Language, MAIN_CLASS};
+use doyen_jobs::statement::{self, Kind as Language, MAIN_CLASS};
 use doyen_stores::records::error_of;
 use doyen_support::gather::{Gathered, gather};
 use futures_util::{StreamExt, TryStreamExt, stream};

@@ -4,7 +4,6 @@ pub mod backlog;
 pub mod callbacks;
 pub mod credentials;
 pub mod log_cleanup;
-pub mod lost_drivers;
 pub mod recorder;
 mod supervisor;
 pub mod sweep;

@@ -2,7 +2,7 @@
 
 use super::{FACTORY, Layer};
 use doyen_config::context_settings::restart;
-use doyen_engine::application::ENGINE;
+use doyen_jobs::application::ENGINE;
 
 /// Refuses what the client asked for in vain, and names the engine. A restart policy of the server's
 /// file does not apply: an application never runs twice.

@@ -94,7 +94,7 @@ impl Spec {
     }
 
     /// Whether the file has the configuration of an application.
-    pub(super) fn is_in(config: &std::path::Path) -> bool {
+    pub fn is_in(config: &std::path::Path) -> bool {
         std::fs::read(config).is_ok_and(|config| Self::parse(&config).is_ok())
     }
 
@@ -103,7 +103,7 @@ impl Spec {
     }
 
     /// Whether it is a script, which Spark too tells by the name.
-    pub(crate) fn is_python(&self) -> bool {
+    pub fn is_python(&self) -> bool {
         self.file.has_ending("py")
     }
 
@@ -165,7 +165,7 @@ impl Spec {
 }
 
 impl Resource {
-    pub(crate) fn has_ending(&self, ending: &str) -> bool {
+    pub fn has_ending(&self, ending: &str) -> bool {
         self.name
             .rsplit_once('.')
             .is_some_and(|(_, own)| own == ending)
@@ -189,7 +189,7 @@ pub fn is_application(job: &JobRecord) -> bool {
 }
 
 /// The error of an application whose exit code is not 0.
-pub(super) fn failure(code: i32, cause: Option<&str>, stack: String) -> JobError {
+pub fn failure(code: i32, cause: Option<&str>, stack: String) -> JobError {
     let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
     JobError {
         stack,

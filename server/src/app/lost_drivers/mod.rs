@@ -25,14 +25,14 @@ use tokio::time::sleep;
 const EVERY: Duration = Duration::from_secs(60);
 
 /// What it takes to kill them.
-pub struct Killer {
+pub(super) struct Killer {
     data_dir: PathBuf,
     metadata: Arc<dyn MetaDataDao>,
     launcher: Arc<dyn Launcher>,
 }
 
 /// Kills them while this server runs.
-pub async fn keep_killing(killer: Killer, handle: HostHandle) {
+pub(super) async fn keep_killing(killer: Killer, handle: HostHandle) {
     loop {
         sleep(EVERY).await;
         let cluster = handle.view().cluster.clone();
@@ -43,7 +43,7 @@ pub async fn keep_killing(killer: Killer, handle: HostHandle) {
 }
 
 impl Killer {
-    pub fn new(
+    pub(super) fn new(
         data_dir: &Path,
         metadata: Arc<dyn MetaDataDao>,
         launcher: Arc<dyn Launcher>,

@@ -2,9 +2,9 @@
 //!
 //! A warehouse is never moved, because its metastore holds absolute paths.
 
-use crate::paths::{WAREHOUSES, make_private};
 use crate::settings::Settings;
 use doyen_auth::ANONYMOUS;
+use doyen_auth::engine_user::make_private;
 use doyen_config::spark_settings::DEFAULTED;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::store::key::escape;
@@ -15,6 +15,8 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
+/// The folder of Hive's warehouses in the data directory.
+pub const WAREHOUSES: &str = "warehouse";
 const NAME_BYTES_MAX: usize = 200;
 
 /// The warehouses of one host, as its server sees them.
@@ -74,7 +76,7 @@ fn claims(warehouses: &Path) -> PathBuf {
 }
 
 /// `owner` is the context's creator, also after a hand-over.
-pub(super) fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
+pub fn of_owner(warehouses: &Path, name: &str, owner: &str) -> io::Result<PathBuf> {
     let name = folder_name(name);
     // No escaped name has a dot.
     let own = warehouses.join(format!("{name}.{}", hex(&Sha256::digest(owner)[..16])));

@@ -60,7 +60,7 @@ impl Settings {
     }
 
     /// Every text, by its dotted path.
-    pub(crate) fn flattened(&self) -> BTreeMap<String, String> {
+    pub fn flattened(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::new();
         flatten(&self.0, "", &mut all);
         all

@@ -1,0 +1,13 @@
+//! What the service stores of jobs and contexts, and drivers read.
+//!
+//! This crate is a part of the `doyen` program, not a library for users: its items may change in any
+//! release.
+
+#![allow(missing_docs, reason = "items are public only for the crates above")]
+
+pub mod application;
+pub mod connect;
+pub mod context_files;
+pub mod settings;
+pub mod statement;
+pub mod warehouse;
