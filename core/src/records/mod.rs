@@ -18,6 +18,8 @@ pub mod grants;
 pub mod history;
 pub mod imported;
 pub mod job;
+#[doc(hidden)]
+pub mod kind;
 pub mod layout;
 #[doc(hidden)]
 pub mod livy;

@@ -4,10 +4,11 @@
 
 use crate::identity::JobId;
 use crate::records::job::{JobRecord, Payload};
+use crate::records::kind::JobKind;
 use serde::{Deserialize, Serialize};
 
-/// The `main_class` of a job that is a query.
-pub const QUERY_CLASS: &str = "doyen:sql";
+pub use super::kind::QUERY_CLASS;
+
 /// The maximum number of pieces in one result.
 pub const PIECES_MAX: u32 = 1 << 17;
 
@@ -65,7 +66,7 @@ impl RowObjects {
 /// cannot refer to another job's objects.
 pub fn row_objects(job: &JobRecord) -> impl Iterator<Item = String> {
     let result = match &job.result {
-        Some(Payload::Inline(text)) if job.main_class == QUERY_CLASS => {
+        Some(Payload::Inline(text)) if job.kind() == JobKind::Query => {
             serde_json::from_str::<QueryResult>(text).ok()
         }
         _ => None,

@@ -187,7 +187,7 @@ fn released_fields(response: &Value) -> Value {
     if let Some(fields) = response.as_object_mut() {
         // A context has always had its name.
         if fields.contains_key("jobId") {
-            fields.remove("name");
+            fields.retain(|name, _| !["name", "kind", "title"].contains(&name.as_str()));
         }
         fields.retain(|name, _| !ADDED.contains(&name.as_str()));
     }

@@ -57,7 +57,7 @@ class AmbiguousIdError(DoyenError):
         self.candidates = candidates
 
     def __str__(self) -> str:
-        jobs = "".join(f"\n  {job.id}  {job.status:8}  {job.main_class}" for job in self.candidates)
+        jobs = "".join(f"\n  {job.id}  {job.status:8}  {job.title}" for job in self.candidates)
         return f"the ids of several jobs begin with {self.prefix}; give more of one, as in:{jobs}"
 
 

@@ -136,6 +136,18 @@ class Job:
         return self.status in ("FINISHED", "ERROR", "KILLED")
 
     @property
+    def kind(self) -> str | None:
+        """`job`, `application`, `query` or `statement`. Servers up to 0.3.0 send none."""
+        kind: str | None = self.raw.get("kind")
+        return kind
+
+    @property
+    def title(self) -> str:
+        """A short text for people. From servers up to 0.3.0, the main class."""
+        title: str = self.raw.get("title", self.main_class)
+        return title
+
+    @property
     def exit_code(self) -> int | None:
         """That of an application that has ended by itself. Lists of jobs leave it out."""
         code: int | None = self.raw.get("application", {}).get("exitCode")

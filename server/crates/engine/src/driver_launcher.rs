@@ -376,7 +376,7 @@ impl Shared {
             }
             // An executable's argument may begin like an application's class.
             (None, None)
-                if application::is_application(job) && application::Spec::is_in(&files.config) =>
+                if job.kind().is_application() && application::Spec::is_in(&files.config) =>
             {
                 JobEnd::loading_failed(
                     "an application needs Spark, and this context has doyen.engine=process",

@@ -10,7 +10,7 @@ use super::job::{JobChild, JobControl, JobEnd, JobFiles, Step, unless_over};
 use super::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit};
 use super::result::{RESULT_BYTES_MAX, too_large};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
-use doyen_core::records::rows::QUERY_CLASS;
+use doyen_core::records::kind::JobKind;
 use std::io::Read;
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub(super) async fn run(
     running: impl AsyncFnOnce(),
 ) -> JobEnd {
     // An executable may have any argument.
-    if job.main_class == QUERY_CLASS && job.class_path.is_empty() {
+    if job.kind() == JobKind::Query && job.class_path.is_empty() {
         return JobEnd::loading_failed(
             "a query needs a Spark context, and this one has doyen.engine = process",
         );

@@ -2,7 +2,7 @@
 //!
 //! | of the job | holds |
 //! | --- | --- |
-//! | `main_class` | [`PREFIX`], then the class or the file's name. No class has a colon, so an older driver refuses it |
+//! | `main_class` | its kind, with the class or the file's name |
 //! | `class_path` | the files that lie in the binary store, which keeps them while the job has not ended |
 //! | `config` | a [`Spec`] under the key `sparkSubmit` |
 //! | `error` | the exit code, unless it is 0: see [`exit_code`] |
@@ -11,8 +11,6 @@ use doyen_core::records::job::{JobError, JobRecord, JobState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How the `main_class` of an application begins.
-pub const PREFIX: &str = "main:";
 /// The `doyen.engine` of a context in which one application starts Spark itself. Only the server sets it.
 pub const ENGINE: &str = "application";
 
@@ -182,10 +180,6 @@ pub fn check_name(name: &str) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-pub fn is_application(job: &JobRecord) -> bool {
-    job.main_class.starts_with(PREFIX)
 }
 
 /// The error of an application whose exit code is not 0.

@@ -3,8 +3,6 @@
 use doyen_core::identity::Incarnation;
 use serde::{Deserialize, Serialize};
 
-/// The `main_class` of a statement's job.
-pub const MAIN_CLASS: &str = "doyen:statement";
 /// The most rows that an SQL statement may ask for.
 pub const ROWS_MAX: u32 = 1_000_000;
 /// A longer text ends the JVM of an earlier release's driver.

@@ -2,6 +2,7 @@
 //!
 //! It is resolved once, so that a retry cannot reach another job that has begun to match meanwhile.
 
+use super::jobs::title;
 use super::output::{cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
@@ -53,7 +54,7 @@ pub(super) async fn resolve_to_change(client: &Client, text: &str) -> Result<Str
 fn ambiguous(text: &str, jobs: &[Value]) -> String {
     let line = |job: &Value| {
         let (id, status) = (cell(&job["jobId"]), cell(&job["status"]));
-        let name = cell(job.get("name").unwrap_or(&job["classPath"]));
+        let name = title(job);
         format!("\n  {id}  {status:8}  {}  {name}", time(&job["startTime"]))
     };
     let lines: String = jobs.iter().take(CANDIDATES_SHOWN).map(line).collect();

@@ -6,6 +6,7 @@ use super::output::{self, cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_core::records::kind::JobKind;
 use doyen_service::selection::status_named;
 use doyen_stores::records::how_killed;
 use doyen_support::text;
@@ -130,14 +131,23 @@ fn print_table(jobs: &[Value]) {
             time(&job["startTime"]),
             duration(job),
             context(job),
-            cell(&job["classPath"]),
+            title(job),
             names.join(","),
             cell(&job["user"]),
         ]
     });
-    let headings = ["job", "status", "started", "duration", "context", "class"];
-    let wrapped = ["context", "class", "binary"];
+    let headings = ["job", "status", "started", "duration", "context", "title"];
+    let wrapped = ["context", "title", "binary"];
     output::table_with(&headings, &["binary", "owner"], &wrapped, rows.collect());
+}
+
+/// Older servers send no `title`.
+pub(super) fn title(job: &Value) -> String {
+    if let Some(title) = job["title"].as_str() {
+        return title.to_owned();
+    }
+    let name = cell(job.get("name").unwrap_or(&job["classPath"]));
+    JobKind::decode(&name).title().to_owned()
 }
 
 fn binaries(job: &Value) -> impl Iterator<Item = &Value> {
@@ -172,7 +182,7 @@ async fn list(client: &Client, args: &JobsArgs) -> Result<Vec<Value>, Error> {
 fn context(job: &Value) -> String {
     let name = cell(&job["context"]);
     let class = cell(&job["classPath"]);
-    let id = name.strip_suffix(&format!("-{}", class.trim_start_matches("main:")));
+    let id = name.strip_suffix(&format!("-{}", JobKind::decode(&class).context_suffix()));
     match id.map(uuid::Uuid::try_parse) {
         Some(Ok(_)) => "(ad-hoc)".to_owned(),
         _ => name,
@@ -218,7 +228,8 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         ("status", job.status.clone()),
         ("progress", progress(&job.progress)),
         ("attempt", cell(&fields["attempt"])),
-        ("class", cell(&fields["classPath"])),
+        ("kind", cell(&fields["kind"])),
+        ("title", title(&fields)),
         ("binary", versions.join("\n")),
         ("context", cell(&fields["context"])),
         ("application", cell(&fields["application"]["applicationId"])),
@@ -261,6 +272,18 @@ pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_has_a_title_also_from_a_server_that_sends_none() {
+        for (job, expected) in [
+            (json!({"classPath": "a", "name": "b", "title": "c"}), "c"),
+            (json!({"classPath": "-n", "name": "echo -n"}), "echo -n"),
+            (json!({"classPath": "main:etl.py"}), "etl.py"),
+            (json!({"classPath": "doyen:sql"}), "SQL query"),
+        ] {
+            assert_eq!(title(&job), expected);
+        }
+    }
 
     #[test]
     fn a_failing_callback_shows_its_cause() {

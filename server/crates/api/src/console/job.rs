@@ -8,7 +8,7 @@ use crate::rest::jobs::indented;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, Payload};
-use doyen_core::records::rows::QUERY_CLASS;
+use doyen_core::records::kind::JobKind;
 use doyen_service::binaries::{self, Version};
 use doyen_service::jobs::{self, rerun};
 use doyen_service::owners::{is_site, owner_name};
@@ -64,7 +64,7 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         div id="outcome" data-live {
             @if let Some(error) = shown_error(&job) { (widgets::error("Error", &error)) }
             @if let Some(result) = &job.result {
-                @if job.main_class == QUERY_CLASS && caller.has(Permission::JobsStart) {
+                @if job.kind() == JobKind::Query && caller.has(Permission::JobsStart) {
                     (card("Result", &html! { p { a href=(url("/console/sql?job=", id)) { "Show the rows" } } }))
                 } @else {
                     (card("Result", &json(result, &path)))
@@ -154,7 +154,7 @@ async fn run_again(app: &App, caller: &Caller, job: &JobRecord) -> Markup {
         Payload::Inline(text) => text.as_str(),
         Payload::Object(_) => "",
     };
-    let caution = match rerun::has_uris(&job.main_class, &job.class_path, config) {
+    let caution = match rerun::has_uris(job.kind(), &job.class_path, config) {
         true => " It has files by URI, which may have changed since it ran.",
         false => "",
     };

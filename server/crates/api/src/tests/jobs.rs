@@ -6,7 +6,7 @@ use doyen_core::identity::{JobId, hour_of};
 use doyen_core::output::Answer;
 use doyen_core::records::Rest;
 use doyen_core::records::context::ContextState;
-use doyen_core::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
+use doyen_core::records::job::{BinaryType, JobError, JobRecord, JobRefusal, JobState, Payload};
 use doyen_core::records::long_lived::LongLivedRecord;
 use doyen_core::store::encode;
 use doyen_core::store::transaction::Change;
@@ -22,9 +22,34 @@ fn plain(text: &str) -> String {
 
 fn report(job: &JobRecord, duration: &str, status: &str, more: &str) -> String {
     format!(
-        r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","name":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"{duration}","status":"{status}"{more}}}"#,
+        r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","name":"com.acme.Count","kind":"job","title":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"{duration}","status":"{status}"{more}}}"#,
         job.id, job.context
     )
+}
+
+#[tokio::test]
+async fn a_job_has_its_kind_and_title_beside_its_stored_class() {
+    let world = World::new();
+    let etl = context("etl", ContextState::Running);
+    world.put_context(&etl);
+    let jar = BinaryType::Jar;
+    let program = BinaryType::Executable;
+    for (class, binary_type, kind, title) in [
+        ("a.Count", jar, "job", "a.Count"),
+        ("main:a.Main", jar, "application", "a.Main"),
+        ("doyen:sql", jar, "query", "SQL query"),
+        ("doyen:statement", jar, "statement", "Livy statement"),
+        ("main:x", program, "job", "wordcount main:x"),
+    ] {
+        let mut record = job(&etl, JobState::Running);
+        record.main_class = class.to_owned();
+        record.class_path[0].binary_type = binary_type;
+        world.put_job(&record);
+        let seen = world.get(&format!("/jobs/{}", record.id)).await;
+        let report: serde_json::Value = serde_json::from_str(&seen.body).unwrap();
+        let shown = json!([report["classPath"], report["kind"], report["title"]]);
+        assert_eq!(shown, json!([class, kind, title]));
+    }
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ mod publisher;
 pub mod relay;
 mod shipper;
 
-use super::application::is_application;
 use super::driver_launcher::DriverLauncher;
 use super::held;
 use super::paths::{DriverFolder, plain_name};
@@ -110,7 +109,7 @@ impl Launcher for ObservedLauncher {
 
     async fn begin(&self, effect: Effect, reports: Reports) {
         self.0.unhurried.send_if_modified(|jobs| match &effect {
-            Effect::StartJob { job } => is_application(job) && jobs.insert(job.id.clone()),
+            Effect::StartJob { job } => job.kind().is_application() && jobs.insert(job.id.clone()),
             Effect::KillJob { job } => jobs.remove(job),
             Effect::StopEngine => !std::mem::take(jobs).is_empty(),
             _ => false,

@@ -32,7 +32,7 @@ pub(super) use connect::ConnectService;
 pub use installation::{Installation, default_python};
 pub use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
 
-use super::application::{ENGINE, is_application};
+use super::application::ENGINE;
 use super::base::EngineBase;
 use super::copies::{CopyForm, UsedCopy};
 use super::driver_setup::ResultStore;
@@ -43,8 +43,8 @@ use conf::SparkConf;
 use doyen_config::spark_settings::{DEFAULTED, masked};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
+use doyen_core::records::kind::JobKind;
 use doyen_core::records::orphans::settings_object;
-use doyen_core::records::rows::QUERY_CLASS;
 use doyen_stores::logs::status::Inspection;
 use host::{Host, Ready, Rendezvous};
 use placed::Placed;
@@ -229,13 +229,13 @@ impl SparkEngine {
         control: JobControl,
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
-        if self.own.is_some() || is_application(job) {
+        if self.own.is_some() || job.kind().is_application() {
             return application::run(self, base, job, files, control, running).await;
         }
-        if job.main_class == doyen_jobs::statement::MAIN_CLASS {
+        if job.kind() == JobKind::Statement {
             return self.sessions.run(job, files, control, running).await;
         }
-        if job.main_class == QUERY_CLASS {
+        if job.kind() == JobKind::Query {
             return query::run(&self.host, base, job, files, control, running).await;
         }
         let class_path = match unless_over(&control, ClassPath::fetch(base, job)).await {

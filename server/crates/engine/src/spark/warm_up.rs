@@ -8,7 +8,7 @@ use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobError, JobRecord, Payload};
-use doyen_core::records::rows::QUERY_CLASS;
+use doyen_core::records::kind::JobKind;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -33,7 +33,13 @@ pub(super) async fn run(host: &Host, base: &EngineBase) -> Result<(), JobError> 
         let (id, context) = (JobId::new(format!("warm-up-{number}")), &base.context);
         let job = JobRecord {
             config: Payload::Inline(json!({"doyen": {"sql": sql}}).to_string()),
-            ..JobRecord::new(id, context.id.clone(), "", QUERY_CLASS, context.started)
+            ..JobRecord::new(
+                id,
+                context.id.clone(),
+                "",
+                JobKind::Query.encode(),
+                context.started,
+            )
         };
         let files = JobFiles::make(&base.folder, &job, &*base.setup.binaries).await;
         let files = files.map_err(|e| failed(format!("the warm-up cannot be prepared: {e}")))?;

@@ -18,10 +18,11 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
+use doyen_core::records::kind::JobKind;
 use doyen_core::records::orphans::settings_object;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::Query;
-use doyen_jobs::application::{PREFIX, Resource, Spec, check_name};
+use doyen_jobs::application::{Resource, Spec, check_name};
 use doyen_stores::records::record;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio_util::io::ReaderStream;
 
-pub use doyen_jobs::application::{SparkApplication, exit_code, is_application};
+pub use doyen_jobs::application::{SparkApplication, exit_code};
 
 /// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
 const UPLOAD: &str = "upload:";
@@ -161,7 +162,7 @@ pub async fn prepare(
         conf: application.context.map(|_| conf).unwrap_or_default(),
     };
     spec.check().map_err(Error::Invalid)?;
-    let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
+    let main_class = JobKind::Application(spec.class.as_ref().unwrap_or(&spec.file.name)).encode();
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
     class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
     let config = spec.to_config();
@@ -190,7 +191,7 @@ pub async fn submit(
     let (context_name, pin, adhoc) = match &application.place {
         Place::Shared { name, pin } => (name.clone(), pin.clone(), None),
         Place::Own { prefix, settings } => {
-            let label = application.main_class.trim_start_matches(PREFIX);
+            let label = JobKind::decode(&application.main_class).context_suffix();
             let (name, adhoc) = submit::adhoc(service, prefix, label, settings.clone());
             (name, None, Some(adhoc))
         }

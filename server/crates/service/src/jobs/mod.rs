@@ -20,6 +20,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
 use doyen_core::records::grants::Right;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobState, Payload};
+use doyen_core::records::kind::JobKind;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryError, Content};
@@ -322,8 +323,24 @@ pub fn killed_by(job: &JobRecord) -> Option<&str> {
         .filter(|user| *user != doyen_auth::ANONYMOUS)
 }
 
-/// What a job is called in lists: its main class, or an executable with its argument.
+/// The kind that users see. An executable's argument may look like any other kind.
+pub fn shown_kind(job: &JobRecord) -> JobKind<'_> {
+    match executable(job) {
+        Some(_) => JobKind::Job(&job.main_class),
+        None => job.kind(),
+    }
+}
+
+/// What a job is called for people.
 pub fn title(job: &JobRecord) -> Cow<'_, str> {
+    match shown_kind(job) {
+        JobKind::Job(_) => name(job),
+        kind => kind.title().into(),
+    }
+}
+
+/// A job's `main_class`, or an executable with its argument.
+pub fn name(job: &JobRecord) -> Cow<'_, str> {
     match executable(job) {
         Some(entry) if entry.name != job.main_class => {
             format!("{} {}", entry.name, job.main_class).into()

@@ -3,7 +3,6 @@
 //! Whatever is gone is named in a refusal; nothing newer takes its place. Only the job's owner may do
 //! it, because the new job could print the secrets in the configuration or in the context's settings.
 
-use super::application::is_application;
 use super::submit::{self, Callback, Checked, Submitted};
 use crate::contexts::{names, settings};
 use crate::limits::Share;
@@ -14,10 +13,9 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::{NewAdhoc, RequestKey};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryRecord, BinaryType, ClassPathEntry, JobRecord, Payload};
-use doyen_core::records::rows::QUERY_CLASS;
+use doyen_core::records::kind::JobKind;
 use doyen_core::store::transaction::Query;
-use doyen_jobs::application::{PREFIX, Spec};
-use doyen_jobs::statement;
+use doyen_jobs::application::Spec;
 use doyen_runtime::store::BinaryError;
 use doyen_stores::records::record;
 use std::time::Duration;
@@ -81,7 +79,11 @@ pub async fn rerun(
         plan(service, caller, id, options.context)
     });
     let plan = idempotency::unless_known(service, options.key.as_ref(), plan.await).await?;
-    let has_uris = has_uris(&plan.main_class, &plan.class_path, &plan.config);
+    let has_uris = has_uris(
+        JobKind::decode(&plan.main_class),
+        &plan.class_path,
+        &plan.config,
+    );
     let job = Checked {
         main_class: &plan.main_class,
         class_path: plan.class_path,
@@ -115,7 +117,7 @@ pub fn check(caller: &Caller, job: &JobRecord) -> Result<(), Error> {
             job.user
         )));
     }
-    let reason = if job.main_class == statement::MAIN_CLASS {
+    let reason = if job.kind() == JobKind::Statement {
         "it is a statement of a Livy session; post its code to a session"
     } else if job.imported().is_some() {
         "it was imported from spark-jobserver; submit it as a new job"
@@ -131,7 +133,7 @@ pub fn check(caller: &Caller, job: &JobRecord) -> Result<(), Error> {
 
 /// Whether its end may have dropped the configuration or the class path (rule W6).
 fn was_shortened(job: &JobRecord) -> bool {
-    let needs_class_path = job.main_class != QUERY_CLASS && !is_application(job);
+    let needs_class_path = !matches!(job.kind(), JobKind::Query | JobKind::Application(_));
     let was_too_large =
         (job.error.as_ref()).is_some_and(|error| error.error_class == "doyen.RecordTooLarge");
     (needs_class_path && job.class_path.is_empty())
@@ -170,10 +172,12 @@ async fn plan(
 }
 
 /// Whether a job has files by URI, whose content may have changed since it ran.
-pub fn has_uris(main_class: &str, class_path: &[ClassPathEntry], config: &str) -> bool {
+pub fn has_uris(kind: JobKind<'_>, class_path: &[ClassPathEntry], config: &str) -> bool {
     let is_stored =
         |name: &str| (class_path.iter()).any(|entry| entry.name == name && entry.hash.is_some());
-    let spec = (main_class.starts_with(PREFIX)).then(|| Spec::parse(config.as_bytes()));
+    let spec = kind
+        .is_application()
+        .then(|| Spec::parse(config.as_bytes()));
     match spec {
         Some(Ok(spec)) => spec.resources().any(|file| !is_stored(&file.from)),
         _ => class_path.iter().any(|entry| entry.hash.is_none()),
@@ -212,7 +216,7 @@ async fn same_place(
                 check_entry(service, &asker, job, entry).await?;
             }
             let prefix = submit::context_prefix(caller, reused.proxy_user.as_deref());
-            let label = job.main_class.trim_start_matches(PREFIX);
+            let label = job.kind().context_suffix();
             let (name, adhoc) = submit::adhoc(service, &prefix, label, reused.text);
             Ok(Place {
                 name,
@@ -246,7 +250,7 @@ async fn other_place(
     old: Option<&ContextRecord>,
     name: &str,
 ) -> Result<Place, Error> {
-    if is_application(job) && old.is_some_and(|context| context.adhoc) {
+    if job.kind().is_application() && old.is_some_and(|context| context.adhoc) {
         return Err(Error::Invalid(format!(
             "job {} is an application with a context of its own, whose settings it would lose: \
              leave out `context`",
@@ -319,9 +323,9 @@ mod tests {
             JobRecord::new(JobId::new("j"), ContextId::new("c"), "etl", class, Stamp(1))
         };
         let refusal = |job: &JobRecord| check(&Caller::default(), job).unwrap_err().to_string();
-        assert!(refusal(&job(statement::MAIN_CLASS)).contains("Livy session"));
+        assert!(refusal(&job(&JobKind::Statement.encode())).contains("Livy session"));
         assert!(refusal(&job("WithoutClassPath")).contains("too large"));
-        let mut query = job(QUERY_CLASS);
+        let mut query = job(&JobKind::Query.encode());
         check(&Caller::default(), &query).unwrap();
         query.set_imported(Completeness::Whole);
         assert!(refusal(&query).contains("imported"));

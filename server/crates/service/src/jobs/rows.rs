@@ -12,7 +12,8 @@ use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
-use doyen_core::records::rows::{PIECES_MAX, QUERY_CLASS, RowObjects};
+use doyen_core::records::kind::JobKind;
+use doyen_core::records::rows::{PIECES_MAX, RowObjects};
 use doyen_runtime::store::{BinaryDao, BinaryError};
 use doyen_stores::rows::encoder::{CHUNK_BYTES, Encoder, Format};
 use doyen_stores::rows::{IndexEntry, PIECE_BYTES_MAX, QueryResult, Storage, piece, values};
@@ -104,7 +105,7 @@ pub async fn open(
 fn result_of(job: &JobRecord) -> Result<QueryResult, Error> {
     let (id, status) = (&job.id, job.status());
     match (&job.state, &job.result) {
-        _ if job.main_class != QUERY_CLASS => Err(Error::NotFound(format!(
+        _ if job.kind() != JobKind::Query => Err(Error::NotFound(format!(
             "job {id} is no query, so it has no rows; GET /jobs/{id} has its result"
         ))),
         (JobState::Finished, Some(Payload::Inline(text))) => {

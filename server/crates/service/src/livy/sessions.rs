@@ -12,8 +12,9 @@ use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{Action, NewContext, NewObject, Report, SessionLogin, State};
 use doyen_core::records::context::ContextState;
 use doyen_core::records::job::Payload;
+use doyen_core::records::kind::JobKind;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, Timeouts};
-use doyen_jobs::statement::{self, Kind as Language, MAIN_CLASS, ROWS_MAX, Statement};
+use doyen_jobs::statement::{self, Kind as Language, ROWS_MAX, Statement};
 use doyen_support::text::cut;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
@@ -167,7 +168,7 @@ pub async fn create(
     };
     let job = matches!(context, NewContext::Existing { .. }).then(|| PlannedJob {
         id: JobId::new(uuid::Uuid::now_v7().to_string()),
-        main_class: MAIN_CLASS.to_owned(),
+        main_class: JobKind::Statement.encode(),
         class_path: Vec::new(),
         config: Payload::Inline(json!(close).to_string()),
     });

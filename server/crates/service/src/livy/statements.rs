@@ -11,9 +11,10 @@ use doyen_auth::Permission;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::livy::{self, Action, OperationError, Report, State, StatementState};
 use doyen_core::records::job::{JobError, JobRecord, JobState, Payload};
+use doyen_core::records::kind::JobKind;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, SESSION_LOST};
 use doyen_core::time::Stamp;
-use doyen_jobs::statement::{self, Kind as Language, MAIN_CLASS};
+use doyen_jobs::statement::{self, Kind as Language};
 use doyen_stores::records::error_of;
 use doyen_support::gather::{Gathered, gather};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -95,7 +96,7 @@ pub async fn post(
     let planned = PlannedJob {
         config: payload::store(service, &job, config).await?,
         id: job.clone(),
-        main_class: MAIN_CLASS.to_owned(),
+        main_class: JobKind::Statement.encode(),
         class_path: Vec::new(),
     };
     let posted = super::operate(service, client, session, Action::Post(planned)).await?;
@@ -229,7 +230,7 @@ pub async fn complete(
     let action = statement::Action::Complete { kind, code };
     let (config, _) = checked_config(service, client, &session, action).await?;
     let job = Checked {
-        main_class: MAIN_CLASS,
+        main_class: &JobKind::Statement.encode(),
         class_path: Vec::new(),
         config,
         memory,

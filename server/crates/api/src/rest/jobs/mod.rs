@@ -15,7 +15,7 @@ use axum::body::Bytes;
 use axum::http::StatusCode;
 use doyen_core::records::job::JobState;
 use doyen_service::Error;
-use doyen_service::jobs::application::{is_application, spark_application};
+use doyen_service::jobs::application::spark_application;
 use doyen_service::jobs::{self, JobConfig, Killed};
 use doyen_support::gather::{Gathered, gather};
 use report::{JobReport, with_result};
@@ -45,7 +45,7 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         JobState::Finished => jobs::result(&app.service, &job.record).await,
         _ => Ok(None),
     };
-    let spark = match is_application(&job.record) {
+    let spark = match job.record.kind().is_application() {
         // The job's state must not depend on the binary store.
         true => Some(
             spark_application(&app.service, &job.record)

@@ -8,7 +8,7 @@ use crate::http::request::ApiRequest;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
-use doyen_core::records::rows::QUERY_CLASS;
+use doyen_core::records::kind::JobKind;
 use doyen_service::Error;
 use doyen_service::jobs::submit::{self, Callback, Submission, Target};
 use doyen_support::{allowance, encoding};
@@ -84,7 +84,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     let callback = query.get("callbackUrl");
     let callback = callback.map(|url| Callback::check(&app.service, url));
     let submission = Submission {
-        main_class: QUERY_CLASS,
+        main_class: &JobKind::Query.encode(),
         class_path: &[],
         config,
         key,

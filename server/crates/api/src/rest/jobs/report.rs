@@ -7,8 +7,9 @@ use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::records::callback::{self, CallbackReport};
 use doyen_core::records::job::{JobRecord, JobState};
+use doyen_core::records::kind;
 use doyen_service::jobs::application::{SparkApplication, exit_code};
-use doyen_service::jobs::{Job, JobResult, title};
+use doyen_service::jobs::{Job, JobResult, name, shown_kind, title};
 use doyen_stores::logs::status::Progress;
 use doyen_stores::records::error_of;
 use doyen_support::time::{duration, instant};
@@ -25,11 +26,16 @@ pub(crate) struct JobReport<'a> {
     job_id: &'a str,
     #[schema(format = DateTime)]
     start_time: String,
-    /// The main class.
+    /// The main class. A job of another `kind` than `job` has a marker here.
     class_path: &'a str,
-    /// What to call it: the main class, or an executable with its argument.
+    /// `classPath`, or an executable with its argument.
     #[schema(value_type = String)]
     name: Cow<'a, str>,
+    kind: JobKind,
+    /// A short text for people: the class, an executable with its argument, an application's class or
+    /// file, `SQL query` or `Livy statement`.
+    #[schema(value_type = String)]
+    title: Cow<'a, str>,
     /// Who submitted it.
     user: &'a str,
     /// Who killed it, or deleted its context before it had ended.
@@ -108,7 +114,9 @@ impl<'a> JobReport<'a> {
     /// The record of an event has only a part of the class path.
     pub(crate) fn of_event(job: &'a JobRecord) -> Self {
         Self {
-            name: title(job),
+            name: name(job),
+            kind: shown_kind(job).into(),
+            title: title(job),
             user: &job.user,
             killed_by: doyen_service::jobs::killed_by(job),
             binaries: None,
@@ -157,6 +165,27 @@ impl<'a> JobReport<'a> {
             killed_by: None,
             result: None,
             ..Self::of(job)
+        }
+    }
+}
+
+/// What a job runs: `job` is a job class or an executable.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum JobKind {
+    Job,
+    Application,
+    Query,
+    Statement,
+}
+
+impl From<kind::JobKind<'_>> for JobKind {
+    fn from(kind: kind::JobKind<'_>) -> Self {
+        match kind {
+            kind::JobKind::Application(_) => Self::Application,
+            kind::JobKind::Query => Self::Query,
+            kind::JobKind::Statement => Self::Statement,
+            _ => Self::Job,
         }
     }
 }

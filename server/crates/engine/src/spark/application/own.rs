@@ -1,7 +1,7 @@
 //! What both deploy modes share of a context in which one application starts Spark itself.
 
 use super::files::{Located, spec_of};
-use crate::application::{SparkApplication, Spec, is_application};
+use crate::application::{SparkApplication, Spec};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::paths::tail_of;
@@ -73,7 +73,7 @@ impl OwnContext {
         control: &JobControl,
         launch: impl AsyncFnOnce(Launch<'_>) -> JobEnd,
     ) -> JobEnd {
-        if !is_application(job) || self.is_taken.swap(true, Ordering::Relaxed) {
+        if !job.kind().is_application() || self.is_taken.swap(true, Ordering::Relaxed) {
             let text = "this context belongs to one application, and runs no other job";
             return JobEnd::loading_failed(text);
         }

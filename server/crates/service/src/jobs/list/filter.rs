@@ -9,6 +9,7 @@ use crate::selection::{Search, Selection};
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
+use doyen_core::records::kind::JobKind;
 use doyen_core::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -53,6 +54,7 @@ impl JobClass {
         // Lists call an executable's job by the program and its argument.
         let title = |entry: &EntryName| format!("{} {}", entry.name, self.main_class);
         search.matches(&self.main_class)
+            || search.matches(JobKind::decode(&self.main_class).title())
             || (self.class_path.first()).is_some_and(|entry| search.matches(&title(entry)))
             || search.matches(&self.context_name)
             || self
