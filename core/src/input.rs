@@ -370,6 +370,15 @@ pub enum EffectReport {
         /// Whether any is connected now.
         has_clients: bool,
     },
+    /// Driver: as [`Self::JobFailed`], of an application that has ended by itself.
+    JobExited {
+        /// The job that failed.
+        job: JobId,
+        /// Its exit code.
+        code: i32,
+        /// The error, as responses show it.
+        error: JobError,
+    },
 }
 
 /// What is known of an attempt's processes.

@@ -1,7 +1,8 @@
 //! Decodes the `rest` of each record that has [extensions](super::extension), and checks them.
 
 use super::{
-    Rest, call, callback, expired, grants, history, imported, ownership, placement, restart, spare,
+    Rest, call, callback, exit_code, expired, grants, history, imported, ownership, placement,
+    restart, spare,
 };
 use serde::{Deserialize, Deserializer};
 
@@ -51,6 +52,7 @@ pub(super) fn job<'de, D: Deserializer<'de>>(fields: D) -> Result<Rest, D::Error
     callback::REPORT.check::<D::Error>(&rest)?;
     history::STARTS.check::<D::Error>(&rest)?;
     history::KILLED_BY.check::<D::Error>(&rest)?;
+    exit_code::FIELD.check::<D::Error>(&rest)?;
     expired::FIELD.check::<D::Error>(&rest)?;
     imported::FIELD.check(&rest).map(|()| rest)
 }
@@ -124,6 +126,7 @@ mod tests {
         let report = json!({ "url": "http://h", "status": "DELIVERED", "attempts": 1 });
         for (field, valid, damaged) in [
             ("attempt", json!(2), json!("2")),
+            ("exit_code", json!(-1), json!("1")),
             ("killed_by", json!("ann"), json!(1)),
             ("callback", report, json!({ "url": "http://h" })),
             ("imported", json!("whole"), json!(true)),

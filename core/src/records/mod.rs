@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod context;
 pub mod data;
 mod decoders;
+mod exit_code;
 mod expired;
 mod extension;
 pub mod given_up;

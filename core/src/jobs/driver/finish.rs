@@ -199,6 +199,9 @@ fn ended(job: &Job, outcome: Outcome, env: &Env) -> JobRecord {
         result: outcome.result,
         ..with_start(job)
     };
+    if let Some(code) = outcome.exit_code {
+        record.set_exit_code(code);
+    }
     if let Some(context) = env.context() {
         record.note_stop(context);
     }

@@ -31,7 +31,10 @@ impl Attempt {
             EffectReport::JobFinished { job, result } => {
                 self.over(&job, Outcome::finished(result, env.stamp()));
             }
-            EffectReport::JobFailed { job, error } => self.failed(&job, error, env),
+            EffectReport::JobFailed { job, error } => self.failed(&job, error, None, env),
+            EffectReport::JobExited { job, code, error } => {
+                self.failed(&job, error, Some(code), env);
+            }
             EffectReport::JobKilled { job, rung } => {
                 let asked = self.jobs.table.get(&job).is_some_and(|one| one.kill_sent);
                 if !asked && self.interrupt(&job, env) {
@@ -69,7 +72,7 @@ impl Attempt {
             // The job can no longer be hidden from job lists (J3).
             Some(Stage::Running) => {
                 let text = format!("The engine refused job {id} after it had said that it runs");
-                return self.failed(id, JobError::new("doyen.EngineError", text), env);
+                return self.failed(id, JobError::new("doyen.EngineError", text), None, env);
             }
             Some(Stage::Vanished) => {
                 self.jobs.settle(id);
@@ -89,7 +92,7 @@ impl Attempt {
         }
     }
 
-    fn failed(&mut self, id: &JobId, error: JobError, env: &mut Env) {
+    fn failed(&mut self, id: &JobId, error: JobError, exit_code: Option<i32>, env: &mut Env) {
         let has = |job: &super::slots::Job| job.is_busy();
         if !self.jobs.table.get(id).is_some_and(has) {
             return;
@@ -102,15 +105,19 @@ impl Attempt {
             return;
         }
         let stopping = matches!(self.engine, Engine::Stopping { .. });
-        let error = match &self.reason {
+        let (error, exit_code) = match &self.reason {
             // The job failed because the engine is stopping.
-            Some(reason) if stopping => reason.job_error(env),
-            Some(_) | None => error,
+            Some(reason) if stopping => (reason.job_error(env), None),
+            Some(_) | None => (error, exit_code),
         };
         if self.stop_on_error {
             self.stop(Reason::JobFailed(stopped_by(id, &error)), env);
         }
-        self.over(id, Outcome::failed(error, env.stamp()));
+        let outcome = Outcome {
+            exit_code,
+            ..Outcome::failed(error, env.stamp())
+        };
+        self.over(id, outcome);
     }
 
     /// A job that the engine had has ended.

@@ -37,6 +37,7 @@ pub(super) struct Outcome {
     pub(super) state: JobState,
     pub(super) result: Option<Payload>,
     pub(super) error: Option<JobError>,
+    pub(super) exit_code: Option<i32>,
     pub(super) ended: Stamp,
 }
 
@@ -47,6 +48,7 @@ impl Outcome {
             state: JobState::Finished,
             result: Some(result),
             error: None,
+            exit_code: None,
             ended,
         }
     }
@@ -58,6 +60,7 @@ impl Outcome {
             state: JobState::Error,
             result: None,
             error: Some(cut(error)),
+            exit_code: None,
             ended,
         }
     }

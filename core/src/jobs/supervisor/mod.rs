@@ -202,6 +202,7 @@ impl Supervisor {
             | EffectReport::JobRefused { .. }
             | EffectReport::JobFinished { .. }
             | EffectReport::JobFailed { .. }
+            | EffectReport::JobExited { .. }
             | EffectReport::JobKilled { .. }
             | EffectReport::ClientsChanged { .. } => return,
         }

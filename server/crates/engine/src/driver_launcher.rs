@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! StartEngine ─> keeper ─> engine child ─> EngineReady ... EngineEnded
-//! StartJob    ─> JobRunning ─> JobFinished | JobFailed | JobKilled
+//! StartJob    ─> JobRunning ─> JobFinished | JobFailed | JobExited | JobKilled
 //!             └> JobRefused | JobFailed | JobKilled
 //! ```
 
@@ -494,6 +494,7 @@ fn report_of(job: &JobRecord, end: JobEnd) -> EffectReport {
     match end {
         JobEnd::Refused(refusal) => EffectReport::JobRefused { job, refusal },
         JobEnd::Failed(error) => EffectReport::JobFailed { job, error },
+        JobEnd::Exited(code, error) => EffectReport::JobExited { job, code, error },
         JobEnd::Killed(rung) => EffectReport::JobKilled {
             job,
             rung: rung.into(),

@@ -30,6 +30,8 @@ pub(super) enum JobEnd {
     Refused(JobRefusal),
     /// It failed.
     Failed(JobError),
+    /// It is an application, and failed with this exit code.
+    Exited(i32, JobError),
     /// It was killed, by this rung.
     Killed(&'static str),
 }

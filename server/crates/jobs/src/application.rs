@@ -5,17 +5,13 @@
 //! | `main_class` | its kind, with the class or the file's name |
 //! | `class_path` | the files that lie in the binary store, which keeps them while the job has not ended |
 //! | `config` | a [`Spec`] under the key `sparkSubmit` |
-//! | `error` | the exit code, unless it is 0: see [`exit_code`] |
 
-use doyen_core::records::job::{JobError, JobRecord, JobState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The `doyen.engine` of a context in which one application starts Spark itself. Only the server sets it.
 pub const ENGINE: &str = "application";
 
-const FAILED: &str = "doyen.ApplicationFailed";
-const EXIT_CODE: &str = "the application ended with exit code ";
 const NAME_BYTES_MAX: usize = 200;
 /// For these classes `spark-submit` takes options among the application's arguments, such as another
 /// `--proxy-user` and `--class`.
@@ -180,23 +176,4 @@ pub fn check_name(name: &str) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-/// The error of an application whose exit code is not 0.
-pub fn failure(code: i32, cause: Option<&str>, stack: String) -> JobError {
-    let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-    JobError {
-        stack,
-        ..JobError::new(FAILED, format!("{EXIT_CODE}{code}{cause}"))
-    }
-}
-
-/// `None` unless the application has ended by itself. A job's record has no field for it.
-pub fn exit_code(job: &JobRecord) -> Option<i32> {
-    if job.state == JobState::Finished {
-        return Some(0);
-    }
-    let error = job.error.as_ref().filter(|e| e.error_class == FAILED)?;
-    let rest = error.message.strip_prefix(EXIT_CODE)?;
-    rest.split(':').next()?.parse().ok()
 }

@@ -147,6 +147,27 @@ fn a_job_that_ends_before_it_is_known_to_run_is_stored_all_the_same() {
     assert_eq!(world.done(2).unwrap().error, Some(error));
 }
 
+#[test]
+fn an_exit_code_is_stored_only_if_the_engine_reports_one() {
+    let mut world = World::ready(&context());
+    let error = JobError::of_exit(7, None, String::new());
+    (1..=2).for_each(|number| world.submit(&job(number)));
+    world.report(EffectReport::JobExited {
+        job: job_id(1),
+        code: 7,
+        error: error.clone(),
+    });
+    world.report(EffectReport::JobFailed {
+        job: job_id(2),
+        error: error.clone(),
+    });
+    let exited = world.done(1).unwrap();
+    assert_eq!(exited.rest["exit_code"], 7);
+    assert_eq!(exited.state, JobState::Error);
+    assert_eq!(exited.error, Some(error));
+    assert!(!world.done(2).unwrap().rest.contains_key("exit_code"));
+}
+
 /// J2: a job that was reported as running is acknowledged, whether or not that state was committed.
 /// Any other job is answered with its outcome.
 #[test]

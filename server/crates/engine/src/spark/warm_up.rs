@@ -52,7 +52,7 @@ pub(super) async fn run(host: &Host, base: &EngineBase) -> Result<(), JobError> 
         let _ = std::fs::remove_file(&files.log);
         let error = match end {
             JobEnd::Returned => continue,
-            JobEnd::Failed(error) => error,
+            JobEnd::Failed(error) | JobEnd::Exited(_, error) => error,
             JobEnd::Refused(refusal) => job.refused(&refusal),
             JobEnd::Killed(rung) => failed(format!("it was {rung}")),
         };

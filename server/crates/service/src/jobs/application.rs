@@ -1,7 +1,7 @@
 //! Applications: a class with `main`, or a Python script, that runs as under `spark-submit`.
 //!
 //! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit`] makes a job of
-//! that, at once or later and on any server. [`spark_application`] and [`exit_code`] tell what became of it.
+//! that, at once or later and on any server. [`spark_application`] tells what became of it.
 
 use super::submit::{self, Checked, Submitted};
 use crate::binaries::Absent;
@@ -31,7 +31,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio_util::io::ReaderStream;
 
-pub use doyen_jobs::application::{SparkApplication, exit_code};
+pub use doyen_jobs::application::SparkApplication;
 
 /// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
 const UPLOAD: &str = "upload:";

@@ -8,7 +8,7 @@ use axum::response::Response;
 use doyen_core::records::callback::{self, CallbackReport};
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::kind;
-use doyen_service::jobs::application::{SparkApplication, exit_code};
+use doyen_service::jobs::application::SparkApplication;
 use doyen_service::jobs::{Job, JobResult, name, shown_kind, title};
 use doyen_stores::logs::status::Progress;
 use doyen_stores::records::error_of;
@@ -144,7 +144,7 @@ impl<'a> JobReport<'a> {
         progress: Option<Progress>,
         spark: Option<SparkApplication>,
     ) -> Self {
-        let exit_code = exit_code(&job.record);
+        let exit_code = job.record.exit_code();
         Self {
             application: spark.map(|spark| ApplicationState {
                 application_id: spark.application_id,

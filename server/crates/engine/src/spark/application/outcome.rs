@@ -1,6 +1,5 @@
 //! From an application's exit code to the end of its job, with the cause of a failure.
 
-use crate::application::failure;
 use crate::job::{JobEnd, JobFiles};
 use crate::keeper::log::{LAST_BYTES, newest_of};
 use crate::keeper::protocol::Exit;
@@ -39,7 +38,7 @@ pub(super) fn of_exit(exit: Exit, files: &JobFiles) -> JobEnd {
                 128 + exit.signal.unwrap_or(0),
                 format!("it {}", exit.in_words()),
             );
-            failure(code, Some(&cause), exit.last_output).into()
+            failure(code, Some(&cause), exit.last_output)
         }
     }
 }
@@ -61,7 +60,6 @@ pub(super) fn of_result(files: &JobFiles) -> JobEnd {
                 Some(&cut(&cause, CAUSE_CHARACTERS_MAX)),
                 error.stack,
             )
-            .into()
         }
         Err(error) => {
             let message = format!("the application's exit code is not known: {error}");
@@ -79,13 +77,17 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
     }
     let log = newest_of(&files.log);
     let output = tail_of(&log, SEARCHED_BYTES);
-    JobEnd::Failed(match cause(code, &output) {
+    match cause(code, &output) {
         Some((cause, stack)) => {
             let cause = cut(&cause, CAUSE_CHARACTERS_MAX);
             failure(code, Some(&cause), cut(stack, STACK_CHARACTERS_MAX))
         }
         None => failure(code, None, tail_of(&log, LAST_BYTES as u64)),
-    })
+    }
+}
+
+fn failure(code: i32, cause: Option<&str>, stack: String) -> JobEnd {
+    JobEnd::Exited(code, JobError::of_exit(code, cause, stack))
 }
 
 /// The cause in a line, and the output from there on. Only the codes of Java, Python and `spark-submit`
