@@ -55,10 +55,10 @@ pub enum Reply<Response> {
     Response(Response),
 }
 
-/// The snapshot of a successful read, or the reason for its failure.
-pub(super) fn found(outcome: ReadOutcome) -> Result<Snapshot, String> {
+/// The snapshot of a successful read.
+pub(super) fn found(outcome: ReadOutcome) -> Option<Snapshot> {
     match outcome {
-        ReadOutcome::Snapshot(found) => Ok(found),
-        ReadOutcome::Failed { reason } => Err(reason),
+        ReadOutcome::Snapshot(found) => Some(found),
+        ReadOutcome::Failed { .. } => None,
     }
 }

@@ -69,7 +69,7 @@ impl Launch {
     /// mistaken for a failed launch.
     fn decide(&mut self, now: Time, owner: ReadOutcome) -> Next {
         let standing = found(owner).map(|found| self.tag.standing(&self.cluster, &found));
-        if standing.is_ok_and(|standing| standing != Standing::Awaited) {
+        if standing.is_some_and(|standing| standing != Standing::Awaited) {
             return Step::Done(Ok(()));
         }
         let Some(known_at) = self.known_at else {

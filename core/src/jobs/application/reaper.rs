@@ -8,7 +8,7 @@ use crate::jobs::application::executors::Executors;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
 use crate::records::layout::Layout;
-use crate::store::transaction::{Query, ReadOutcome, Snapshot};
+use crate::store::transaction::{Query, ReadOutcome};
 use crate::time::Time;
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
@@ -59,8 +59,8 @@ impl Reaper {
         let (applications, remains) = (take(&mut self.applications), take(&mut self.remains));
         let earlier = take(&mut self.abandoned);
         let owners = found(owners);
-        planted!(ReapsWithoutRecords => let owners = Ok(owners.unwrap_or_default()));
-        let Ok::<Snapshot, _>(owners) = owners else {
+        planted!(ReapsWithoutRecords => let owners = Some(owners.unwrap_or_default()));
+        let Some(owners) = owners else {
             return;
         };
         let is_abandoned = |tag: &Tag| {

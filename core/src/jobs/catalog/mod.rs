@@ -17,7 +17,7 @@ pub use grants::{GrantChange, Shareable};
 pub use owners::Requester;
 
 use crate::identity::JobId;
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::task::{Reply, Step, Task};
 use crate::planted::planted;
 use crate::records::data::DataRecord;
 use crate::records::grants::GrantError;
@@ -25,7 +25,9 @@ use crate::records::job::BinaryVersion;
 use crate::records::layout::Layout;
 use crate::store::RecordError;
 use crate::store::key::Key;
-use crate::store::transaction::{CommitOutcome, Query, Snapshot, Transaction, TransactionId};
+use crate::store::transaction::{
+    CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
+};
 use crate::time::{Stamp, Time};
 use owners::{Effect, SameBinary};
 use std::convert::Infallible;
@@ -221,10 +223,12 @@ impl Task for Change {
         let is_late = now >= *self.deadline.get_or_insert(now.after(self.timeout));
         match reply {
             Reply::Resumed => self.read(),
-            Reply::Read(outcome) => match found(outcome) {
-                Ok(found) => self.decide(&found),
-                Err(why) if is_late => Step::Done(Err(ChangeError::Unreadable(why))),
-                Err(_) => Step::Wait(READ_RETRY_INTERVAL),
+            Reply::Read(outcome) => match outcome {
+                ReadOutcome::Snapshot(found) => self.decide(&found),
+                ReadOutcome::Failed { reason } if is_late => {
+                    Step::Done(Err(ChangeError::Unreadable(reason)))
+                }
+                ReadOutcome::Failed { .. } => Step::Wait(READ_RETRY_INTERVAL),
             },
             Reply::Committed(outcome) => match self.failure(outcome) {
                 None => Step::Done(Ok(std::mem::take(&mut self.pending))),

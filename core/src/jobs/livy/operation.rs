@@ -6,12 +6,12 @@ use super::actions::{Acting, Action};
 use super::creation::{Creation, NewObject};
 use super::report::{Report, State};
 use super::writer::Writer;
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::task::{Reply, Step, Task};
 use crate::records::layout::Layout;
 use crate::records::livy::{ObjectId, ObjectRecord};
 use crate::store::RecordError;
 use crate::store::transaction::{
-    CommitOutcome, Query, Snapshot, TRANSACTION_BYTES_MAX, Transaction,
+    CommitOutcome, Query, ReadOutcome, Snapshot, TRANSACTION_BYTES_MAX, Transaction,
 };
 use crate::time::Time;
 use std::convert::Infallible;
@@ -185,9 +185,11 @@ impl Task for Operation {
         let is_late = now >= *self.deadline.get_or_insert(now.after(self.timeout));
         match reply {
             Reply::Resumed => self.read(),
-            Reply::Read(outcome) => match found(outcome) {
-                Ok(found) => self.decide(&found, is_late),
-                Err(reason) => self.unless_late(is_late, &reason, Step::Wait(PAUSE)),
+            Reply::Read(outcome) => match outcome {
+                ReadOutcome::Snapshot(found) => self.decide(&found, is_late),
+                ReadOutcome::Failed { reason } => {
+                    self.unless_late(is_late, &reason, Step::Wait(PAUSE))
+                }
             },
             Reply::Committed(outcome) => self.committed(outcome, is_late),
         }

@@ -299,8 +299,8 @@ impl Reconciler {
         self.plan(record.id, now.after(wait).after(self.delay));
     }
 
-    fn was_read(&mut self, now: Time, stage: Stage, found: Result<Snapshot, String>) -> Action {
-        let Ok(found) = found else {
+    fn was_read(&mut self, now: Time, stage: Stage, found: Option<Snapshot>) -> Action {
+        let Some(found) = found else {
             self.observed_since = None;
             match stage {
                 Stage::Following(id) => self.plan(id, now),

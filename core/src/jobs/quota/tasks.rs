@@ -10,7 +10,7 @@ use crate::records::data::DATA_OBJECT;
 use crate::records::layout::Layout;
 use crate::records::quota::{Account, Exceeded, Quota, QuotaRecord, Resource};
 use crate::store::key::Key;
-use crate::store::transaction::{CommitOutcome, Query, Snapshot, TransactionId};
+use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, TransactionId};
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -91,24 +91,29 @@ impl<T: Task> Task for Charged<T> {
 
     fn next(&mut self, now: Time, reply: Reply<T::Response>) -> Step<T::Request, Self::Outcome> {
         let ((id, mut admission), read) = match (self.admission.take(), reply) {
-            (Some(admission), Reply::Read(outcome)) => (admission, found(outcome)),
+            (Some(admission), Reply::Read(outcome)) => (admission, outcome),
             (_, reply) => return self.resume(now, reply),
         };
-        let outcome = match read.map(|found| admission.see(&found)) {
-            Ok(None) => {
+        let verdict = match read {
+            ReadOutcome::Snapshot(found) => admission.see(&found),
+            ReadOutcome::Failed { reason } => {
+                return self.resume(now, Reply::Committed(CommitOutcome::NotSent { reason }));
+            }
+        };
+        let outcome = match verdict {
+            None => {
                 let query = admission.query();
                 self.admission = Some((id, admission));
                 return Step::Read(query);
             }
-            Ok(Some(Verdict::Admitted)) => return Step::Commit(admission.transaction(id)),
-            Ok(Some(Verdict::Exceeded(exceeded))) => {
+            Some(Verdict::Admitted) => return Step::Commit(admission.transaction(id)),
+            Some(Verdict::Exceeded(exceeded)) => {
                 return Step::Done(Err(Refusal {
                     exceeded,
                     is_in_doubt: self.is_in_doubt,
                 }));
             }
-            Ok(Some(Verdict::Conflict(operation))) => CommitOutcome::Refused { operation },
-            Err(reason) => CommitOutcome::NotSent { reason },
+            Some(Verdict::Conflict(operation)) => CommitOutcome::Refused { operation },
         };
         self.resume(now, Reply::Committed(outcome))
     }
@@ -160,10 +165,13 @@ impl Task for RoomCheck {
         let Reply::Read(outcome) = reply else {
             return Step::Read(admission.query());
         };
-        match found(outcome).map(|found| admission.see(&found)) {
-            Ok(None) => Step::Read(admission.query()),
-            Ok(Some(Verdict::Exceeded(exceeded))) => Step::Done(Some(exceeded)),
-            Ok(Some(Verdict::Admitted | Verdict::Conflict(_))) | Err(_) => Step::Done(None),
+        let Some(found) = found(outcome) else {
+            return Step::Done(None);
+        };
+        match admission.see(&found) {
+            None => Step::Read(admission.query()),
+            Some(Verdict::Exceeded(exceeded)) => Step::Done(Some(exceeded)),
+            Some(Verdict::Admitted | Verdict::Conflict(_)) => Step::Done(None),
         }
     }
 }
@@ -208,13 +216,13 @@ impl Task for UsageSurvey {
     fn next(&mut self, _: Time, reply: Reply<Infallible>) -> Step<Infallible, Self::Outcome> {
         let usage = &mut self.usage;
         if let Reply::Read(outcome) = reply {
-            match (found(outcome), usage.census.query()) {
-                (Ok(found), Some(_)) => usage.census.see(&found),
-                (Ok(found), None) => {
+            match (outcome, usage.census.query()) {
+                (ReadOutcome::Snapshot(found), Some(_)) => usage.census.see(&found),
+                (ReadOutcome::Snapshot(found), None) => {
                     usage.roles = found;
                     return Step::Done(Ok(usage.clone()));
                 }
-                (Err(reason), _) => return Step::Done(Err(reason)),
+                (ReadOutcome::Failed { reason }, _) => return Step::Done(Err(reason)),
             }
         }
         Step::Read(usage.census.query().unwrap_or_else(|| self.roles.clone()))

@@ -47,6 +47,15 @@ pub fn class_path_objects(context: &ContextRecord) -> Vec<String> {
     hashes.map(str::to_owned).collect()
 }
 
+/// Why a search cannot tell which objects are unreferenced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SearchError {
+    #[error(transparent)]
+    Record(RecordError),
+    #[error("folder `{0}` cannot be read to its end")]
+    IncompleteFolder(Key),
+}
+
 impl ReferenceSearch {
     pub(super) fn new(layout: Layout, objects: Vec<String>, page_records: usize) -> Self {
         let mut segments: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -101,21 +110,21 @@ impl ReferenceSearch {
     ///
     /// # Errors
     /// A record or folder cannot be read. It may reference any object, so nothing may be deleted.
-    pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), String> {
+    pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), SearchError> {
         let Some((source, query)) = self.reads.pop_front() else {
             return Ok(());
         };
         match (query.next_pages(found), found.more.first()) {
             (Some(next), _) => {
-                planted!(SweepReadsOnePage => return self.strike(&source, found).map_err(|e| e.to_string()));
+                planted!(SweepReadsOnePage => return self.strike(&source, found).map_err(SearchError::Record));
                 self.reads.push_front((source.clone(), next));
             }
             (None, Some(folder)) => {
-                return Err(format!("folder `{folder}` cannot be read to its end"));
+                return Err(SearchError::IncompleteFolder(folder.clone()));
             }
             (None, None) => {}
         }
-        self.strike(&source, found).map_err(|e| e.to_string())
+        self.strike(&source, found).map_err(SearchError::Record)
     }
 
     /// The objects that no record references.

@@ -2,14 +2,14 @@
 
 use super::{StorageRequest, StorageResponse};
 use crate::identity::{ContextId, JobId, hour_of};
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::task::{Reply, Step, Task};
 use crate::planted::planted;
 use crate::records::job::JobRecord;
 use crate::records::layout::Layout;
 use crate::records::reports::{LogSegments, owner_of_report};
 use crate::store::key::Key;
 use crate::store::transaction::{
-    CommitOutcome, Query, Snapshot, Stored, Transaction, TransactionId, Version,
+    CommitOutcome, Query, ReadOutcome, Snapshot, Stored, Transaction, TransactionId, Version,
 };
 use crate::time::{Stamp, Time};
 use std::time::Duration;
@@ -39,6 +39,17 @@ struct Report {
     key: Key,
     version: Version,
     segments: Vec<String>,
+}
+
+/// Why a cleanup ended early.
+#[derive(Debug, thiserror::Error)]
+enum CleanupError {
+    #[error("a record was changed meanwhile")]
+    Conflict,
+    #[error("the store did not respond in time")]
+    Timeout,
+    #[error("{0}")]
+    Store(String),
 }
 
 type Next = Step<StorageRequest, Result<usize, String>>;
@@ -119,22 +130,23 @@ impl ReportCleanup {
         Step::Commit(Transaction::new(id).delete(report.key.clone(), report.version))
     }
 
-    fn take(&mut self, reply: Reply<StorageResponse>) -> Result<(), String> {
+    fn take(&mut self, reply: Reply<StorageResponse>) -> Result<(), CleanupError> {
         match reply {
-            Reply::Read(outcome) if self.owner_reads_left > 0 => self.take_owners(&found(outcome)?),
-            Reply::Read(outcome) => self.take_page(&found(outcome)?),
+            Reply::Read(ReadOutcome::Snapshot(found)) if self.owner_reads_left > 0 => {
+                self.take_owners(&found);
+            }
+            Reply::Read(ReadOutcome::Snapshot(found)) => self.take_page(&found),
             Reply::Committed(CommitOutcome::Committed { .. }) => {
                 self.orphans.pop();
                 self.deleted = self.deleted.saturating_add(1);
             }
-            Reply::Committed(CommitOutcome::Refused { .. }) => {
-                return Err("a record was changed meanwhile".to_owned());
+            Reply::Committed(CommitOutcome::Refused { .. }) => return Err(CleanupError::Conflict),
+            Reply::Committed(CommitOutcome::Unknown) => return Err(CleanupError::Timeout),
+            Reply::Read(ReadOutcome::Failed { reason })
+            | Reply::Committed(CommitOutcome::NotSent { reason })
+            | Reply::Response(StorageResponse::Failed(reason)) => {
+                return Err(CleanupError::Store(reason));
             }
-            Reply::Committed(CommitOutcome::Unknown) => {
-                return Err("the store did not respond in time".to_owned());
-            }
-            Reply::Committed(CommitOutcome::NotSent { reason })
-            | Reply::Response(StorageResponse::Failed(reason)) => return Err(reason),
             Reply::Resumed | Reply::Response(_) => {}
         }
         Ok(())
@@ -161,7 +173,7 @@ impl Task for ReportCleanup {
     fn next(&mut self, _: Time, reply: Reply<StorageResponse>) -> Next {
         match self.take(reply) {
             Ok(()) => self.go_on(),
-            Err(why) => Step::Done(Err(why)),
+            Err(error) => Step::Done(Err(error.to_string())),
         }
     }
 }

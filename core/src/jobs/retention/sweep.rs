@@ -6,10 +6,11 @@
 
 use super::references::ReferenceSearch;
 use super::{StorageRequest, StorageResponse};
-use crate::jobs::task::{Reply, Step, Task, found};
+use crate::jobs::task::{Reply, Step, Task};
 use crate::planted::planted;
 use crate::records::layout::Layout;
 use crate::records::orphans::{LOOK_AGAIN_AFTER, UNNAMED_AFTER};
+use crate::store::transaction::ReadOutcome;
 use crate::time::Time;
 use std::mem::take;
 use std::time::Duration;
@@ -189,11 +190,16 @@ impl Task for Sweep {
                 None => Step::Request(StorageRequest::IsHolder),
             },
             (Reply::Response(response), _) => self.responded(now, response),
-            (Reply::Read(outcome), Some(mut search)) => {
-                match found(outcome).and_then(|found| search.see(&found)) {
+            (Reply::Read(ReadOutcome::Snapshot(found)), Some(mut search)) => {
+                match search.see(&found) {
                     Ok(()) => self.search(now, search),
-                    Err(why) => self.end_round(self.policy.retry_interval, Err(why)),
+                    Err(error) => {
+                        self.end_round(self.policy.retry_interval, Err(error.to_string()))
+                    }
                 }
+            }
+            (Reply::Read(ReadOutcome::Failed { reason }), Some(_)) => {
+                self.end_round(self.policy.retry_interval, Err(reason))
             }
             (other, _) => unreachable!("the sweep did not ask for {other:?}"),
         }
