@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
@@ -12,18 +13,35 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
+/// A panic that was caught.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Panic {
+    message: String,
+    /// The file, line and column, if known.
+    place: Option<String>,
+}
+
+impl fmt::Display for Panic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.place {
+            Some(place) => write!(f, "{} at {place}", self.message),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
 /// Does something that may panic as what is simulated may.
 ///
 /// # Errors
 /// What the panic said, and where in the code, when the place is known.
-pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     HOOK.call_once(install);
     let before = EXPECTED.replace(true);
     let result = catch_unwind(AssertUnwindSafe(work));
     EXPECTED.set(before);
-    result.map_err(|panic| {
-        let place = PLACE.take().map(|place| format!(" at {place}"));
-        format!("{}{}", words(&*panic), place.unwrap_or_default())
+    result.map_err(|panic| Panic {
+        message: words(&*panic).to_owned(),
+        place: PLACE.take(),
     })
 }
 
@@ -54,7 +72,7 @@ mod tests {
     #[test]
     fn a_panic_is_told_with_its_place() {
         assert_eq!(caught(|| 7), Ok(7));
-        let told = caught(|| panic!("number {}", 3)).unwrap_err();
+        let told = caught(|| panic!("number {}", 3)).unwrap_err().to_string();
         assert!(told.starts_with("number 3 at sim/src/panics.rs:"), "{told}");
     }
 
@@ -64,7 +82,7 @@ mod tests {
             let _ = caught(|| panic!("first"));
             panic!("second")
         });
-        let told = told.map(|()| String::new()).unwrap_err();
+        let told = told.map(|()| String::new()).unwrap_err().to_string();
         assert!(told.starts_with("second at sim/src/panics.rs:"), "{told}");
     }
 }

@@ -1,12 +1,13 @@
 //! Parsers for seed ranges, shards and durations.
 
 use crate::schedule::check::SEED_MAX;
+use anyhow::{Result, anyhow, bail};
 use std::ops::Range;
 use std::time::Duration;
 
 /// `A..B`, with B excluded.
-pub(super) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let error = || format!("`{text}` is not a seed range: expected A..B with A < B, like 0..1000");
+pub(super) fn parse_seeds(text: &str) -> Result<Range<u64>> {
+    let error = || anyhow!("`{text}` is not a seed range: expected A..B with A < B, like 0..1000");
     let (from, to) = text.split_once("..").ok_or_else(error)?;
     let number = |text: &str| {
         text.trim()
@@ -20,14 +21,14 @@ pub(super) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     }
     // TOML has no larger integers, so the failing schedule could not be saved.
     if to - 1 > SEED_MAX {
-        return Err(format!("`{text}`: expected seeds up to {SEED_MAX}"));
+        bail!("`{text}`: expected seeds up to {SEED_MAX}");
     }
     Ok(from..to)
 }
 
 /// `I/N`, from 1.
-pub(super) fn parse_shard(text: &str) -> Result<(u64, u64), String> {
-    let error = || format!("`{text}` is not a shard: expected I/N with 1 <= I <= N, like 1/4");
+pub(super) fn parse_shard(text: &str) -> Result<(u64, u64)> {
+    let error = || anyhow!("`{text}` is not a shard: expected I/N with 1 <= I <= N, like 1/4");
     let (part, of) = text.split_once('/').ok_or_else(error)?;
     let number = |text: &str| text.parse::<u64>().map_err(|_| error());
     let (part, of) = (number(part)?, number(of)?);
@@ -50,9 +51,9 @@ pub(super) fn shard_of(all: &Range<u64>, (part, of): (u64, u64)) -> Range<u64> {
 }
 
 /// `90s`, `10m`, `2h`.
-pub(super) fn parse_time(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_time(text: &str) -> Result<Duration> {
     let error =
-        || format!("`{text}` is not a duration: expected a number with s, m or h, like 10m");
+        || anyhow!("`{text}` is not a duration: expected a number with s, m or h, like 10m");
     let (number, unit) = text
         .char_indices()
         .next_back()
@@ -74,9 +75,9 @@ mod tests {
 
     #[test]
     fn arguments_are_read_or_refused_with_an_example() {
-        assert_eq!(parse_seeds("0..1_000"), Ok(0..1_000));
-        assert_eq!(parse_shard("2/4"), Ok((2, 4)));
-        assert_eq!(parse_time("10m"), Ok(Duration::from_secs(600)));
+        assert_eq!(parse_seeds("0..1_000").unwrap(), 0..1_000);
+        assert_eq!(parse_shard("2/4").unwrap(), (2, 4));
+        assert_eq!(parse_time("10m").unwrap(), Duration::from_secs(600));
         for refused in [
             parse_seeds("7").err(),
             parse_seeds("7..7").err(),
@@ -87,7 +88,7 @@ mod tests {
             parse_time("").err(),
             parse_time("1d").err(),
         ] {
-            assert!(refused.is_some_and(|text| text.contains("expected")));
+            assert!(refused.is_some_and(|error| error.to_string().contains("expected")));
         }
     }
 

@@ -12,6 +12,7 @@ use crate::run::suite::{Suite, Work};
 use crate::schedule::check::SERVERS_MAX;
 use crate::schedule::generate::profile::Between;
 use crate::schedule::model::Schedule;
+use anyhow::{Error, Result, bail};
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use std::ops::Range;
@@ -65,7 +66,7 @@ enum Schedules {
 }
 
 impl Schedules {
-    fn new(options: &Options, experiment: &Experiment) -> Result<Self, String> {
+    fn new(options: &Options, experiment: &Experiment) -> Result<Self> {
         if !options.files.is_empty() {
             let corpus = options.files.clone();
             return Self::of_suite(
@@ -82,17 +83,17 @@ impl Schedules {
         };
         let Some(file) = &options.suite else {
             if let Some(servers) = servers.filter(|servers| !(2..=SERVERS_MAX).contains(servers)) {
-                return Err(format!(
+                bail!(
                     "scenarios have 2 to {SERVERS_MAX} servers, but the configuration has {servers}: \
                      choose a size with `--servers`"
-                ));
+                );
             }
             return Ok(Self::Scenarios(
                 options.seeds.clone().unwrap_or(SEEDS),
                 servers,
             ));
         };
-        let mut suite = Suite::read(file)?;
+        let mut suite = Suite::read(file).map_err(Error::msg)?;
         if suite.engine.as_ref().is_some_and(|name| name != "direct") || suite.for_.is_some() {
             note(
                 "the suite's `backend` and `for` do not apply: `compare` runs every seed on the direct backend",
@@ -108,8 +109,8 @@ impl Schedules {
         Self::of_suite(&suite, seeds)
     }
 
-    fn of_suite(suite: &Suite, seeds: Range<u64>) -> Result<Self, String> {
-        let work = Work::new(suite, seeds)?;
+    fn of_suite(suite: &Suite, seeds: Range<u64>) -> Result<Self> {
+        let work = Work::new(suite, seeds).map_err(Error::msg)?;
         for schedule in work.named() {
             remark(&schedule.name, schedule);
         }
@@ -142,20 +143,16 @@ pub(super) fn run(options: &Options) -> Outcome {
     let schedules = Schedules::new(options, &experiment)?;
     match schedules.len() {
         0 => {
-            return Err(
-                "there is no schedule to run: expected files that end in `.toml`".to_owned(),
-            );
+            bail!("there is no schedule to run: expected files that end in `.toml`");
         }
         1 if options.timeline => return Ok(print_timelines(&experiment, &schedules.get(0))),
         count if options.timeline => {
-            return Err(format!(
+            bail!(
                 "`--timeline` shows one schedule, not {count}: name one file, or one seed like `--seeds 7..8`"
-            ));
+            );
         }
         count if count > SCHEDULES_MAX => {
-            return Err(format!(
-                "{count} schedules: the limit is {SCHEDULES_MAX}; use fewer seeds"
-            ));
+            bail!("{count} schedules: the limit is {SCHEDULES_MAX}; use fewer seeds");
         }
         _ => {}
     }

@@ -11,6 +11,7 @@ use crate::run::suite::{Suite, read_schedule, schedule_files, write_schedule};
 use crate::run::trial::tried;
 use crate::schedule::model::{Expect, Schedule};
 use crate::shrink::shrink;
+use anyhow::{Context as _, Error, Result, bail};
 use clap::Subcommand;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -80,9 +81,7 @@ pub(super) fn run(verb: &Verb) -> Outcome {
 fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || !name.chars().all(plain) {
-        return Err(format!(
-            "--name {name}: expected lower-case words joined by `-`"
-        ));
+        bail!("--name {name}: expected lower-case words joined by `-`");
     }
     let mut schedule = schedule_of(what, &Suite::default())?;
     name.clone_into(&mut schedule.name);
@@ -90,10 +89,7 @@ fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
         story.clone_into(&mut schedule.story);
     }
     if schedule.story.is_empty() {
-        return Err(
-            "the schedule has no story: say what happens and why it is kept with --story"
-                .to_owned(),
-        );
+        bail!("the schedule has no story: say what happens and why it is kept with --story");
     }
     let engine = backend_of(BackendName::Direct)?;
     match standing(&schedule, &tried(&*engine, &schedule)) {
@@ -101,26 +97,23 @@ fn add(what: &str, name: &str, story: Option<&str>, folder: &Path) -> Outcome {
         Standing::Failed(why) | Standing::Undecided(why) => note(&format!(
             "`corpus check` fails on this schedule: {why}; fix the bug or the file's `expect`"
         )),
-        Standing::Fault(why) => return Err(why),
+        Standing::Fault(why) => bail!(why),
     }
     let file = folder.join(format!("{name}.toml"));
     if file.exists() {
-        return Err(format!(
-            "{} already exists: choose another --name",
-            file.display()
-        ));
+        bail!("{} already exists: choose another --name", file.display());
     }
-    std::fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    write_schedule(&file, &schedule)?;
+    std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    write_schedule(&file, &schedule).map_err(Error::msg)?;
     note(&format!("saved to {}", file.display()));
     Ok(Exit::Passed)
 }
 
-fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>, String> {
+fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>> {
     let mut found = Vec::new();
     for path in paths {
-        for file in schedule_files(path)? {
-            let schedule = read_schedule(&file)?;
+        for file in schedule_files(path).map_err(Error::msg)? {
+            let schedule = read_schedule(&file).map_err(Error::msg)?;
             remark(&file.display().to_string(), &schedule);
             found.push((file, schedule));
         }
@@ -130,10 +123,7 @@ fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Schedule)>, String> {
             .iter()
             .map(|path| path.display().to_string())
             .collect();
-        return Err(format!(
-            "no schedule (`*.toml`) found in {}",
-            paths.join(", ")
-        ));
+        bail!("no schedule (`*.toml`) found in {}", paths.join(", "));
     }
     Ok(found)
 }
@@ -171,7 +161,7 @@ fn check(paths: &[PathBuf], engine: BackendName, json: bool) -> Outcome {
         fault.is_none()
     });
     if let Some(fault) = fault {
-        return Err(fault);
+        bail!(fault);
     }
     note(&format!(
         "{length} schedules: {failed} failed, {undecided} undecided; {} skipped, waiting for a \
@@ -220,7 +210,7 @@ fn minimise(paths: &[PathBuf], runs: u32) -> Outcome {
         });
         let mut smallest = shrunk.schedule;
         smallest.expect = schedule.expect.clone();
-        write_schedule(&file, &smallest)?;
+        write_schedule(&file, &smallest).map_err(Error::msg)?;
         note(&format!(
             "{}: faults {} → {}, requests {} → {}",
             file.display(),

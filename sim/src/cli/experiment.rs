@@ -4,6 +4,7 @@
 use super::run::{cores, stop_flag};
 use super::site_config::SiteConfig;
 use super::{Exit, note, say, say_json};
+use crate::backend::HarnessFault;
 use crate::classic;
 use crate::judge::Verdict;
 use crate::lab::variant::{CLASSIC, Run, Site, Variant, applied};
@@ -12,6 +13,7 @@ use crate::run::runner::run_all;
 use crate::run::suite::write_schedule;
 use crate::schedule::check::check;
 use crate::schedule::model::Schedule;
+use anyhow::{Context as _, Error, Result, bail};
 use clap::Args;
 use doyen_core::config::Strategy;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -64,7 +66,7 @@ pub(super) struct Experiment {
 }
 
 impl Experiment {
-    pub(super) fn new(options: &Options, folder: &Path) -> Result<Self, String> {
+    pub(super) fn new(options: &Options, folder: &Path) -> Result<Self> {
         let (mut variants, mut site_sizes) = (Vec::new(), BTreeSet::new());
         for file in &options.configs {
             let SiteConfig {
@@ -86,14 +88,11 @@ impl Experiment {
         }
         if variants.is_empty() {
             let names = Strategy::NAMES.iter().copied().chain([CLASSIC]);
-            variants = names.map(Variant::parse).collect::<Result<_, _>>()?;
+            variants = names.map(Variant::parse).collect::<Result<_>>()?;
         }
         let mut names = BTreeSet::new();
         if let Some(twice) = variants.iter().find(|variant| !names.insert(&variant.name)) {
-            return Err(format!(
-                "the variant `{}` is given twice: remove one",
-                twice.name
-            ));
+            bail!("the variant `{}` is given twice: remove one", twice.name);
         }
         Ok(Self {
             variants,
@@ -114,11 +113,12 @@ impl Experiment {
     }
 
     /// The number of servers that the configuration files agree on, if there are files.
-    pub(super) fn site_servers(&self) -> Result<Option<usize>, String> {
+    pub(super) fn site_servers(&self) -> Result<Option<usize>> {
         if self.site_sizes.len() > 1 {
-            let error = "the configuration files have different numbers of seed nodes, but all \
-                variants run the same schedules: choose a size with `--servers`";
-            return Err(error.to_owned());
+            bail!(
+                "the configuration files have different numbers of seed nodes, but all \
+                variants run the same schedules: choose a size with `--servers`"
+            );
         }
         Ok(self.site_sizes.first().copied())
     }
@@ -129,16 +129,15 @@ impl Experiment {
         &mut self,
         count: u64,
         schedule_of: impl Fn(u64) -> Schedule + Sync,
-        reduce: impl Fn(u64, &Schedule, &[Result<Run, String>]) -> T + Sync,
-    ) -> Result<BTreeMap<u64, T>, String> {
+        reduce: impl Fn(u64, &Schedule, &[Result<Run, HarnessFault>]) -> T + Sync,
+    ) -> Result<BTreeMap<u64, T>> {
         let variants = &self.variants;
         // Settings that do not fit each other, or a folder that cannot be made, should not cost a run.
         for (variant, schedule) in variants.iter().zip(applied(variants, &schedule_of(0))) {
-            check(&schedule).map_err(|wrong| format!("variant `{}`: {wrong}", variant.name))?;
+            check(&schedule).with_context(|| format!("variant `{}`", variant.name))?;
         }
         let schedules = self.folder.join("schedules");
-        fs::create_dir_all(&schedules)
-            .map_err(|error| format!("{}: {error}", schedules.display()))?;
+        fs::create_dir_all(&schedules).with_context(|| schedules.display().to_string())?;
         let stopped = stop_flag()?;
         let bar = progress_bar(count);
         let run = |number| {
@@ -184,7 +183,7 @@ impl Experiment {
         Ok(rows)
     }
 
-    fn show_problems(&self, schedule_of: impl Fn(u64) -> Schedule) -> Result<(), String> {
+    fn show_problems(&self, schedule_of: impl Fn(u64) -> Schedule) -> Result<()> {
         let mut problems: Vec<_> = self.problems.iter().collect();
         // Violations come first, so that nothing else crowds them out.
         problems.sort_by_key(|(_, (exit, _))| *exit);
@@ -207,35 +206,25 @@ impl Experiment {
     }
 
     /// Saves a schedule with a variant's settings, and returns the command that runs it again.
-    pub(super) fn save(
-        &self,
-        base: &Schedule,
-        variant: usize,
-        label: &str,
-    ) -> Result<String, String> {
+    pub(super) fn save(&self, base: &Schedule, variant: usize, label: &str) -> Result<String> {
         let schedule = applied(&self.variants, base).swap_remove(variant);
         // The number tells variants apart whose names differ only in what a file name cannot hold.
         let (number, variant) = (variant + 1, &self.variants[variant]);
         let name: String = plain(&variant.name).chars().take(40).collect();
         let name = format!("{number}-{name}-{}.toml", plain(label));
         let file = self.folder.join("schedules").join(name);
-        write_schedule(&file, &schedule)?;
+        write_schedule(&file, &schedule).map_err(Error::msg)?;
         Ok(format!("doyen-sim replay {}", quoted(&file)))
     }
 
     /// Writes a file of the report.
-    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), String> {
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<()> {
         let file = self.folder.join(name);
-        fs::write(&file, content).map_err(|error| format!("{}: {error}", file.display()))
+        fs::write(&file, content).with_context(|| file.display().to_string())
     }
 
     /// Writes the summary, prints it or the table, and then the notes.
-    pub(super) fn finish(
-        &self,
-        table: &str,
-        mut summary: Value,
-        notes: &[String],
-    ) -> Result<Exit, String> {
+    pub(super) fn finish(&self, table: &str, mut summary: Value, notes: &[String]) -> Result<Exit> {
         let count = |exit| {
             self.problems
                 .values()
@@ -268,7 +257,7 @@ impl Experiment {
 }
 
 /// The exit status and the reason of a run that did not pass.
-pub(super) fn problem(result: &Result<Run, String>) -> Option<(Exit, String)> {
+pub(super) fn problem(result: &Result<Run, HarnessFault>) -> Option<(Exit, String)> {
     match result.as_ref().map(|run| run.verdict.as_ref()) {
         Ok(None | Some(Verdict::Pass)) => None,
         Ok(Some(Verdict::Violation(found))) => {

@@ -8,6 +8,7 @@ use crate::explain::record::Recorder;
 use crate::judge::Verdict;
 use crate::run::report::{Standing, plain, standing};
 use crate::run::trial::recorded;
+use anyhow::Context as _;
 use clap::Args;
 use std::path::PathBuf;
 
@@ -35,7 +36,7 @@ pub(super) fn run(options: &Options) -> Outcome {
     }
     let engine = options.subject.engine(&suite)?;
     let mut recorder = Recorder::new(&schedule, engine.name());
-    let trial = recorded(&*engine, &schedule, &mut recorder).map_err(|fault| fault.0)?;
+    let trial = recorded(&*engine, &schedule, &mut recorder)?;
     let violation = match &trial.verdict {
         Verdict::Violation(violation) => Some(violation.clone()),
         Verdict::Pass | Verdict::Undecided(_) => None,
@@ -46,12 +47,12 @@ pub(super) fn run(options: &Options) -> Outcome {
         picture.remark.clone_from(why);
     }
     let causes = picture.items.iter().filter(|item| item.in_slice).count();
-    let text = page::html(&picture).map_err(|error| error.to_string())?;
+    let text = page::html(&picture)?;
     let file = options
         .output
         .clone()
         .unwrap_or_else(|| PathBuf::from(format!("{}.html", plain(&schedule.name))));
-    std::fs::write(&file, text).map_err(|error| format!("{}: {error}", file.display()))?;
+    std::fs::write(&file, text).with_context(|| file.display().to_string())?;
     note(&format!(
         "{}: {} items on {} lanes; {}",
         file.display(),

@@ -8,6 +8,7 @@ use crate::lab::graph::Graph;
 use crate::lab::variant::Variant;
 use crate::schedule::model::At;
 use crate::schedule::settings::config_of;
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use std::path::PathBuf;
@@ -46,9 +47,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         .hold
         .unwrap_or_else(|| default_hold(&experiment.variants));
     if hold == At(0) || hold > HOLD_MAX {
-        return Err(format!(
-            "links would stay broken for {hold}: set `--hold` above 0s and up to {HOLD_MAX}"
-        ));
+        bail!("links would stay broken for {hold}: set `--hold` above 0s and up to {HOLD_MAX}");
     }
     check_formation(&experiment.variants, options.servers)?;
     let graphs: Vec<Graph> = (2..=options.servers).flat_map(Graph::all).collect();
@@ -93,18 +92,19 @@ fn default_hold(variants: &[Variant]) -> At {
 }
 
 /// Outcomes mean nothing unless the cluster has formed when the links break.
-fn check_formation(variants: &[Variant], servers: usize) -> Result<(), String> {
+fn check_formation(variants: &[Variant], servers: usize) -> Result<()> {
     for variant in variants {
         for servers in 2..=servers {
             let schedule = variant.apply(&Graph::intact(servers).schedule(At(1)));
-            let failed = |why: String| format!("variant `{}`: {why}", variant.name);
-            let timeline = variant.run(&schedule).map_err(failed)?.timeline;
+            let context = || format!("variant `{}`", variant.name);
+            let timeline = variant.run(&schedule).with_context(context)?.timeline;
             if !Snapshot::before(&timeline, timeline.from).whole {
-                return Err(failed(format!(
-                    "{servers} servers have not formed a cluster at {}, when the links break: \
+                bail!(
+                    "{}: {servers} servers have not formed a cluster at {}, when the links break: \
                      remove the setting that delays or limits joining",
+                    context(),
                     timeline.from
-                )));
+                );
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{Exit, Outcome, note, say_json};
 use crate::history;
+use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 use std::fs;
@@ -35,7 +36,7 @@ pub(super) struct Options {
 
 pub(super) fn run(options: &Options) -> Outcome {
     let file = options.file.display().to_string();
-    let bytes = fs::read(&options.file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let bytes = fs::read(&options.file).with_context(|| format!("cannot read {file}"))?;
     let report = history::check(&file, &bytes)?;
     let mut summary = json!({
         "verdict": "pass",

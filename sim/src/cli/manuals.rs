@@ -1,6 +1,7 @@
 //! `doyen-sim completions` and `doyen-sim man-pages`, generated from the command line's definition.
 
 use super::{Arguments, Exit, Outcome, say};
+use anyhow::Context as _;
 use clap::{Command, CommandFactory};
 use clap_complete::Shell;
 use std::path::{Path, PathBuf};
@@ -40,7 +41,7 @@ pub(super) fn run(verb: &Verb) -> Outcome {
             program.build();
             fs::create_dir_all(folder)
                 .and_then(|()| write_pages(&program, folder))
-                .map_err(|error| format!("cannot write into {}: {error}", folder.display()))?;
+                .with_context(|| format!("cannot write into {}", folder.display()))?;
         }
     }
     Ok(Exit::Passed)

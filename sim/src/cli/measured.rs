@@ -10,10 +10,11 @@ use crate::run::report::{Standing, standing};
 use crate::run::trial::alone;
 use crate::schedule::measures::{Amount, Measure};
 use crate::schedule::model::Schedule;
+use anyhow::anyhow;
 use serde_json::{Map, Value, json};
 
 pub(super) fn replay(engine: &(dyn Backend + Sync), schedule: &Schedule, json: bool) -> Outcome {
-    let run = alone(engine, || measured(engine, schedule)).map_err(|fault| fault.0)?;
+    let run = alone(engine, || measured(engine, schedule))?;
     let standing = standing(schedule, &Ok(run.trial.clone()));
     let verdict = match &run.trial.verdict {
         Verdict::Pass => "pass".to_owned(),
@@ -60,9 +61,9 @@ pub(super) fn note_ignored(file: &str, schedule: &Schedule) {
 }
 
 /// The error of a command that cannot work with such a schedule.
-pub(super) fn only_replayed(schedule: &Schedule, why: &str) -> String {
+pub(super) fn only_replayed(schedule: &Schedule, why: &str) -> anyhow::Error {
     let name = &schedule.name;
-    format!("{name}: {why}; `doyen-sim replay` prints what happened in it")
+    anyhow!("{name}: {why}; `doyen-sim replay` prints what happened in it")
 }
 
 /// Ends with an empty line.

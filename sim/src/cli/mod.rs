@@ -27,6 +27,7 @@ use crate::schedule::check::SEED_MAX;
 use crate::schedule::format::rules_mismatch;
 use crate::schedule::generate::generate;
 use crate::schedule::model::{Expect, Schedule};
+use anyhow::{Error, Result, anyhow, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use std::io::Write as _;
 use std::path::Path;
@@ -133,7 +134,7 @@ impl Exit {
 }
 
 /// A command's exit status, or its error.
-type Outcome = Result<Exit, String>;
+type Outcome = Result<Exit>;
 
 /// Runs the program with the arguments of the process.
 #[must_use]
@@ -165,19 +166,19 @@ pub fn main() -> ExitCode {
     match outcome {
         Ok(exit) => ExitCode::from(exit.code()),
         Err(error) => {
-            note(&format!("error: {error}"));
+            note(&format!("error: {error:#}"));
             ExitCode::from(Exit::Fault.code())
         }
     }
 }
 
 /// The backend that the command names, or else the suite.
-fn backend_name(named: Option<BackendName>, suite: &Suite) -> Result<BackendName, String> {
+fn backend_name(named: Option<BackendName>, suite: &Suite) -> Result<BackendName> {
     match (named, suite.engine.as_deref()) {
         (Some(engine), _) => Ok(engine),
         (None, None | Some("direct")) => Ok(BackendName::Direct),
         (None, Some("madsim")) => Ok(BackendName::Madsim),
-        (None, Some(other)) => Err(format!(
+        (None, Some(other)) => Err(anyhow!(
             "suite {}: the backend \"{other}\" is none of \"direct\" and \"madsim\"",
             suite.name
         )),
@@ -185,22 +186,21 @@ fn backend_name(named: Option<BackendName>, suite: &Suite) -> Result<BackendName
 }
 
 /// The backend of this name.
-fn backend_of(name: BackendName) -> Result<Box<dyn Backend + Sync>, String> {
+fn backend_of(name: BackendName) -> Result<Box<dyn Backend + Sync>> {
     match name {
         BackendName::Direct => Ok(Box::new(Direct)),
         #[cfg(madsim)]
         BackendName::Madsim => Ok(Box::new(crate::backend::madsim::Madsim)),
         #[cfg(not(madsim))]
-        BackendName::Madsim => Err(
+        BackendName::Madsim => Err(anyhow!(
             "this build has no madsim backend: use `doyen-sim-madsim`, or in the repository \
              `cargo xtask sim … --backend madsim`"
-                .to_owned(),
-        ),
+        )),
     }
 }
 
 /// Plants the named bug, if any, for this thread. Needs the feature `planted`.
-fn plant(bug: Option<&str>) -> Result<(), String> {
+fn plant(bug: Option<&str>) -> Result<()> {
     let Some(name) = bug else {
         return Ok(());
     };
@@ -210,45 +210,44 @@ fn plant(bug: Option<&str>) -> Result<(), String> {
         let found = known.iter().find(|bug| bug.name() == name);
         let Some(bug) = found else {
             let names: Vec<_> = known.iter().map(|bug| bug.name()).collect();
-            return Err(format!(
+            bail!(
                 "--bug {name}: unknown bug; expected one of {}",
                 names.join(", ")
-            ));
+            );
         };
         doyen_core::planted::plant(Some(*bug));
         Ok(())
     }
     #[cfg(not(feature = "planted"))]
-    Err(format!(
+    Err(anyhow!(
         "--bug {name}: this build has no planted bugs: build it with `--features planted`"
     ))
 }
 
 /// The suite in this file, or else the default one.
-fn suite_of(file: Option<&Path>) -> Result<Suite, String> {
+fn suite_of(file: Option<&Path>) -> Result<Suite> {
     file.map_or_else(|| Ok(Suite::default()), Suite::read)
+        .map_err(Error::msg)
 }
 
 /// The schedule in a file, the one that a seed generates under a suite's profile, or the one that a
 /// suite's corpus has under this name.
-fn schedule_of(what: &str, suite: &Suite) -> Result<Schedule, String> {
+fn schedule_of(what: &str, suite: &Suite) -> Result<Schedule> {
     // Generated schedules are named after their seed.
     if let Ok(seed) = what.strip_prefix("seed-").unwrap_or(what).parse::<u64>() {
         if seed > SEED_MAX {
-            return Err(format!(
-                "seed `{what}` is too large: the largest is {SEED_MAX}"
-            ));
+            bail!("seed `{what}` is too large: the largest is {SEED_MAX}");
         }
-        return Ok(generate(seed, &suite.profile()?));
+        return Ok(generate(seed, &suite.profile().map_err(Error::msg)?));
     }
     let file = Path::new(what);
     let named = if file.exists() {
         Vec::new()
     } else {
-        suite.named()?
+        suite.named().map_err(Error::msg)?
     };
     let named = named.into_iter().find(|schedule| schedule.name == what);
-    let schedule = named.map_or_else(|| read_schedule(file), Ok)?;
+    let schedule = named.map_or_else(|| read_schedule(file).map_err(Error::msg), Ok)?;
     remark(what, &schedule);
     if let Expect::Waiting(why) = &schedule.expect {
         note(&format!(
@@ -297,7 +296,7 @@ fn ended(standing: Standing) -> Outcome {
             Exit::Violation
         }
         Standing::Undecided(_) => Exit::Undecided,
-        Standing::Fault(why) => return Err(why),
+        Standing::Fault(why) => bail!(why),
     })
 }
 
@@ -314,7 +313,7 @@ mod tests {
         for (backend, coverage) in [("engine", "sometimes"), ("backend", "coverage")] {
             let text = format!("{backend} = \"madsim\"\n{coverage} = [\"left\"]\n");
             let suite: Suite = toml::from_str(&text).unwrap();
-            assert_eq!(backend_name(None, &suite), Ok(BackendName::Madsim));
+            assert_eq!(backend_name(None, &suite).unwrap(), BackendName::Madsim);
             assert_eq!(
                 suite.sometimes,
                 Some(vec![crate::coverage::CoveragePoint::Left])

@@ -6,6 +6,7 @@ use crate::explain::page;
 use crate::explain::record::flight::FlightPicture;
 use crate::recording::track::{End, Track};
 use crate::recording::{self, Event, Window, files, wall_time, words};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use doyen_core::recording::{Replay, ReplayError};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -50,26 +51,26 @@ pub(super) struct Recordings {
 
 impl Options {
     /// The recordings; `None` if the subject is a schedule.
-    pub(super) fn open(&self, subject: &Subject) -> Result<Option<Recordings>, String> {
+    pub(super) fn open(&self, subject: &Subject) -> Result<Option<Recordings>> {
         let first = subject.path();
         if self.more.is_empty() && !files::is_recording(first) {
             if self.from.is_some() || self.to.is_some() || self.any_version {
-                return Err(format!(
+                bail!(
                     "--from, --to and --any-version are for flight recordings, and {} is none",
                     first.display()
-                ));
+                );
             }
             return Ok(None);
         }
         if subject.has_options() {
-            return Err("a recording is replayed as it was, without a schedule's options".into());
+            bail!("a recording is replayed as it was, without a schedule's options");
         }
         let window = Window {
             from: self.from.unwrap_or(Duration::ZERO),
             to: self.to.unwrap_or(Duration::MAX),
         };
         if window.from >= window.to {
-            return Err("--from must be before --to".to_owned());
+            bail!("--from must be before --to");
         }
         let progress =
             ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr_with_hz(5));
@@ -84,7 +85,7 @@ impl Options {
         }))
     }
 
-    fn tracks(&self, paths: &[PathBuf], progress: &ProgressBar) -> Result<Vec<Track>, String> {
+    fn tracks(&self, paths: &[PathBuf], progress: &ProgressBar) -> Result<Vec<Track>> {
         let mut tracks: Vec<Track> = Vec::new();
         for path in files::expand(paths)? {
             let name = path.display();
@@ -92,7 +93,7 @@ impl Options {
                 progress.inc_length(file.metadata()?.len());
                 files::decompressed(progress.wrap_read(file))
             });
-            let source = source.map_err(|error| format!("{name}: {error}"))?;
+            let source = source.with_context(|| name.to_string())?;
             let replay = match self.any_version {
                 true => Replay::open_any_version(source),
                 false => Replay::open(source),
@@ -105,21 +106,19 @@ impl Options {
                     continue;
                 }
                 Err(error @ ReplayError::Version { .. }) if !self.any_version => {
-                    return Err(format!("{name}: {error}, or try --any-version"));
+                    bail!("{name}: {error}, or try --any-version");
                 }
-                Err(error) => return Err(format!("{name}: {error}")),
+                Err(error) => bail!("{name}: {error}"),
             };
             let is_same = |track: &&Track| track.replay.identity() == replay.identity();
             if let Some(same) = tracks.iter().find(is_same) {
                 let (other, identity) = (same.path.display(), replay.identity());
-                return Err(format!(
-                    "{name} and {other} both record {identity}; give only one of them"
-                ));
+                bail!("{name} and {other} both record {identity}; give only one of them");
             }
             tracks.push(Track::new(path, replay));
         }
         if tracks.is_empty() {
-            return Err("no recording has anything to replay".to_owned());
+            bail!("no recording has anything to replay");
         }
         Ok(tracks)
     }
@@ -178,8 +177,8 @@ impl Recordings {
             picture.remark = summary(track);
         }
         let file = output.unwrap_or(Path::new("recordings.html"));
-        let text = page::html_at(&picture, Some(origin)).map_err(|error| error.to_string())?;
-        std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))?;
+        let text = page::html_at(&picture, Some(origin))?;
+        std::fs::write(file, text).with_context(|| file.display().to_string())?;
         let (items, lanes) = (picture.items.len(), picture.lanes.len());
         note(&format!(
             "{}: {items} items on {lanes} lanes",
@@ -200,10 +199,10 @@ impl Recordings {
             note(&summary(track));
         }
         if let Some(track) = self.first(|end| matches!(end, End::Damaged(_))) {
-            return Err(format!(
+            bail!(
                 "{} is damaged, and was replayed up to the damage; copy it from its server again",
                 track.path.display()
-            ));
+            );
         }
         if let Some(track) = self.first(|end| matches!(end, End::Diverged(_))) {
             let (time, file) = (wall_time::show(track.wall()), track.path.display());
@@ -214,7 +213,7 @@ impl Recordings {
             return Ok(Exit::Violation);
         }
         if is_empty && (self.window.from, self.window.to) != (Duration::ZERO, Duration::MAX) {
-            return Err("nothing is recorded in this time window; times are UTC".to_owned());
+            bail!("nothing is recorded in this time window; times are UTC");
         }
         note("the replay reaches the same decisions as the servers did");
         Ok(Exit::Passed)

@@ -10,6 +10,7 @@ use crate::run::trial::{alone, recorded};
 use crate::schedule::format;
 use crate::trace::seen::{Seen, Sink, TaskSeen};
 use crate::trace::trail::Tracker;
+use anyhow::bail;
 use clap::Args;
 use doyen_core::time::Time;
 use serde_json::json;
@@ -75,7 +76,7 @@ impl Sink for Tracer {
 pub(super) fn run(options: &Options) -> Outcome {
     if let Some(recordings) = options.recordings.open(&options.subject)? {
         if options.classic {
-            return Err("`--classic` takes a schedule or a seed, not a recording".to_owned());
+            bail!("`--classic` takes a schedule or a seed, not a recording");
         }
         return recordings.replay(options.listing());
     }
@@ -85,7 +86,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         measured::note_ignored(&schedule.name, &schedule);
     }
     if options.print {
-        super::say(&format::write(&schedule).map_err(|error| error.to_string())?);
+        super::say(&format::write(&schedule)?);
         return Ok(Exit::Passed);
     }
     let engine = options.subject.engine(&suite)?;

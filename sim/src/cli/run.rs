@@ -13,6 +13,7 @@ use crate::run::report::{Counts, Report, Tried, summary};
 use crate::run::runner::run_all;
 use crate::run::suite::{Suite, Work, swept};
 use crate::run::trial::tried;
+use anyhow::{Context as _, Error, Result};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal;
@@ -113,7 +114,7 @@ pub(super) fn run(options: &Options) -> Outcome {
         generated: Totals::default(),
     };
     let interrupted = stop_flag()?;
-    let mut report = Report::new(engine.name(), options.report.clone())?;
+    let mut report = Report::new(engine.name(), options.report.clone()).map_err(Error::msg)?;
     let mut progress = Progress::new(&work, options.for_);
     let stop = run_work(
         &*engine,
@@ -154,7 +155,7 @@ fn run_work(
     manifest: &mut Manifest,
     report: &mut Report,
     observe: &mut dyn FnMut(Counts, Option<&str>) -> Option<Stop>,
-) -> Result<Option<Stop>, String> {
+) -> Result<Option<Stop>> {
     let mut stop = Ok(None);
     run_all(
         0..work.len(),
@@ -175,7 +176,7 @@ fn run_work(
             let counts = report.counts();
             let is_printed = failures(counts) <= FAILURES_PRINTED_MAX;
             stop = added.map(|text| observe(counts, text.as_deref().filter(|_| is_printed)));
-            stop == Ok(None)
+            matches!(stop, Ok(None))
         },
     );
     stop
@@ -192,11 +193,12 @@ fn suite_hash(suite: &Suite, work: &Work) -> String {
 }
 
 /// The schedules to run. Prints the warnings for named schedules.
-fn work_of(options: &Options, suite: &Suite, seeds: Range<u64>) -> Result<Work, String> {
+fn work_of(options: &Options, suite: &Suite, seeds: Range<u64>) -> Result<Work> {
     if let Some(what) = &options.sweep {
-        return Ok(Work::of(swept(&schedule_of(what, suite)?)?));
+        let schedules = swept(&schedule_of(what, suite)?).map_err(Error::msg)?;
+        return Ok(Work::of(schedules));
     }
-    let work = Work::new(suite, seeds)?;
+    let work = Work::new(suite, seeds).map_err(Error::msg)?;
     for schedule in work.named() {
         remark(&schedule.name, schedule);
     }
@@ -211,7 +213,7 @@ fn work_of(options: &Options, suite: &Suite, seeds: Range<u64>) -> Result<Work, 
 
 /// A flag that the first SIGINT or SIGTERM sets, so that a long run still writes its report. A
 /// second signal exits, unless it comes at once, as with `timeout`.
-pub(super) fn stop_flag() -> Result<Arc<AtomicBool>, String> {
+pub(super) fn stop_flag() -> Result<Arc<AtomicBool>> {
     let stopped = Arc::new(AtomicBool::new(false));
     let told = stopped.clone();
     let mut first: Option<Instant> = None;
@@ -221,7 +223,7 @@ pub(super) fn stop_flag() -> Result<Arc<AtomicBool>, String> {
             std::process::exit(130);
         }
     });
-    handled.map_err(|error| format!("signals: {error}"))?;
+    handled.context("signals")?;
     Ok(stopped)
 }
 
@@ -232,7 +234,9 @@ pub(super) fn conclude(report: Report, manifest: &Manifest, took: Duration, json
     let missing: Vec<_> = never.filter(|point| manifest.requires(*point)).collect();
     let mut line = summary(&report, took, manifest.jobs, &missing);
     line["run"] = serde_json::json!(manifest);
-    report.finish(&manifest.suite, took, &line, &missing)?;
+    report
+        .finish(&manifest.suite, took, &line, &missing)
+        .map_err(Error::msg)?;
     note(&format!(
         "{} schedules, {} simulated seconds in {:.1} s ({} a second): {} violations, {} undecided, \
          {} errors",
@@ -272,14 +276,14 @@ const fn failures(counts: Counts) -> u64 {
 }
 
 /// The time limit of the command, or else of the suite.
-fn time_limit(options: &Options, suite: &Suite) -> Result<Option<Duration>, String> {
+fn time_limit(options: &Options, suite: &Suite) -> Result<Option<Duration>> {
     let of_suite = suite.for_.as_deref().map(parse_time).transpose();
-    let of_suite = of_suite.map_err(|error| format!("suite {}: for: {error}", suite.name))?;
+    let of_suite = of_suite.with_context(|| format!("suite {}: for", suite.name))?;
     Ok(options.for_.or(of_suite))
 }
 
 /// The seeds of all shards together.
-fn seeds_of(options: &Options, suite: &Suite) -> Result<Range<u64>, String> {
+fn seeds_of(options: &Options, suite: &Suite) -> Result<Range<u64>> {
     if options.sweep.is_some() {
         return Ok(0..0);
     }

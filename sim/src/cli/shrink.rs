@@ -14,6 +14,7 @@ use crate::schedule::measures::MEASURES;
 use crate::schedule::model::{Expect, Schedule};
 use crate::shrink::shrink;
 use crate::story;
+use anyhow::{Context as _, Error, Result};
 use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -69,9 +70,9 @@ pub(super) fn run(options: &Options) -> Outcome {
     smallest.name = file.file_stem().unwrap_or_default().display().to_string();
     // It passes once the bug is fixed, and then serves as a regression test.
     smallest.expect = Expect::Pass;
-    let found = self::violation(&*engine, &smallest)?.ok_or("the shrunk schedule passes")?;
+    let found = self::violation(&*engine, &smallest)?.context("the shrunk schedule passes")?;
     smallest.story = story::tell(&smallest, &found);
-    write_schedule(&file, &smallest)?;
+    write_schedule(&file, &smallest).map_err(Error::msg)?;
     say(&story::test(&smallest));
     note(&format!(
         "{}\n{} runs in {:.1} s: faults {} → {}, requests {} → {}, servers {} → {}{}\nsaved to {}",
@@ -125,12 +126,12 @@ fn with_time_to_converge(
 pub(super) fn violation(
     engine: &(dyn Backend + Sync),
     schedule: &Schedule,
-) -> Result<Option<Violation>, String> {
+) -> Result<Option<Violation>> {
     let refuse = |why| Err(only_replayed(schedule, why));
     if schedule.is_classic() {
         return refuse("it is for the baseline, which no oracle judges");
     }
-    match tried(engine, schedule)?.verdict {
+    match tried(engine, schedule).map_err(Error::msg)?.verdict {
         Verdict::Violation(violation) if violation.oracle == MEASURES => {
             refuse("only its measures are wrong, and a smaller schedule has others")
         }

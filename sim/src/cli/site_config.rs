@@ -11,6 +11,7 @@ use crate::schedule::names::{self, SETTINGS};
 use crate::schedule::settings::{
     self, QUORUM_SIZE, SETTING_NUMBER_MAX, SETTING_TIME_MAX, STRATEGY,
 };
+use anyhow::{Context as _, Result, anyhow, bail};
 use doyen_core::config::{Config, Strategy};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -67,7 +68,7 @@ struct Effective {
 }
 
 /// The suite in a file, or the default one, with a server's configuration applied to it.
-pub(super) fn suite_with(suite: Option<&Path>, config: Option<&Path>) -> Result<Suite, String> {
+pub(super) fn suite_with(suite: Option<&Path>, config: Option<&Path>) -> Result<Suite> {
     let mut suite = suite_of(suite)?;
     if let Some(file) = config {
         SiteConfig::read(file)?.apply(&mut suite);
@@ -76,24 +77,24 @@ pub(super) fn suite_with(suite: Option<&Path>, config: Option<&Path>) -> Result<
 }
 
 /// Refuses `--config` for a schedule that is not generated from a seed: it would have no effect.
-pub(super) fn require_seed(what: &str, config: Option<&Path>) -> Result<(), String> {
+pub(super) fn require_seed(what: &str, config: Option<&Path>) -> Result<()> {
     let seed = what.strip_prefix("seed-").unwrap_or(what).parse::<u64>();
     if config.is_some() && seed.is_err() {
-        return Err(format!(
+        bail!(
             "--config applies to seeds, and the schedule {what} has its own servers and settings: \
              leave out --config"
-        ));
+        );
     }
     Ok(())
 }
 
 impl SiteConfig {
     /// Reads a server's file, and prints what was taken from it.
-    pub(super) fn read(file: &Path) -> Result<Self, String> {
+    pub(super) fn read(file: &Path) -> Result<Self> {
         let name = file.display();
-        let check = check(file).map_err(|error| format!("--config {name}: {error}"))?;
+        let check = check(file).with_context(|| format!("--config {name}"))?;
         let Some(effective) = check.effective else {
-            return Err(refusal(file, &check.errors));
+            bail!(refusal(file, &check.errors));
         };
         // A misspelt key or a missing include may leave a setting at its default.
         for UnknownKey { key, place, hint } in &check.unknown {
@@ -109,7 +110,7 @@ impl SiteConfig {
         let mut suite = Suite::default();
         site.apply(&mut suite);
         let valid = suite.profile.validate();
-        valid.map_err(|error| format!("--config {name}: cannot be simulated: {error}"))?;
+        valid.with_context(|| format!("--config {name}: cannot be simulated"))?;
         note(&format!("{name}: {}", site.describe(&store)));
         Ok(site)
     }
@@ -227,7 +228,7 @@ fn refusal(file: &Path, errors: &[Problem]) -> String {
     text
 }
 
-fn check(file: &Path) -> Result<Check, String> {
+fn check(file: &Path) -> Result<Check> {
     let doyen = doyen();
     let mut config = OsString::from("--config=");
     config.push(file);
@@ -237,13 +238,13 @@ fn check(file: &Path) -> Result<Check, String> {
     let output = command.arg(config).stdin(Stdio::inherit()).output();
     let doyen = doyen.display();
     let output = output.map_err(|error| {
-        format!("cannot run `{doyen}`, which reads the file: {error}; {WHERE_DOYEN_IS}")
+        anyhow!("cannot run `{doyen}`, which reads the file: {error}; {WHERE_DOYEN_IS}")
     })?;
     serde_json::from_slice(&output.stdout).map_err(|error| {
         let stderr = String::from_utf8_lossy(&output.stderr);
         let cause = stderr.lines().next().map(str::to_owned);
         let cause = cause.unwrap_or_else(|| error.to_string());
-        format!("`{doyen} config check` gave no settings ({cause}); {WHERE_DOYEN_IS}")
+        anyhow!("`{doyen} config check` gave no settings ({cause}); {WHERE_DOYEN_IS}")
     })
 }
 

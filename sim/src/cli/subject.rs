@@ -5,6 +5,7 @@ use super::{BackendName, backend_name, backend_of, plant, schedule_of};
 use crate::backend::Backend;
 use crate::run::suite::Suite;
 use crate::schedule::model::Schedule;
+use anyhow::Result;
 use clap::Args;
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,7 @@ pub(super) struct Subject {
 
 impl Subject {
     /// The suite, and the schedule. The suite is read once: its file may be a pipe.
-    pub(super) fn read(&self) -> Result<(Suite, Schedule), String> {
+    pub(super) fn read(&self) -> Result<(Suite, Schedule)> {
         require_seed(&self.what, self.config.as_deref())?;
         let suite = suite_with(self.suite.as_deref(), self.config.as_deref())?;
         let schedule = schedule_of(&self.what, &suite)?;
@@ -48,7 +49,7 @@ impl Subject {
     }
 
     /// The backend. Also plants the named bug, if any, for this thread.
-    pub(super) fn engine(&self, suite: &Suite) -> Result<Box<dyn Backend + Sync>, String> {
+    pub(super) fn engine(&self, suite: &Suite) -> Result<Box<dyn Backend + Sync>> {
         let engine = backend_of(backend_name(self.engine, suite)?)?;
         plant(self.bug.as_deref())?;
         Ok(engine)

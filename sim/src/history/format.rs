@@ -1,5 +1,6 @@
 //! The history file: JSON Lines, a header and then one entry on each line.
 
+use anyhow::{Context as _, Error, Result, anyhow, bail};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -115,45 +116,43 @@ impl Entry {
 }
 
 /// The entries of a file, each with the number of its line.
-pub(super) fn read(file: &str, bytes: &[u8]) -> Result<Vec<(u64, Entry)>, String> {
+pub(super) fn read(file: &str, bytes: &[u8]) -> Result<Vec<(u64, Entry)>> {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let lines = (1..).zip(bytes.split(|byte| *byte == b'\n'));
     let mut lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty());
     let Some((number, first)) = lines.next() else {
-        return Err(format!(
-            "{file} is empty; a history begins with the line {HEADER}"
-        ));
+        bail!("{file} is empty; a history begins with the line {HEADER}");
     };
-    check_header(first).map_err(|why| format!("{file}:{number}: {why}"))?;
+    check_header(first).with_context(|| format!("{file}:{number}"))?;
     lines
         .map(|(number, line)| match entry(line) {
             Ok(entry) => Ok((number, entry)),
-            Err(why) => Err(format!("{file}:{number}: {why}; {REMEDY}")),
+            Err(why) => Err(anyhow!("{file}:{number}: {why:#}; {REMEDY}")),
         })
         .collect()
 }
 
-fn check_header(line: &[u8]) -> Result<(), String> {
+fn check_header(line: &[u8]) -> Result<()> {
     let header = serde_json::from_slice::<Header>(line).ok();
     let header = header.filter(|header| header.format == "doyen-history");
     match header.map(|header| header.version) {
         Some(1) => Ok(()),
-        Some(version) => Err(format!(
+        Some(version) => Err(anyhow!(
             "this doyen-sim reads histories of version 1, not {version}; use the release that wrote it"
         )),
-        None => Err(format!(
+        None => Err(anyhow!(
             "not a history, which is UTF-8 and begins with the line {HEADER}"
         )),
     }
 }
 
-fn entry(line: &[u8]) -> Result<Entry, String> {
+fn entry(line: &[u8]) -> Result<Entry> {
     // The parser sees one line at a time, so it would call each of them line 1.
     let entry: Entry = serde_json::from_slice(line)
-        .map_err(|error| error.to_string().replace("at line 1 column", "at column"))?;
+        .map_err(|error| Error::msg(error.to_string().replace("at line 1 column", "at column")))?;
     match entry.times() {
         Some((sent, answered)) if answered < sent => {
-            Err(format!("answered_ms {answered} is before sent_ms {sent}"))
+            Err(anyhow!("answered_ms {answered} is before sent_ms {sent}"))
         }
         _ => Ok(entry),
     }

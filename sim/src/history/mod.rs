@@ -10,6 +10,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::{Oracles, Violation};
 use crate::schedule;
+use anyhow::{Result, bail};
 use doyen_core::config::Config;
 use doyen_core::store::model::StoreModel;
 use doyen_core::time::Time;
@@ -34,18 +35,18 @@ pub(crate) struct Report {
 }
 
 /// Checks the content of the history file called `file`.
-pub(crate) fn check(file: &str, bytes: &[u8]) -> Result<Report, String> {
+pub(crate) fn check(file: &str, bytes: &[u8]) -> Result<Report> {
     let entries = format::read(file, bytes)?;
     let all = || entries.iter().map(|(_, entry)| entry);
     let requests = all().filter(|entry| entry.times().is_some()).count();
     let unknown = all().filter(|entry| entry.is_unknown()).count();
     if requests == unknown {
-        return Err(format!(
+        bail!(
             "{file} has no request with a known outcome, so there is nothing to check; \
              record a history while the servers answer"
-        ));
+        );
     }
-    let schedule = schedule::format::read(file, SCHEDULE).map_err(|error| error.to_string())?;
+    let schedule = schedule::format::read(file, SCHEDULE)?;
     let mut facts = Facts::new(&schedule, &Config::new(Vec::new()));
     // The servers' settings are unknown, so no check may rely on them.
     facts.mixed = true;

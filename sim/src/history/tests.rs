@@ -170,9 +170,10 @@ fn a_bad_file_is_an_error_with_its_line() {
         (text(&[found(0, "DONE")]), "h:2: unknown variant `DONE`"),
         (text(&[backwards]), "h:2: answered_ms 8 is before sent_ms 9"),
     ] {
-        let error = check("h", text.as_bytes()).unwrap_err();
+        let error = format!("{:#}", check("h", text.as_bytes()).unwrap_err());
         assert!(error.contains(words), "{error}");
     }
     let binary = [HEADER.as_bytes(), b"\n\xff\n"].concat();
-    assert!(check("h", &binary).unwrap_err().starts_with("h:2: "));
+    let error = format!("{:#}", check("h", &binary).unwrap_err());
+    assert!(error.starts_with("h:2: "));
 }

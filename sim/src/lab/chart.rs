@@ -4,6 +4,7 @@
 use super::comparison::{
     CLUSTERS_LOST, Comparison, DOWNED, Measure, NEEDLESS, NO_SINGLETON, TWO_WRITE,
 };
+use anyhow::anyhow;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
@@ -32,9 +33,9 @@ const COLOURS: [RGBColor; 7] = [
 ];
 
 /// The chart of a comparison.
-pub(crate) fn svg(comparison: &Comparison) -> Result<String, String> {
+pub(crate) fn svg(comparison: &Comparison) -> anyhow::Result<String> {
     let mut text = String::new();
-    draw(comparison, &mut text).map_err(|error| format!("cannot draw the chart: {error}"))?;
+    draw(comparison, &mut text).map_err(|error| anyhow!("cannot draw the chart: {error}"))?;
     Ok(text)
 }
 

@@ -4,6 +4,7 @@ use super::statistics::{Difference, Distribution};
 use super::table;
 use super::variant::Run;
 use crate::availability::measures::{Measures, Snapshot};
+use crate::backend::HarnessFault;
 use crate::judge::Verdict;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -89,7 +90,7 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    pub(crate) fn of(result: &Result<Run, String>) -> Self {
+    pub(crate) fn of(result: &Result<Run, HarnessFault>) -> Self {
         let (verdict, run) = match result {
             Ok(run) => match run.verdict {
                 None => ("unjudged", Some(run)),
@@ -214,15 +215,13 @@ impl Comparison {
     }
 
     /// One row for each schedule and variant.
-    pub(crate) fn csv(&self) -> Result<Vec<u8>, String> {
+    pub(crate) fn csv(&self) -> anyhow::Result<Vec<u8>> {
         let mut writer = csv::Writer::from_writer(Vec::new());
         let header = ["schedule", "servers", "variant", "verdict"].into_iter();
         let header = header
             .chain(MEASURES.map(|measure| measure.key))
             .chain(["recovered"]);
-        writer
-            .write_record(header)
-            .map_err(|error| error.to_string())?;
+        writer.write_record(header)?;
         for row in self.rows.values() {
             for (name, cell) in self.variants.iter().zip(&row.cells) {
                 let mut record = vec![
@@ -238,12 +237,10 @@ impl Comparison {
                     MEASURES.map(|measure| field(&|measures| measure.of(measures).to_string())),
                 );
                 record.push(field(&|measures| measures.recovered.to_string()));
-                writer
-                    .write_record(record)
-                    .map_err(|error| error.to_string())?;
+                writer.write_record(record)?;
             }
         }
-        writer.into_inner().map_err(|error| error.to_string())
+        Ok(writer.into_inner()?)
     }
 
     /// The content of the table, for programs.

@@ -5,6 +5,7 @@ use super::table;
 use super::variant::Run;
 use crate::availability::measures::{Measures, Snapshot};
 use crate::availability::timeline::Timeline;
+use crate::backend::HarnessFault;
 use crate::judge::Verdict;
 use crate::schedule::model::Schedule;
 use doyen_core::time::Time;
@@ -28,7 +29,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    pub(crate) fn of(schedule: &Schedule, result: &Result<Run, String>) -> Self {
+    pub(crate) fn of(schedule: &Schedule, result: &Result<Run, HarnessFault>) -> Self {
         match result {
             Err(_) => Self::Error,
             Ok(run) if matches!(run.verdict, Some(Verdict::Violation(_))) => Self::Violation,
@@ -127,13 +128,9 @@ impl Exploration {
     }
 
     /// One row for each graph and variant.
-    pub(crate) fn csv(&self) -> Result<Vec<u8>, String> {
+    pub(crate) fn csv(&self) -> anyhow::Result<Vec<u8>> {
         let mut writer = csv::Writer::from_writer(Vec::new());
-        let mut write = |record: [&str; 5]| {
-            writer
-                .write_record(record)
-                .map_err(|error| error.to_string())
-        };
+        let mut write = |record: [&str; 5]| writer.write_record(record);
         write(["graph", "servers", "broken_links", "variant", "outcome"])?;
         for (graph, outcomes) in self.rows.values() {
             let (name, servers, links) = (
@@ -145,7 +142,7 @@ impl Exploration {
                 write([&name, &servers, &links, variant, outcome.name()])?;
             }
         }
-        writer.into_inner().map_err(|error| error.to_string())
+        Ok(writer.into_inner()?)
     }
 
     /// The content of the table, for programs.

@@ -2,6 +2,7 @@
 
 use crate::availability::observer::Observer;
 use crate::availability::timeline::Timeline;
+use crate::backend::HarnessFault;
 use crate::backend::direct::Direct;
 use crate::classic;
 use crate::judge::Verdict;
@@ -11,6 +12,7 @@ use crate::schedule::fairness;
 use crate::schedule::model::{At, Expect, Schedule, Setting, StoreProfile};
 use crate::schedule::names::SETTINGS;
 use crate::schedule::settings::{self, QUORUM_SIZE, STRATEGY};
+use anyhow::{Result, anyhow, bail};
 use doyen_core::config::{Config, Strategy};
 use std::collections::BTreeMap;
 
@@ -44,7 +46,7 @@ pub(crate) struct Run {
 
 impl Variant {
     /// Reads words and `key=value` pairs, separated by commas: `keep-majority,stable-after=5s`.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
         let parts: Vec<&str> = text.split(',').map(str::trim).collect();
         let mut variant = Self {
             name: parts.join(","),
@@ -57,20 +59,20 @@ impl Variant {
                 None if *part == CLASSIC => variant.is_classic = true,
                 None if *part == "doyen" && !parts.contains(&CLASSIC) => {}
                 None => {
-                    return Err(format!(
+                    bail!(
                         "`{part}`: expected one of `doyen`, `classic`, `{}`, or a setting like \
                          `stable-after=5s`",
                         Strategy::NAMES.join("`, `")
-                    ));
+                    );
                 }
             }
         }
         if variant.settings.contains_key(QUORUM_SIZE) && !has_quorum(&variant.settings) {
-            return Err("`quorum-size` needs `static-quorum` in the same variant".to_owned());
+            bail!("`quorum-size` needs `static-quorum` in the same variant");
         }
         let mut keys = variant.settings.keys();
         match keys.find(|key| !classic::COUNTERPARTS.contains(&key.as_str())) {
-            Some(key) if variant.is_classic => Err(format!(
+            Some(key) if variant.is_classic => Err(anyhow!(
                 "`classic` has no setting `{}`: it takes only {}",
                 SETTINGS.clear(key),
                 SETTINGS.list(&classic::COUNTERPARTS)
@@ -88,19 +90,18 @@ impl Variant {
         }
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+    fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let setting = (value.parse().map(Setting::Switch).ok())
             .or_else(|| value.parse().map(Setting::Number).ok())
             .or_else(|| value.parse().map(Setting::Time).ok())
             .unwrap_or_else(|| Setting::Word(value.to_owned()));
         let name = SETTINGS.released(key).to_owned();
         if self.settings.insert(name, setting).is_some() {
-            return Err(format!(
-                "`{key}` is set twice: use one `--variant` for each value"
-            ));
+            bail!("`{key}` is set twice: use one `--variant` for each value");
         }
+        // Clap prints only the outermost message, so this one includes its cause.
         settings::apply(&mut Config::new(Vec::new()), &self.settings)
-            .map_err(|error| format!("`{key}`: {error}"))
+            .map_err(|error| anyhow!("`{key}`: {error}"))
     }
 
     pub(crate) const fn is_classic(&self) -> bool {
@@ -140,16 +141,16 @@ impl Variant {
     }
 
     /// Runs a schedule that [`applied`] made for this variant.
-    pub(crate) fn run(&self, schedule: &Schedule) -> Result<Run, String> {
-        check(schedule).map_err(|wrong| wrong.to_string())?;
+    pub(crate) fn run(&self, schedule: &Schedule) -> Result<Run, HarnessFault> {
+        check(schedule).map_err(|wrong| HarnessFault(wrong.to_string()))?;
         if self.is_classic {
             return Ok(Run {
-                timeline: classic::run(schedule).map_err(|fault| fault.0)?,
+                timeline: classic::run(schedule)?,
                 verdict: None,
             });
         }
         let mut observer = Observer::new(schedule);
-        let trial = recorded(&Direct, schedule, &mut observer).map_err(|fault| fault.0)?;
+        let trial = recorded(&Direct, schedule, &mut observer)?;
         Ok(Run {
             timeline: observer.into_timeline(),
             verdict: Some(trial.verdict),

@@ -1,5 +1,6 @@
 //! Finds and opens the files of recordings, compressed or not.
 
+use anyhow::{Context as _, Result, bail};
 use doyen_core::recording::MAGIC;
 use flate2::bufread::GzDecoder;
 use std::fs::{self, File};
@@ -22,16 +23,16 @@ pub(crate) fn is_recording(path: &Path) -> bool {
 }
 
 /// These files, and the recordings in these folders.
-pub(crate) fn expand(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+pub(crate) fn expand(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for path in paths {
         if !path.is_dir() {
             files.push(path.clone());
             continue;
         }
-        let found = in_folder(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let found = in_folder(path).with_context(|| path.display().to_string())?;
         if found.is_empty() {
-            return Err(format!("{}: it has no *.recording.gz", path.display()));
+            bail!("{}: it has no *.recording.gz", path.display());
         }
         files.extend(found);
     }

@@ -91,7 +91,7 @@ impl Track {
                 step, difference, ..
             })) => End::Diverged(self.divergence(&step, &difference)),
             Ok(Err(error)) => End::Damaged(error.to_string()),
-            Err(panic) if self.replay.is_interrupted() => End::Panicked(Some(panic)),
+            Err(panic) if self.replay.is_interrupted() => End::Panicked(Some(panic.to_string())),
             Err(panic) => End::Diverged(format!(
                 "in step {} the replay panics, and the server did not: {panic}",
                 self.steps + 1

@@ -1,5 +1,6 @@
 //! Wall-clock times in UTC, as durations since the Unix epoch.
 
+use anyhow::{Result, anyhow};
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -16,9 +17,9 @@ pub(crate) fn show(wall: Duration) -> String {
 }
 
 /// RFC 3339. The seconds may be left out, and so may the zone, for UTC.
-pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse(text: &str) -> Result<Duration> {
     let error = || {
-        format!(
+        anyhow!(
             "`{text}` is not a time: expected one like 2026-03-05T02:10, which is UTC, or \
              2026-03-05T03:10:30+01:00"
         )
@@ -52,7 +53,8 @@ mod tests {
             "2026-13-05T02:10",
             "1960-01-01T00:00",
         ] {
-            assert!(parse(text).unwrap_err().contains("expected"), "{text}");
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains("expected"), "{text}");
         }
     }
 }

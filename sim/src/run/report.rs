@@ -9,6 +9,7 @@ use crate::backend::direct::Direct;
 use crate::coverage::{Counters, CoveragePoint};
 use crate::judge::Verdict;
 use crate::schedule::model::{Expect, Schedule};
+use anyhow::{Context as _, Error, anyhow};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -101,7 +102,7 @@ pub fn plain(name: &str) -> String {
 }
 
 /// Removes what a report is made of, and nothing else.
-fn clear(folder: &Path) -> Result<(), String> {
+fn clear(folder: &Path) -> anyhow::Result<()> {
     let mut files = vec![folder.join("junit.xml"), folder.join("summary.json")];
     let failures = fs::read_dir(folder.join("failures")).into_iter().flatten();
     let schedules = failures.filter_map(|one| Some(one.ok()?.path()));
@@ -109,7 +110,7 @@ fn clear(folder: &Path) -> Result<(), String> {
     for file in files {
         match fs::remove_file(&file) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(format!("{}: {error}", file.display()));
+                return Err(error).context(file.display().to_string());
             }
             Ok(()) | Err(_) => {}
         }
@@ -155,9 +156,9 @@ impl Report {
     /// The folder cannot be made.
     pub fn new(engine: &'static str, folder: Option<PathBuf>) -> Result<Self, String> {
         let inner = folder.as_ref().map(|folder| folder.join("failures"));
-        folder.iter().try_for_each(|folder| clear(folder))?;
-        if let Some(failures) = &inner {
-            make(failures)?;
+        if let Some((folder, failures)) = folder.as_ref().zip(inner.as_ref()) {
+            let prepared = clear(folder).and_then(|()| make(failures));
+            prepared.map_err(|error| format!("{error:#}"))?;
         }
         Ok(Self {
             engine,
@@ -188,6 +189,7 @@ impl Report {
     /// The schedule of a failure cannot be kept.
     pub fn add(&mut self, tried: &Tried) -> Result<Option<String>, String> {
         self.add_to(&mut Totals::default(), tried, false)
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// The same, and adds it to `totals` too.
@@ -196,7 +198,7 @@ impl Report {
         totals: &mut Totals,
         tried: &Tried,
         is_named: bool,
-    ) -> Result<Option<String>, String> {
+    ) -> anyhow::Result<Option<String>> {
         let (schedule, result) = tried;
         let standing = standing(schedule, result);
         let own = Totals::of(tried, &standing);
@@ -235,11 +237,11 @@ impl Report {
         &mut self,
         mut failure: Failure,
         schedule: &Schedule,
-    ) -> Result<String, String> {
+    ) -> anyhow::Result<String> {
         make(&self.failures_folder)?;
         let name = self.unused_file_name(&schedule.name);
         let file = self.failures_folder.join(&name);
-        write_schedule(&file, schedule)?;
+        write_schedule(&file, schedule).map_err(Error::msg)?;
         failure.file = match self.folder {
             Some(_) => format!("failures/{name}"),
             None => format!("{FAILURES}/{name}"),
@@ -306,16 +308,17 @@ impl Report {
         let text = junit
             .to_string()
             .map_err(|error| format!("junit.xml: {error}"))?;
-        write(&folder.join("junit.xml"), &text)?;
-        write(&folder.join("summary.json"), &format!("{summary:#}\n"))
+        write(&folder.join("junit.xml"), &text)
+            .and_then(|()| write(&folder.join("summary.json"), &format!("{summary:#}\n")))
+            .map_err(|error| format!("{error:#}"))
     }
 }
 
-fn make(folder: &Path) -> Result<(), String> {
+fn make(folder: &Path) -> anyhow::Result<()> {
     let made = std::fs::create_dir_all(folder);
     made.map_err(|error| {
         let folder = folder.display();
-        format!("{folder}, where failures are kept: {error}; name another folder with --report")
+        anyhow!("{folder}, where failures are kept: {error}; name another folder with --report")
     })
 }
 
@@ -358,8 +361,8 @@ fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-fn write(file: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))
+fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(file, text).with_context(|| file.display().to_string())
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ impl Suite {
     /// # Errors
     /// The file cannot be read, is empty, or is invalid; the error names file, line and key.
     pub fn read(file: &Path) -> Result<Self, String> {
-        let text = read_text(file)?;
+        let text = read_text(file).map_err(|error| format!("{error:#}"))?;
         let invalid = |error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
             let what = with_hint(error.to_string().trim_end(), &text, offset);
@@ -114,7 +114,7 @@ impl Suite {
 /// The file cannot be read, or is invalid; the error names file, line, key and what was expected.
 pub fn read_schedule(file: &Path) -> Result<Schedule, String> {
     let name = file.display().to_string();
-    let text = read_text(file)?;
+    let text = read_text(file).map_err(|error| format!("{error:#}"))?;
     let mut schedule = format::read(&name, &text).map_err(|error| error.to_string())?;
     if schedule.name.is_empty() {
         schedule.name = file.file_stem().unwrap_or_default().display().to_string();

@@ -78,9 +78,9 @@ fn judged(
             let ran = ran?;
             (judge.judge(&ran), ran.events, ran.simulated)
         }
-        Err(panic) if is_of_program(&panic) => {
+        Err(panic) if is_of_program(&panic.to_string()) => {
             let at = judge.at();
-            (judge.panicked(&panic), 0, at.since(Time::ZERO))
+            (judge.panicked(&panic.to_string()), 0, at.since(Time::ZERO))
         }
         Err(panic) => {
             return Err(HarnessFault(format!("the simulator panicked: {panic}")));

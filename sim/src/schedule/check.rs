@@ -61,9 +61,7 @@ pub(super) fn wrong(path: Path, what: impl Into<String>) -> Checked {
 pub fn check(schedule: &Schedule) -> Checked {
     head(schedule)?;
     super::measures::check(schedule)?;
-    if let Err(expected) = schedule.quotas() {
-        return wrong(Path::key(super::quotas::QUOTAS), expected);
-    }
+    schedule.quotas()?;
     servers(schedule)?;
     let names = Names::of(schedule);
     phases(schedule)?;

@@ -45,7 +45,7 @@ impl Measure {
         }
     }
 
-    fn amount(self, value: &Value) -> Result<Amount, String> {
+    fn amount(self, value: &Value) -> Result<Amount, Wrong> {
         let (amount, expected) = match self {
             Self::Downed | Self::DownedNeedlessly | Self::ClustersLost => {
                 let count = value.as_integer().and_then(|count| count.try_into().ok());
@@ -56,7 +56,10 @@ impl Measure {
                 (time.map(Amount::Time), "a time like `\"20s\"`")
             }
         };
-        amount.ok_or_else(|| format!("`{value}`: expected {expected}, or `min` and `max` of that"))
+        amount.ok_or_else(|| {
+            let what = format!("`{value}`: expected {expected}, or `min` and `max` of that");
+            wrong_measure(self.name(), what)
+        })
     }
 }
 
@@ -85,17 +88,18 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    fn read(name: &str, value: &Value) -> Result<Self, String> {
+    fn read(name: &str, value: &Value) -> Result<Self, Wrong> {
         let mut all = Measure::ALL.into_iter();
         let measure = all.find(|measure| measure.name() == name).ok_or_else(|| {
             let names = Measure::ALL.map(Measure::name).join("`, `");
-            format!("unknown measure: expected one of `{names}`")
+            wrong_measure(name, format!("unknown measure: expected one of `{names}`"))
         })?;
         let (min, max) = match value.as_table() {
             Some(limits)
                 if limits.is_empty() || limits.keys().any(|k| k != "min" && k != "max") =>
             {
-                return Err("expected `min`, `max` or both, and no other key".to_owned());
+                let what = "expected `min`, `max` or both, and no other key";
+                return Err(wrong_measure(name, what.to_owned()));
             }
             Some(limits) => (limits.get("min"), limits.get("max")),
             None => (Some(value), Some(value)),
@@ -103,7 +107,8 @@ impl Expected {
         let amount = |limit: Option<&Value>| limit.map(|limit| measure.amount(limit)).transpose();
         match (amount(min)?, amount(max)?) {
             (Some(min), Some(max)) if min > max => {
-                Err(format!("`min` is {min}, which is more than `max`, {max}"))
+                let what = format!("`min` is {min}, which is more than `max`, {max}");
+                Err(wrong_measure(name, what))
             }
             (min, max) => Ok(Self { measure, min, max }),
         }
@@ -156,13 +161,15 @@ impl Schedule {
             path: Path::key(MEASURES),
             what: "expected measures by name, like `measures.clusters-lost = 0`".to_owned(),
         })?;
-        let read = |(name, value): (&String, &Value)| {
-            Expected::read(name, value).map_err(|what| Wrong {
-                path: Path(vec![Step::Key(MEASURES.into()), Step::Key(name.clone())]),
-                what,
-            })
-        };
+        let read = |(name, value): (&String, &Value)| Expected::read(name, value);
         measures.iter().map(read).collect()
+    }
+}
+
+fn wrong_measure(name: &str, what: String) -> Wrong {
+    Wrong {
+        path: Path(vec![Step::Key(MEASURES.into()), Step::Key(name.to_owned())]),
+        what,
     }
 }
 

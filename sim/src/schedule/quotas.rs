@@ -1,5 +1,6 @@
 //! The quotas of a schedule, which every server has. They are kept in [`Schedule::rest`].
 
+use super::check::{Path, Wrong};
 use super::model::Schedule;
 use doyen_core::records::quota::{Account, Limits, Quota, Resource, Subject};
 use serde::{Deserialize, Serialize};
@@ -34,15 +35,19 @@ impl ScheduledQuota {
 impl Schedule {
     /// # Errors
     /// What was expected of them.
-    pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, String> {
+    pub(crate) fn quotas(&self) -> Result<Vec<ScheduledQuota>, Wrong> {
         let Some(quotas) = self.rest.get(QUOTAS).cloned() else {
             return Ok(Vec::new());
         };
+        let wrong = |what: &str| Wrong {
+            path: Path::key(QUOTAS),
+            what: what.to_owned(),
+        };
         let quotas = quotas.try_into::<Vec<ScheduledQuota>>();
-        let quotas = quotas.map_err(|error| error.message().to_owned())?;
+        let quotas = quotas.map_err(|error| wrong(error.message()))?;
         match (quotas.iter()).all(|quota| quota.role.is_some() || quota.users.len() == 1) {
             true => Ok(quotas),
-            false => Err("a quota without `role` has one user".to_owned()),
+            false => Err(wrong("a quota without `role` has one user")),
         }
     }
 

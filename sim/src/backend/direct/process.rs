@@ -235,7 +235,7 @@ impl<S: Sink> Simulation<S> {
         // An input is large: it is moved only once, when the process takes it.
         match caught(|| core.handle(clock, mem::replace(&mut input, Input::Timeout))) {
             Ok(()) => self.drain(id),
-            Err(panic) => self.panicked(id, &panic),
+            Err(panic) => self.panicked(id, &panic.to_string()),
         }
     }
 

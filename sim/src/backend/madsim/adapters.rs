@@ -192,7 +192,7 @@ impl Decider for Port {
         let core = shared.core.as_mut().expect("the runtime has created it");
         if let Err(panic) = caught(|| core.handle(now, input)) {
             shared.is_killed = true;
-            self.post(Note::Panicked(panic));
+            self.post(Note::Panicked(panic.to_string()));
         }
     }
 

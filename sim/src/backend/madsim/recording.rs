@@ -151,16 +151,15 @@ impl Recording {
     pub fn check(&self) -> Result<Conformance, Mismatch> {
         let mut found = Conformance::default();
         for life in &self.lives {
-            life.replay(&mut found).map_err(Mismatch::Differs)?;
-            life.account(&mut found).map_err(Mismatch::Unaccounted)?;
+            life.replay(&mut found)?;
+            life.account(&mut found)?;
         }
-        self.check_messages(&mut found)
-            .and_then(|()| self.check_answers(&mut found))
-            .map_err(Mismatch::Unaccounted)?;
+        self.check_messages(&mut found)?;
+        self.check_answers(&mut found)?;
         Ok(found)
     }
 
-    fn check_messages(&self, found: &mut Conformance) -> Result<(), String> {
+    fn check_messages(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut sent: BTreeMap<(Identity, Identity), Vec<&Message>> = BTreeMap::new();
         for life in &self.lives {
             for output in life.steps.iter().flat_map(|step| &step.outputs) {
@@ -182,9 +181,9 @@ impl Recording {
                     Some(messages.remove(at))
                 });
                 if taken.is_none() {
-                    return Err(format!(
+                    return Err(Mismatch::Unaccounted(format!(
                         "{to} received from {from} what was not sent, or came twice: {message:?}"
-                    ));
+                    )));
                 }
                 found.messages = found.messages.saturating_add(1);
             }
@@ -192,14 +191,16 @@ impl Recording {
         Ok(())
     }
 
-    fn check_answers(&self, found: &mut Conformance) -> Result<(), String> {
+    fn check_answers(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut given: BTreeMap<RequestId, &Answer> = BTreeMap::new();
         let outputs = self.lives.iter().flat_map(|life| &life.steps);
         for output in outputs.flat_map(|step| &step.outputs) {
             if let Output::Answer { request, answer } = output
                 && given.insert(*request, answer).is_some()
             {
-                return Err(format!("{request:?} was answered twice"));
+                return Err(Mismatch::Unaccounted(format!(
+                    "{request:?} was answered twice"
+                )));
             }
         }
         for (request, answer) in &self.answered {
@@ -208,13 +209,17 @@ impl Recording {
                     found.answers = found.answers.saturating_add(1);
                 }
                 Some(given) => {
-                    return Err(format!(
+                    return Err(Mismatch::Unaccounted(format!(
                         "{request:?}: core said {given:?}, heard {answer:?}"
-                    ));
+                    )));
                 }
                 // The host itself says 503 when its process stops.
                 None if matches!(answer, Answer::NotReady { .. }) => {}
-                None => return Err(format!("{request:?} heard {answer:?}, which nobody gave")),
+                None => {
+                    return Err(Mismatch::Unaccounted(format!(
+                        "{request:?} heard {answer:?}, which nobody gave"
+                    )));
+                }
             }
         }
         Ok(())
@@ -222,7 +227,7 @@ impl Recording {
 }
 
 impl Life {
-    fn replay(&self, found: &mut Conformance) -> Result<(), String> {
+    fn replay(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let mut bare = self.spec.clone().build(self.steps[0].clock);
         let who = self.spec.identity();
         let last = self.steps.len().saturating_sub(1);
@@ -231,7 +236,10 @@ impl Life {
                 if *input == Input::Timeout {
                     let due = bare.poll_timeout().filter(|due| *due <= step.clock);
                     let due = due.ok_or_else(|| {
-                        format!("{who} was woken at {}, which it did not want", step.clock)
+                        Mismatch::Differs(format!(
+                            "{who} was woken at {}, which it did not want",
+                            step.clock
+                        ))
                     })?;
                     found.latest_wake = found.latest_wake.max(step.clock.since(due));
                 }
@@ -242,11 +250,11 @@ impl Life {
             // A process that died in the middle of its outputs wanted the first of them.
             let died = self.ended && at == last && outputs.starts_with(&step.outputs);
             if outputs != step.outputs && !died {
-                return Err(format!(
+                return Err(Mismatch::Differs(format!(
                     "{who}, step {at} at {}, told {:?}: a bare core wants {outputs:?}, \
                      but under the runtime it wanted {:?}",
                     step.clock, step.input, step.outputs
-                ));
+                )));
             }
             let equal = u64::try_from(step.outputs.len()).unwrap_or(u64::MAX);
             found.outputs = found.outputs.saturating_add(equal);
@@ -255,19 +263,19 @@ impl Life {
         Ok(())
     }
 
-    fn account(&self, found: &mut Conformance) -> Result<(), String> {
+    fn account(&self, found: &mut Conformance) -> Result<(), Mismatch> {
         let who = self.spec.identity();
         if self.unwanted > 0 {
-            return Err(format!(
+            return Err(Mismatch::Unaccounted(format!(
                 "{who}: {} commits or effects were carried out that nobody wanted, or twice",
                 self.unwanted
-            ));
+            )));
         }
         if let Some(first) = self.forgotten.first() {
             let count = self.forgotten.len();
-            return Err(format!(
+            return Err(Mismatch::Unaccounted(format!(
                 "{who}: {count} acts were wanted and never begun: {first:?}"
-            ));
+            )));
         }
         let is_act = |output: &&Output| {
             matches!(
@@ -279,9 +287,9 @@ impl Life {
         let wanted = outputs.filter(is_act).count();
         let done = self.carried_out.len().saturating_add(self.lost.len());
         if wanted != done {
-            return Err(format!(
+            return Err(Mismatch::Unaccounted(format!(
                 "{who}: {wanted} acts were wanted, {done} carried out or lost"
-            ));
+            )));
         }
         let count = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         found.carried_out = found

@@ -7,6 +7,7 @@ use super::run::{FAILURES_PRINTED_MAX, conclude};
 use super::{Outcome, note};
 use crate::run::manifest::{Manifest, Totals};
 use crate::run::report::Report;
+use anyhow::{Error, anyhow, bail};
 use shard::Shard;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -37,12 +38,14 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Outcome {
-    let shards = read_all(&options.shards, &options.report).map_err(|list| refusal(&list))?;
+    let shards =
+        read_all(&options.shards, &options.report).map_err(|list| Error::msg(refusal(&list)))?;
     let [first, ..] = shards.as_slice() else {
-        return Err("name the folder of at least one shard".to_owned());
+        bail!("name the folder of at least one shard");
     };
     let manifest = whole(first, &shards);
-    let mut report = Report::new(first.backend, Some(options.report.clone()))?;
+    let mut report =
+        Report::new(first.backend, Some(options.report.clone())).map_err(Error::msg)?;
     report.count(&manifest.named);
     report.count(&manifest.generated);
     let mut failures = 0;
@@ -75,13 +78,15 @@ fn read_all(folders: &[PathBuf], output: &Path) -> Result<Vec<Shard>, Vec<String
     let (mut shards, mut problems) = (Vec::new(), Vec::new());
     for folder in folders {
         let shard = if output.is_some() && folder.canonicalize().ok() == output {
-            Err("would be overwritten by the result: name another folder with --report".to_owned())
+            Err(anyhow!(
+                "would be overwritten by the result: name another folder with --report"
+            ))
         } else {
             Shard::read(folder)
         };
         match shard {
             Ok(shard) => shards.push(shard),
-            Err(problem) => problems.push(format!("{}: {problem}", folder.display())),
+            Err(problem) => problems.push(format!("{}: {problem:#}", folder.display())),
         }
     }
     shards.sort_by_key(|shard| (shard.run.seeds.start, shard.run.seeds.end));

@@ -5,6 +5,7 @@ use crate::run::manifest::{Manifest, version};
 use crate::run::suite::read_schedule;
 use crate::schedule::format::text_file::read_text;
 use crate::schedule::model::Schedule;
+use anyhow::{Context as _, Result, anyhow, bail};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;
@@ -34,17 +35,17 @@ struct Summary {
 
 impl Shard {
     /// The error is worded to follow the folder's name.
-    pub(super) fn read(folder: &Path) -> Result<Self, String> {
+    pub(super) fn read(folder: &Path) -> Result<Self> {
         let summary = read_summary(folder)?;
         let backend = BACKENDS.into_iter().find(|name| *name == summary.engine);
         let unknown = || format!("the backend `{}` is not known; {DAMAGED}", summary.engine);
-        let backend = backend.ok_or_else(unknown)?;
+        let backend = backend.with_context(unknown)?;
         let mut failures = Vec::new();
         for failure in summary.failures {
             // A report names only files in its own folder.
             let name = Path::new(&failure.file).file_name().unwrap_or_default();
             let schedule = read_schedule(&folder.join("failures").join(name))
-                .map_err(|error| format!("a failing schedule is lost: {error}; {DAMAGED}"))?;
+                .map_err(|error| anyhow!("a failing schedule is lost: {error}; {DAMAGED}"))?;
             failures.push((failure, schedule));
         }
         Ok(Self {
@@ -67,9 +68,9 @@ impl fmt::Display for Shard {
     }
 }
 
-fn read_summary(folder: &Path) -> Result<Summary, String> {
+fn read_summary(folder: &Path) -> Result<Summary> {
     if !folder.is_dir() {
-        return Err("no such folder: name the folders that `run --report` wrote".to_owned());
+        bail!("no such folder: name the folders that `run --report` wrote");
     }
     let file = folder.join("summary.json");
     if !file.exists() {
@@ -78,9 +79,9 @@ fn read_summary(folder: &Path) -> Result<Summary, String> {
         } else {
             "name each folder that `run --report` wrote, e.g. reports/*"
         };
-        return Err(format!("no summary.json: {cause}"));
+        bail!("no summary.json: {cause}");
     }
-    let damaged = |error: serde_json::Error| format!("summary.json is damaged: {error}; {DAMAGED}");
+    let damaged = |error: serde_json::Error| anyhow!("summary.json is damaged: {error}; {DAMAGED}");
     let summary: Value = serde_json::from_str(&read_text(&file)?).map_err(damaged)?;
     // First, since another version may have other fields and counters.
     let (theirs, ours) = (summary.pointer("/run/version"), version());
@@ -89,9 +90,7 @@ fn read_summary(folder: &Path) -> Result<Summary, String> {
             Some(theirs) => format!("written by another version, {theirs}, and this is {ours}"),
             None => "written by another version, or by another command than `run`".to_owned(),
         };
-        return Err(format!(
-            "{cause}: run and merge all shards with one version of doyen-sim"
-        ));
+        bail!("{cause}: run and merge all shards with one version of doyen-sim");
     }
     serde_json::from_value(summary).map_err(damaged)
 }

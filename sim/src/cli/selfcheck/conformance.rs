@@ -12,6 +12,7 @@ use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
 use crate::schedule::model::Schedule;
 use crate::trace::seen::{Seen, Sink};
+use anyhow::bail;
 use doyen_core::time::Time;
 use serde_json::json;
 use std::num::NonZeroUsize;
@@ -57,7 +58,7 @@ pub(super) fn check(options: &Options) -> Outcome {
         fault.is_none()
     });
     if let Some(fault) = fault {
-        return Err(fault);
+        bail!(fault);
     }
     note(&format!(
         "{checked} seeds, {inputs} inputs replayed: {mismatches} with mismatches, {unaccounted} \

@@ -10,6 +10,7 @@ use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
 use crate::trace::differ::{Scribe, Window, difference};
 use crate::trace::trail::Tracker;
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -59,7 +60,7 @@ pub(crate) fn digests(options: &DigestOptions) -> Outcome {
                 true
             }
             Err(error) => {
-                fault = Some(error.0);
+                fault = Some(error.into());
                 false
             }
         },
@@ -85,10 +86,10 @@ pub(super) fn check(options: &Options) -> Outcome {
     let checked = first.len();
     let expected = usize::try_from(seeds.end.saturating_sub(seeds.start)).unwrap_or(usize::MAX);
     if checked != expected || second.len() != expected {
-        return Err(format!(
+        bail!(
             "expected {expected} seeds, but the two processes reported {checked} and {}",
             second.len()
-        ));
+        );
     }
     let differing: Vec<u64> = first
         .iter()
@@ -109,7 +110,7 @@ pub(super) fn check(options: &Options) -> Outcome {
     })
 }
 
-fn first_difference(options: &Options, seed: u64) -> Result<String, String> {
+fn first_difference(options: &Options, seed: u64) -> Result<String> {
     let seeds = seed..seed.saturating_add(1);
     let first = output(start(options, &seeds, 1, true)?)?;
     let second = output(start(options, &seeds, 1, true)?)?;
@@ -128,13 +129,8 @@ fn first_difference(options: &Options, seed: u64) -> Result<String, String> {
     ))
 }
 
-fn start(
-    options: &Options,
-    seeds: &Range<u64>,
-    jobs: usize,
-    events: bool,
-) -> Result<Child, String> {
-    let program = std::env::current_exe().map_err(|error| error.to_string())?;
+fn start(options: &Options, seeds: &Range<u64>, jobs: usize, events: bool) -> Result<Child> {
+    let program = std::env::current_exe()?;
     let engine = match options.engine {
         BackendName::Direct => "direct",
         BackendName::Madsim => "madsim",
@@ -151,26 +147,24 @@ fn start(
     }
     command
         .spawn()
-        .map_err(|error| format!("{}: {error}", program.display()))
+        .with_context(|| program.display().to_string())
 }
 
-fn output(child: Child) -> Result<String, String> {
-    let output = child
-        .wait_with_output()
-        .map_err(|error| error.to_string())?;
+fn output(child: Child) -> Result<String> {
+    let output = child.wait_with_output()?;
     if !output.status.success() {
-        return Err(format!("a child process ended with {}", output.status));
+        bail!("a child process ended with {}", output.status);
     }
-    String::from_utf8(output.stdout).map_err(|error| error.to_string())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
-fn by_seed(text: &str) -> Result<BTreeMap<u64, String>, String> {
+fn by_seed(text: &str) -> Result<BTreeMap<u64, String>> {
     let line = |line: &str| {
         let (seed, digest) = line.split_once(' ')?;
         Some((seed.parse().ok()?, digest.to_owned()))
     };
     let lines = text
         .lines()
-        .map(|text| line(text).ok_or_else(|| format!("a child process printed `{text}`")));
+        .map(|text| line(text).with_context(|| format!("a child process printed `{text}`")));
     lines.collect()
 }

@@ -106,7 +106,9 @@ fn check_planted(options: &Options) -> Outcome {
 
 #[cfg(not(feature = "planted"))]
 fn check_planted(_: &Options) -> Outcome {
-    Err("this build has no planted bugs: use `cargo xtask sim selfcheck --planted`".to_owned())
+    Err(anyhow::anyhow!(
+        "this build has no planted bugs: use `cargo xtask sim selfcheck --planted`"
+    ))
 }
 
 #[cfg(madsim)]
@@ -116,8 +118,7 @@ fn check_conformance(options: &Options) -> Outcome {
 
 #[cfg(not(madsim))]
 fn check_conformance(_: &Options) -> Outcome {
-    Err(
+    Err(anyhow::anyhow!(
         "this build has no madsim backend: use `cargo xtask sim selfcheck --conformance`"
-            .to_owned(),
-    )
+    ))
 }

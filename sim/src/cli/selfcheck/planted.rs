@@ -13,6 +13,7 @@ use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
 use crate::schedule::model::Schedule;
 use crate::shrink::shrink;
+use anyhow::{Context as _, Error, Result, bail};
 use comfy_table::Table;
 use doyen_core::planted::{Bug, plant};
 use serde_json::json;
@@ -62,7 +63,7 @@ pub(super) fn check(options: &Options) -> Outcome {
     let patience = Duration::from_secs(options.patience);
     let seeds = options.seeds.clone().unwrap_or(0..u64::MAX);
     let profiles = SUITES.map(profile_of).into_iter();
-    let profiles = profiles.collect::<Result<Vec<_>, _>>()?;
+    let profiles = profiles.collect::<Result<Vec<_>>>()?;
     let mut rows = Vec::new();
     let one = |number: u64| {
         let bug = bugs.get(usize::try_from(number).ok()?)?;
@@ -118,13 +119,13 @@ pub(super) fn check(options: &Options) -> Outcome {
 }
 
 /// The bugs that were asked for.
-pub(super) fn chosen(options: &Options) -> Result<Vec<Bug>, String> {
+pub(super) fn chosen(options: &Options) -> Result<Vec<Bug>> {
     let Some(names) = &options.bug else {
         return Ok(Bug::ALL.to_vec());
     };
     let named = |name: &str| {
         let bug = Bug::ALL.iter().find(|bug| bug.name() == name);
-        bug.copied().ok_or_else(|| {
+        bug.copied().with_context(|| {
             let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
             let names = names.join(", ");
             format!("--bug: unknown bug `{name}`; expected one of {names}")
@@ -170,8 +171,8 @@ fn table(rows: &[(Bug, Option<Found>)]) -> Table {
 /// Every schedule of a corpus fails with each bug that it says it catches, and passes without.
 pub(super) fn check_catches(folder: &Path, json: bool) -> Outcome {
     let (mut checked, mut broken) = (0_u32, 0_u32);
-    for file in schedule_files(folder)? {
-        let schedule = read_schedule(&file)?;
+    for file in schedule_files(folder).map_err(Error::msg)? {
+        let schedule = read_schedule(&file).map_err(Error::msg)?;
         if schedule.catches.is_empty() {
             continue;
         }
@@ -201,9 +202,7 @@ pub(super) fn check_catches(folder: &Path, json: bool) -> Outcome {
     }
     if checked == 0 {
         let folder = folder.display();
-        return Err(format!(
-            "--corpus: no schedule in {folder} names a bug that it catches"
-        ));
+        bail!("--corpus: no schedule in {folder} names a bug that it catches");
     }
     Ok(if broken == 0 {
         Exit::Passed
@@ -240,9 +239,9 @@ fn spent() -> Option<Duration> {
     Some(Duration::from_nanos(nanos))
 }
 
-fn profile_of(suite: &str) -> Result<ValidProfile, String> {
-    let suite: Suite = toml::from_str(suite).map_err(|error| error.to_string())?;
-    suite.profile()
+fn profile_of(suite: &str) -> Result<ValidProfile> {
+    let suite: Suite = toml::from_str(suite)?;
+    suite.profile().map_err(Error::msg)
 }
 
 /// Plants a bug and searches each suite for `patience`, until an oracle finds it.

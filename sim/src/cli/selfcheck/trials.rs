@@ -11,6 +11,7 @@ use crate::run::runner::run_all;
 use crate::run::trial::trial;
 use crate::schedule::generate::generate;
 use crate::schedule::generate::profile::ValidProfile;
+use anyhow::bail;
 use comfy_table::Table;
 use doyen_core::planted::{Bug, plant};
 use serde_json::json;
@@ -36,9 +37,7 @@ pub(super) fn run(options: &Options, trials: u64) -> Outcome {
     let all = 0..trials.saturating_mul(SEEDS_PER_TRIAL);
     let all = options.seeds.clone().unwrap_or(all);
     if all.end - all.start < trials {
-        return Err(format!(
-            "--seeds: {trials} trials need at least {trials} seeds"
-        ));
+        bail!("--seeds: {trials} trials need at least {trials} seeds");
     }
     let bugs = chosen(options)?;
     let count = bugs.len() as u64;

@@ -229,6 +229,15 @@ struct Mark {
     by: Incarnation,
 }
 
+/// Why a written record is damaged.
+#[derive(Debug, thiserror::Error)]
+enum Damage {
+    #[error(transparent)]
+    Malformed(#[from] serde_json::Error),
+    #[error("its text says something else than its writer meant")]
+    DiffersFromCache,
+}
+
 impl Records {
     /// Applies a committed transaction and returns its changes in order.
     pub fn commit(
@@ -257,11 +266,11 @@ impl Records {
     fn apply(&mut self, key: &Key, value: Option<&Content>, mark: Mark) -> Change {
         match self.step(key, value, mark) {
             Ok(change) => change,
-            Err(reason) => Change::Damaged(key.clone(), reason),
+            Err(damage) => Change::Damaged(key.clone(), damage.to_string()),
         }
     }
 
-    fn step(&mut self, key: &Key, value: Option<&Content>, mark: Mark) -> Result<Change, String> {
+    fn step(&mut self, key: &Key, value: Option<&Content>, mark: Mark) -> Result<Change, Damage> {
         let id = key.name();
         Ok(match kind(key) {
             Kind::Cluster => Change::Cluster(one(&mut self.cluster, value, mark)?),
@@ -319,7 +328,7 @@ fn named<K: Ord + Clone, T: Record + PartialEq>(
     value: Option<&Content>,
     mark: Mark,
     change: impl Fn(K, Transition<T>) -> Change,
-) -> Result<Change, String> {
+) -> Result<Change, Damage> {
     let mut slot = map.remove(&id);
     let step = one(&mut slot, value, mark)?;
     if let Some(held) = slot {
@@ -332,7 +341,7 @@ fn one<T: Record + PartialEq>(
     slot: &mut Option<Rc<StoredRecord<T>>>,
     value: Option<&Content>,
     mark: Mark,
-) -> Result<Transition<T>, String> {
+) -> Result<Transition<T>, Damage> {
     let before = slot.take();
     let Some(text) = value else {
         return Ok(Transition {
@@ -341,9 +350,9 @@ fn one<T: Record + PartialEq>(
         });
     };
     // The rest of the simulator uses the writer's cached value, so only this parses the text.
-    let value: T = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let value: T = serde_json::from_str(text)?;
     if !text.means(&value) {
-        return Err("its text says something else than its writer meant".to_owned());
+        return Err(Damage::DiffersFromCache);
     }
     let (version, since, created) = before
         .as_ref()

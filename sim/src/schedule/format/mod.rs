@@ -63,7 +63,7 @@ pub fn read(file: &str, text: &str) -> Result<Schedule, FormatError> {
         at(offset.map(|offset| line(text, offset)), String::new(), what)
     })?;
     let root = root.get_ref();
-    format_version(root).map_err(|what| at(Some(1), "format".to_owned(), what))?;
+    format_version(root).map_err(|error| at(Some(1), "format".to_owned(), error.to_string()))?;
     let schedule = toml::de::Deserializer::parse(text)
         .and_then(Schedule::deserialize)
         .map_err(|error| {
@@ -112,23 +112,30 @@ pub fn rules_mismatch(schedule: &Schedule) -> Option<String> {
     })
 }
 
-fn format_version(root: &DeTable<'_>) -> Result<(), String> {
-    let Some(value) = root.get("format") else {
-        return Err(format!(
-            "missing: expected `format = {FORMAT}` as the first line"
-        ));
-    };
+/// What is wrong with the key `format`.
+#[derive(Debug, thiserror::Error)]
+enum VersionError {
+    #[error("missing: expected `format = {FORMAT}` as the first line")]
+    Missing,
+    #[error(
+        "`{0}` is from a newer release; this one reads up to format {FORMAT}: use the \
+         `doyen-sim` that wrote the file, or a later one"
+    )]
+    TooNew(u32),
+    #[error("expected a number from 1 to {FORMAT}")]
+    Invalid,
+}
+
+fn format_version(root: &DeTable<'_>) -> Result<(), VersionError> {
+    let value = root.get("format").ok_or(VersionError::Missing)?;
     let number = match value.get_ref() {
         DeValue::Integer(number) => number.as_str().parse::<u32>().ok(),
         _ => None,
     };
     match number {
         Some(number) if (1..=FORMAT).contains(&number) => Ok(()),
-        Some(number) if number > FORMAT => Err(format!(
-            "`{number}` is from a newer release; this one reads up to format {FORMAT}: use the \
-             `doyen-sim` that wrote the file, or a later one"
-        )),
-        Some(_) | None => Err(format!("expected a number from 1 to {FORMAT}")),
+        Some(number) if number > FORMAT => Err(VersionError::TooNew(number)),
+        Some(_) | None => Err(VersionError::Invalid),
     }
 }
 
