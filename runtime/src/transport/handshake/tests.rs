@@ -30,8 +30,8 @@ pub(in crate::transport) fn me(port: u16) -> Me {
 }
 
 type Outcome = (
-    Result<(Identity, bool), String>,
-    Result<(Identity, bool), String>,
+    Result<(Identity, bool), Failure>,
+    Result<(Identity, bool), Failure>,
 );
 
 /// Both sides of a handshake from `dialler` to `acceptor`, dialled as `h:2`.
@@ -45,10 +45,10 @@ async fn shake(dialler: &Me, acceptor: &Me, lane: Lane) -> Outcome {
         )
     };
     let (dialled, accepted) = tokio::time::timeout(HANDSHAKE_TIMEOUT, both).await.unwrap();
-    let tell = |e: Failure| e.to_string();
+
     (
-        dialled.map(|e| (e.peer, e.proved)).map_err(tell),
-        accepted.map(|e| (e.peer, e.proved)).map_err(tell),
+        dialled.map(|e| (e.peer, e.proved)),
+        accepted.map(|e| (e.peer, e.proved)),
     )
 }
 
@@ -61,8 +61,8 @@ fn with(port: u16, change: impl FnOnce(&mut Me)) -> Me {
 #[tokio::test]
 async fn members_of_one_cluster_prove_it_both_ways() {
     let (dialled, accepted) = shake(&me(1), &me(2), Lane::Main).await;
-    assert_eq!(dialled, Ok((me(2).identity, true)));
-    assert_eq!(accepted, Ok((me(1).identity, true)));
+    assert_eq!(dialled.unwrap(), (me(2).identity, true));
+    assert_eq!(accepted.unwrap(), (me(1).identity, true));
 }
 
 #[tokio::test]
@@ -70,12 +70,12 @@ async fn two_that_know_no_cluster_are_linked_without_proof_but_not_for_beats() {
     let one = with(1, |me| me.credentials = None);
     let two = with(2, |me| me.credentials = None);
     let (dialled, accepted) = shake(&one, &two, Lane::Main).await;
-    assert_eq!(dialled, Ok((two.identity.clone(), false)));
-    assert_eq!(accepted, Ok((one.identity.clone(), false)));
+    assert_eq!(dialled.unwrap(), (two.identity.clone(), false));
+    assert_eq!(accepted.unwrap(), (one.identity.clone(), false));
     let (dialled, _) = shake(&one, &two, Lane::Beat).await;
     assert_eq!(
-        dialled,
-        Err("h:2#0000000000000002 knows no cluster yet and accepts no heartbeats".into())
+        dialled.unwrap_err().to_string(),
+        "h:2#0000000000000002 knows no cluster yet and accepts no heartbeats"
     );
 }
 
@@ -164,7 +164,7 @@ async fn a_refusal_reaches_both_sides_and_names_both() {
         ),
     ] {
         let (dialled, accepted) = shake(&dialling, &accepting, Lane::Main).await;
-        let (dialled, accepted) = (dialled.unwrap_err(), accepted.unwrap_err());
+        let [dialled, accepted] = [dialled, accepted].map(|side| side.unwrap_err().to_string());
         assert_eq!(dialled, accepted);
         for word in words {
             assert!(
