@@ -75,7 +75,7 @@ impl ClusterState {
     ///
     /// # Errors
     /// What is not so.
-    pub fn all_up(&self, addresses: &[String]) -> Result<(), String> {
+    pub fn all_up(&self, addresses: &[String]) -> Outcome<()> {
         let servers: Vec<&MemberState> =
             self.members.iter().filter(|m| m.role != "driver").collect();
         let up = |m: &&&MemberState| m.status == "up" && m.reachable;
@@ -83,11 +83,11 @@ impl ClusterState {
             .iter()
             .all(|a| servers.iter().filter(up).any(|m| m.address == *a));
         if !known || servers.len() != addresses.len() {
-            return Err(format!("members {servers:?}"));
+            return Err(trouble(format!("members {servers:?}")));
         }
         match &self.holder {
             Some(holder) if addresses.contains(holder) => Ok(()),
-            other => Err(format!("holder {other:?}")),
+            other => Err(trouble(format!("holder {other:?}"))),
         }
     }
 }
@@ -170,12 +170,12 @@ impl Api {
     ///
     /// # Errors
     /// What it says instead.
-    pub async fn ready(&self) -> Result<(), String> {
-        let reply = self.get("/readyz").await.map_err(|e| e.to_string())?;
+    pub async fn ready(&self) -> Outcome<()> {
+        let reply = self.get("/readyz").await?;
         if reply.status == 200 {
             Ok(())
         } else {
-            Err(reply.brief())
+            Err(trouble(reply.brief()))
         }
     }
 

@@ -365,7 +365,7 @@ impl Cluster {
             let mut holders = Vec::new();
             for api in &apis {
                 api.ready().await?;
-                let state = api.cluster().await.map_err(|e| e.to_string())?;
+                let state = api.cluster().await?;
                 state.all_up(&addresses)?;
                 holders.push((state.epoch, state.holder));
             }
@@ -373,7 +373,7 @@ impl Cluster {
             if holders.len() == 1 {
                 Ok(())
             } else {
-                Err(format!("holders {holders:?}"))
+                Err(trouble(format!("holders {holders:?}")))
             }
         })
         .await;

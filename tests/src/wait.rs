@@ -1,6 +1,7 @@
 //! Waiting for a condition with a deadline, by asking again; never by sleeping and hoping.
 
 use crate::{Outcome, trouble};
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// How often a condition is asked.
@@ -10,17 +11,18 @@ const PAUSE: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// It gave none within `limit`; the failure names `what` and the last answer.
-pub async fn until<T, F>(what: &str, limit: Duration, mut ask: F) -> Outcome<T>
-where
-    F: AsyncFnMut() -> Result<T, String>,
-{
+pub async fn until<T, E: Display>(
+    what: &str,
+    limit: Duration,
+    mut ask: impl AsyncFnMut() -> Result<T, E>,
+) -> Outcome<T> {
     let start = Instant::now();
     let mut last = String::from("never asked");
     while start.elapsed() < limit {
         let left = limit.saturating_sub(start.elapsed());
         match tokio::time::timeout(left, ask()).await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(reason)) => last = reason,
+            Ok(Err(reason)) => last = format!("{reason:#}"),
             Err(_) => last = format!("no answer; before: {last}"),
         }
         tokio::time::sleep(PAUSE).await;
@@ -63,7 +65,8 @@ mod tests {
     #[tokio::test]
     async fn an_answer_that_never_comes_ends_at_the_deadline_too() {
         let limit = Duration::from_millis(30);
-        let error = until::<(), _>("it", limit, async || std::future::pending().await).await;
+        let error =
+            until::<(), std::io::Error>("it", limit, async || std::future::pending().await).await;
         assert!(error.unwrap_err().to_string().contains("no answer"));
     }
 }

@@ -11,7 +11,7 @@ use doyen_tests::program::{find_doyen, root};
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::monit::{self, Monit};
-use doyen_tests::{ports, procfs, wait};
+use doyen_tests::{ports, procfs, trouble, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
@@ -176,11 +176,10 @@ async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
     let ready_other_than = async |former: u32| {
         wait::until("monit's server is ready", SOON, async || {
             api.ready().await?;
-            let file = fs::read_to_string(cluster.path().join("doyen1.pid"));
-            let pid = file.map_err(|error| error.to_string())?;
-            let pid = pid.trim().parse().map_err(|_| pid.clone())?;
+            let pid = fs::read_to_string(cluster.path().join("doyen1.pid"))?;
+            let pid = pid.trim().parse().map_err(|_| trouble(&pid))?;
             if pid == former {
-                Err("the former".to_owned())
+                Err(trouble("the former"))
             } else {
                 Ok(pid)
             }
@@ -198,7 +197,6 @@ async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
         } else {
             Ok(())
         }
-        .map_err(str::to_owned)
     })
     .await
     .unwrap();

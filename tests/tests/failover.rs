@@ -122,10 +122,7 @@ async fn a_graceful_stop_of_the_holder_grants_the_office_and_exits_0() {
         .map(|i| cluster.server(*i).address())
         .collect();
     let state = wait::until("the leaver is off the roster", SOON, async || {
-        let state = cluster
-            .state(survivors[0])
-            .await
-            .map_err(|e| e.to_string())?;
+        let state = cluster.state(survivors[0]).await?;
         state.all_up(&addresses).map(|()| state)
     })
     .await

@@ -16,7 +16,7 @@ use doyen_tests::services::hdfs::{self, Hdfs, Node};
 use doyen_tests::services::monit::{self, Monit};
 use doyen_tests::services::spark::Standalone;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{ports, wait};
+use doyen_tests::{ports, trouble, wait};
 use serde_json::json;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -131,15 +131,14 @@ impl Site {
             let mut oldest = None;
             for index in 0..2 {
                 self.api(index).ready().await?;
-                let state = self.api(index).cluster().await;
-                let state = state.map_err(|error| error.to_string())?;
+                let state = self.api(index).cluster().await?;
                 state.all_up(&addresses)?;
                 oldest = state.members.into_iter().find(|one| one.age == Some(0));
             }
             let index = addresses
                 .iter()
                 .position(|one| oldest.as_ref().is_some_and(|oldest| oldest.address == *one));
-            index.ok_or_else(|| format!("the oldest is {oldest:?}"))
+            index.ok_or_else(|| trouble(format!("the oldest is {oldest:?}")))
         });
         up.await.unwrap()
     }

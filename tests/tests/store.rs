@@ -6,14 +6,14 @@ use doyen_tests::fixtures::{
 };
 use doyen_tests::load::{Jobs, Load, Plan, gap_ms, sum_up};
 use doyen_tests::running::{Fault, send};
-use doyen_tests::{leftovers, procfs, wait};
+use doyen_tests::{Outcome, leftovers, procfs, trouble, wait};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-fn store(cluster: &Cluster) -> Result<u32, String> {
+fn store(cluster: &Cluster) -> Outcome<u32> {
     match leftovers::with_verb(cluster.path(), "store").as_slice() {
         [store] => Ok(store.pid),
-        other => Err(format!("{other:?}")),
+        other => Err(trouble(format!("{other:?}"))),
     }
 }
 
@@ -59,7 +59,7 @@ async fn survive(fault: Fault) {
     let new = wait::until("one other store", SOON, async || {
         let pid = store(&cluster)?;
         if pid == old {
-            Err("the old one".to_owned())
+            Err(trouble("the old one"))
         } else {
             Ok(pid)
         }

@@ -377,10 +377,10 @@ impl Hdfs {
                 match all.live(index).await {
                     Ok(found) if found == wanted => return Ok(()),
                     Ok(found) => said.push(format!("{found} of {wanted} DataNodes")),
-                    Err(reason) => said.push(reason),
+                    Err(reason) => said.push(reason.to_string()),
                 }
             }
-            Err(said.join("; "))
+            Err(trouble(said.join("; ")))
         })
         .await
     }
@@ -393,7 +393,7 @@ impl Hdfs {
     async fn wait_until(
         &mut self,
         what: &str,
-        ask: impl AsyncFn(&Self) -> Result<(), String>,
+        ask: impl AsyncFn(&Self) -> Outcome<()>,
     ) -> Outcome<()> {
         wait::until(what, UP_WITHIN, async || {
             for server in &mut self.servers {
@@ -415,15 +415,15 @@ impl Hdfs {
     }
 
     /// The DataNodes that an active NameNode outside of safe mode knows of.
-    async fn live(&self, index: usize) -> Result<usize, String> {
+    async fn live(&self, index: usize) -> Outcome<usize> {
         let state = self.state(index).await?;
         if state != "active" {
-            return Err(format!("NameNode {} is {state}", index + 1));
+            return Err(trouble(format!("NameNode {} is {state}", index + 1)));
         }
         let beans = self.beans(index, "NameNodeInfo").await?;
         let safe = beans["Safemode"].as_str().unwrap_or("no answer");
         if !safe.is_empty() {
-            return Err(safe.to_owned());
+            return Err(trouble(safe));
         }
         let live = beans["LiveNodes"].as_str().unwrap_or_default();
         let live: serde_json::Value = serde_json::from_str(live).unwrap_or_default();
@@ -434,23 +434,23 @@ impl Hdfs {
     ///
     /// # Errors
     /// It does not answer.
-    pub async fn free_bytes(&self) -> Result<u64, String> {
+    pub async fn free_bytes(&self) -> Outcome<u64> {
         let free = self.beans(0, "NameNodeInfo").await?["Free"].as_u64();
-        free.ok_or_else(|| "no answer".into())
+        free.ok_or_else(|| trouble("no answer"))
     }
 
     /// `active` or `standby`.
-    async fn state(&self, index: usize) -> Result<String, String> {
+    async fn state(&self, index: usize) -> Outcome<String> {
         let beans = self.beans(index, "NameNodeStatus").await?;
         let state = beans["State"].as_str();
-        state.map(str::to_owned).ok_or_else(|| "no state".into())
+        state.map(str::to_owned).ok_or_else(|| trouble("no state"))
     }
 
-    async fn beans(&self, index: usize, name: &str) -> Result<serde_json::Value, String> {
+    async fn beans(&self, index: usize, name: &str) -> Outcome<serde_json::Value> {
         let path = format!("/jmx?qry=Hadoop:service=NameNode,name={name}");
         let client = Client::new((self.host.address(), self.names[index].http).into());
         let asked = tokio::time::timeout(PROBE, client.call(Call::get(path))).await;
-        let answer = asked.map_err(|_| "no answer")?.map_err(|e| e.to_string())?;
+        let answer = asked.map_err(|_| trouble("no answer"))??;
         Ok(answer.json()["beans"][0].clone())
     }
 

@@ -60,10 +60,7 @@ impl Keycloak {
         let client = Client::new(address);
         super::serving("Keycloak", &mut running, UP_WITHIN, async || {
             let reply = client.call(Call::get(format!("/realms/{name}"))).await;
-            reply
-                .and_then(|reply| reply.expect(&[200]))
-                .map(drop)
-                .map_err(|error| error.to_string())
+            reply.and_then(|reply| reply.expect(&[200])).map(drop)
         })
         .await?;
         Ok(Self {

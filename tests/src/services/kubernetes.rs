@@ -89,8 +89,7 @@ impl Kubernetes {
         let admin = Admin { url, folder };
         super::serving("the API server", &mut api_server, UP_WITHIN, async || {
             for path in ["/readyz", "/api/v1/namespaces/default"] {
-                let answer = admin.call(Method::GET, path, None).await;
-                answer.map_err(|error| error.to_string())?;
+                admin.call(Method::GET, path, None).await?;
             }
             Ok(())
         })

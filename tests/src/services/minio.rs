@@ -58,7 +58,7 @@ impl Minio {
         let is_healthy = async || {
             let reply = client.call(Call::get("/minio/health/cluster")).await;
             let healthy = reply.and_then(|reply| reply.expect(&[200]));
-            healthy.map(drop).map_err(|error| error.to_string())
+            healthy.map(drop)
         };
         super::serving("MinIO", &mut running, UP_WITHIN, is_healthy).await?;
         Ok(Self {

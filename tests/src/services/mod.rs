@@ -60,7 +60,8 @@ impl Kept {
         let place = place
             .parse()
             .map_err(|_| format!("no address: {}", self.address))?;
-        listens(place).await.map(|()| place)
+        listens(place).await.map_err(|error| error.to_string())?;
+        Ok(place)
     }
 
     /// Ends it, if the process of its pid still is one that works in this folder.
@@ -90,12 +91,12 @@ impl Kept {
 ///
 /// # Errors
 /// Why not.
-pub async fn listens(address: SocketAddr) -> Result<(), String> {
+pub async fn listens(address: SocketAddr) -> Outcome<()> {
     let connected = tokio::time::timeout(Duration::from_secs(1), TcpStream::connect(address));
     match connected.await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(format!("{address}: {error}")),
-        Err(_) => Err(format!("{address} does not answer")),
+        Ok(Err(error)) => Err(trouble(format!("{address}: {error}"))),
+        Err(_) => Err(trouble(format!("{address} does not answer"))),
     }
 }
 
@@ -110,7 +111,7 @@ pub async fn serving<F>(
     mut ask: F,
 ) -> Outcome<()>
 where
-    F: AsyncFnMut() -> Result<(), String>,
+    F: AsyncFnMut() -> Outcome<()>,
 {
     let served = wait::until(&format!("{what} serves"), limit, async || {
         match server.ended() {

@@ -61,8 +61,7 @@ impl Monit {
         command.arg("-I").process_group(0);
         let mut running = Running::start(command, folder, "monit")?;
         super::serving("monit", &mut running, UP_WITHIN, async || {
-            let said = monit.tell(&["summary"]);
-            said.map(drop).map_err(|error| error.to_string())
+            monit.tell(&["summary"]).map(drop)
         })
         .await?;
         monit.running = Some(running);

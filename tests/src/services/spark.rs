@@ -289,15 +289,12 @@ fn daemon(
     Ok(command)
 }
 
-async fn look(page: &Api, good: impl Fn(&Value) -> bool) -> Result<(), String> {
-    let reply = page
-        .get("/json/")
-        .await
-        .map_err(|error| error.to_string())?;
+async fn look(page: &Api, good: impl Fn(&Value) -> bool) -> Outcome<()> {
+    let reply = page.get("/json/").await?;
     if good(&reply.json()) {
         Ok(())
     } else {
-        Err(reply.brief())
+        Err(trouble(reply.brief()))
     }
 }
 

@@ -100,9 +100,11 @@ impl Yarn {
                 .process_group(0);
             let mut running = Running::start(command, folder, name)?;
             super::serving(class, &mut running, UP_WITHIN, async || {
-                let metrics = yarn.metrics().await.map_err(|error| error.to_string())?;
+                let metrics = yarn.metrics().await?;
                 let is_up = metrics["activeNodes"] == nodes;
-                is_up.then_some(()).ok_or_else(|| metrics.to_string())
+                is_up
+                    .then_some(())
+                    .ok_or_else(|| trouble(metrics.to_string()))
             })
             .await?;
             yarn.servers.push((name, address, running));

@@ -287,7 +287,7 @@ impl ZooKeeper {
             super::serving("ZooKeeper", running, UP_WITHIN, async || {
                 let mode = mode(address).await;
                 mode.map(drop)
-                    .ok_or_else(|| format!("no mode at {address}"))
+                    .ok_or_else(|| trouble(format!("no mode at {address}")))
             })
             .await?;
         }

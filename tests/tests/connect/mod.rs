@@ -46,9 +46,11 @@ async fn logged_port(cluster: &Cluster, context: &str, words: &str) -> u16 {
         let reply = cluster.api(0).get(format!("/contexts/{context}/log")).await;
         let log = reply.unwrap().text();
         let (_, rest) = log.split_once(words).ok_or(log.clone())?;
-        let (_, rest) = rest.split_once("127.0.0.1:").ok_or(log.clone())?;
-        let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
-        Ok(digits.parse().unwrap())
+        let address = rest.split_once("127.0.0.1:").ok_or(log.clone());
+        address.map(|(_, rest)| {
+            let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+            digits.parse().unwrap()
+        })
     };
     let found = doyen_tests::wait::until(words, doyen_tests::fixtures::SOON, find);
     found.await.unwrap()

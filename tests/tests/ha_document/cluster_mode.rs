@@ -160,8 +160,7 @@ impl Scene {
             self.site.network.host(1 - oldest).address()
         )];
         let removed = wait::until("the lost server is removed", SOON, async || {
-            let state = survivor.cluster().await;
-            state.map_err(|error| error.to_string())?.all_up(&alone)
+            survivor.cluster().await?.all_up(&alone)
         });
         removed.await.unwrap();
         self.assert_undisturbed().await;

@@ -11,7 +11,7 @@ use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use doyen_tests::running::Fault;
 use doyen_tests::services::hdfs::{Hdfs, Node};
 use doyen_tests::services::proxy::{Proxy, Way};
-use doyen_tests::wait;
+use doyen_tests::{trouble, wait};
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -297,7 +297,7 @@ async fn the_last_data_node_may_die_and_a_full_one_is_told(
     let full = wait::until("the NameNode knows", SOON, async || {
         match servers.free_bytes().await? {
             0 => Ok(()),
-            free => Err(format!("{free} bytes are free")),
+            free => Err(trouble(format!("{free} bytes are free"))),
         }
     });
     full.await.unwrap();

@@ -139,11 +139,10 @@ async fn servers_and_drivers_are_who_their_keytab_says() {
     cluster.start_server(1).unwrap();
     let servers = [0, 1].map(|index| cluster.server(index).address());
     let joined = wait::until("the server to join", NOT_STOPPED, async || {
-        let state = second.cluster().await.map_err(|error| error.to_string())?;
-        state.all_up(&servers)
+        second.cluster().await?.all_up(&servers)
     });
     joined.await.unwrap();
-    let said = second.ready().await.unwrap_err();
+    let said = second.ready().await.unwrap_err().to_string();
     assert!(said.contains("binaries"), "{said}");
     secured.kerberos.fault(Fault::Continue).unwrap();
     let ready = wait::until("the server to be ready", SOON, async || {

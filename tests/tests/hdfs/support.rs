@@ -124,12 +124,13 @@ pub(crate) async fn fails<T: Debug>(
 /// It ends in time; a failure, after which it may be done again, names the DataNodes.
 pub(crate) async fn ends<T>(
     work: impl Future<Output = Result<T, BinaryError>>,
-) -> Result<T, String> {
+) -> Result<T, BinaryError> {
     let begun = Instant::now();
-    let done = work.await.map_err(|error| error.to_string());
+    let done = work.await;
     let took = begun.elapsed();
     assert!(took < TOLD_WITHIN, "{took:?}");
-    if let Err(text) = &done {
+    if let Err(error) = &done {
+        let text = error.to_string();
         eprintln!("after {took:?}: {text}");
         assert!(text.contains("DataNode"), "{text}");
     }

@@ -52,7 +52,8 @@ async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
     let upload = upload_late(&waiting);
     let meanwhile = async {
         wait::until("the server to say what is missing", SOON, async || {
-            let said = starting.ready().await.err().unwrap_or_default();
+            let error = starting.ready().await.err();
+            let said = error.map(|error| error.to_string()).unwrap_or_default();
             let is_told = said.contains("binaries are out of reach") && said.contains(&hdfs.url());
             if is_told { Ok(()) } else { Err(said) }
         })
@@ -122,7 +123,8 @@ async fn a_server_is_not_ready_in_an_encryption_zone() {
     let mut cluster = Cluster::prepare(options).unwrap();
     cluster.start_server(0).unwrap();
     let told = wait::until("/readyz names the zone", SOON, async || {
-        let reason = cluster.api(0).ready().await.err().unwrap_or_default();
+        let error = cluster.api(0).ready().await.err();
+        let reason = error.map(|error| error.to_string()).unwrap_or_default();
         reason
             .contains("encryption zone")
             .then_some(())

@@ -9,7 +9,7 @@ use doyen_tests::program::root;
 use doyen_tests::running::{Running, run};
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::services::{conda, debian};
-use doyen_tests::{ports, wait};
+use doyen_tests::{Outcome, ports, wait};
 use serde_json::Value;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -49,7 +49,7 @@ fn start_proxy(service: &Value, folder: &Path, own: SocketAddr, servers: &[Socke
 }
 
 /// Runs a service's health check, with `here` for the address in it.
-fn check_health(service: &Value, port: u16, here: SocketAddr) -> Result<(), String> {
+fn check_health(service: &Value, port: u16, here: SocketAddr) -> Outcome<()> {
     let test = service["healthcheck"]["test"].as_array().unwrap();
     assert_eq!(test[0], "CMD");
     let mut words = test[1..].iter().map(|word| {
@@ -60,7 +60,7 @@ fn check_health(service: &Value, port: u16, here: SocketAddr) -> Result<(), Stri
     });
     let mut command = Command::new(words.next().unwrap());
     command.args(words).env("no_proxy", "*");
-    run(&mut command).map(drop).map_err(|e| e.to_string())
+    run(&mut command).map(drop)
 }
 
 /// Three servers with the lines that the image writes into `zoo.cfg` for these services. Each is

@@ -94,8 +94,7 @@ impl Containers {
         let member = |http: &SocketAddr| format!("{}:{}", http.ip(), self.cluster_port);
         let members: Vec<String> = self.http.iter().map(member).collect();
         let formed = wait::until("all servers are Up", SOON, async || {
-            let state = api.cluster().await.map_err(|error| error.to_string())?;
-            state.all_up(&members)
+            api.cluster().await?.all_up(&members)
         });
         if let Err(error) = formed.await {
             let logs: Vec<String> = self.servers.iter().map(Running::stderr).collect();

@@ -1,18 +1,17 @@
 //! TLS to PostgreSQL in every `sslmode`.
 
 use super::{commit, reports, server};
-use doyen::config::{Settings, StoreKind};
+use doyen::config::{ConfigErrors, Settings, StoreKind};
 use doyen::store::postgres::PostgresStore;
 use doyen_tests::certificates::Authority;
 use doyen_tests::services::postgres::Postgres;
 
-fn open(url: &str) -> Result<PostgresStore, String> {
+fn open(url: &str) -> Result<PostgresStore, ConfigErrors> {
     let overrides = [
         "doyen.store=postgres".to_owned(),
         format!("doyen.postgres.url={url:?}"),
     ];
-    let (settings, _) =
-        Settings::load_with(None, &overrides).map_err(|errors| errors.to_string())?;
+    let (settings, _) = Settings::load_with(None, &overrides)?;
     match settings.store {
         StoreKind::Postgres(options) => Ok(PostgresStore::open(options)),
         other => panic!("{other:?}"),
@@ -108,7 +107,8 @@ fn invalid_parameters_are_refused_at_the_start() {
     ] {
         let error = open(&format!("postgres://doyen@127.0.0.1:1/doyen?{query}"))
             .err()
-            .unwrap();
+            .unwrap()
+            .to_string();
         assert!(error.contains(expected), "{query}: {error}");
     }
 }

@@ -7,7 +7,7 @@ use doyen_tests::fixtures::{CONTEXT, prepare_process_context, stop_clean};
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::Fault;
 use doyen_tests::services::zookeeper::ZooKeeper;
-use doyen_tests::wait;
+use doyen_tests::{Outcome, trouble, wait};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -27,30 +27,30 @@ const BACK_WITHIN: Duration = Duration::from_secs(5);
 const SLOWER: u32 = 3;
 
 /// Whether a read is answered, and from before an outage.
-async fn is_stale(api: &Api, path: &str) -> Result<bool, String> {
-    let reply = api.get(path).await.map_err(|error| error.to_string())?;
+async fn is_stale(api: &Api, path: &str) -> Outcome<bool> {
+    let reply = api.get(path).await?;
     let is_stale = reply.headers.contains_key("doyen-stale");
     (reply.status == 200)
         .then_some(is_stale)
-        .ok_or_else(|| reply.brief())
+        .ok_or_else(|| trouble(reply.brief()))
 }
 
 /// Reads all the time until then: each answer is marked.
 async fn stays_stale(api: &Api, path: &str, until: Instant) {
     while Instant::now() < until {
-        assert_eq!(is_stale(api, path).await, Ok(true));
+        assert!(is_stale(api, path).await.unwrap());
     }
 }
 
 /// Waits until a server is said to have no store, as all others, and marks what it reads.
 async fn is_degraded(api: &Api, path: &str) {
     wait::until("the outage is noticed", SOON, async || {
-        let ready = api.get("/readyz").await.map_err(|e| e.to_string())?;
+        let ready = api.get("/readyz").await?;
         let said = ready.json();
         let names = said["store"].as_str().unwrap_or("").contains("ZooKeeper");
         (said["status"] == "degraded" && names && is_stale(api, path).await?)
             .then_some(())
-            .ok_or_else(|| ready.brief())
+            .ok_or_else(|| trouble(ready.brief()))
     })
     .await
     .unwrap();
@@ -100,7 +100,7 @@ async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_m
         let api = cluster.api(index);
         let fresh = wait::until("reads are fresh again", SOON, async || {
             let is_stale = is_stale(&api, &running).await?;
-            (!is_stale).then_some(()).ok_or_else(|| "stale".to_owned())
+            (!is_stale).then_some(()).ok_or_else(|| trouble("stale"))
         });
         fresh.await.unwrap();
     }
@@ -141,7 +141,7 @@ async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
         jobs.push(start().await);
         let fresh = wait::until("the list is fresh", SOON, async || {
             let (is_stale, missing) = missing_from_list(&reader, &jobs).await;
-            (!is_stale).then_some(missing).ok_or("stale".to_owned())
+            (!is_stale).then_some(missing).ok_or(trouble("stale"))
         });
         assert_eq!(fresh.await.unwrap(), [""; 0]);
     }
