@@ -15,7 +15,7 @@ impl ContextSettings {
     }
 
     /// The value at a dotted path, whether objects are nested or their keys contain the dots.
-    pub(crate) fn get(&self, path: &str) -> Option<&Value> {
+    fn get(&self, path: &str) -> Option<&Value> {
         find(&self.0, path)
     }
 

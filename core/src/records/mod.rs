@@ -35,6 +35,8 @@ pub mod restart;
 pub mod restore;
 #[doc(hidden)]
 pub mod rows;
+#[doc(hidden)]
+pub mod server_state;
 pub mod singleton;
 #[doc(hidden)]
 pub mod spare;

@@ -2,9 +2,9 @@
 //!
 //! All of it is stored in the `rest` of released records, and only on a site that has a pool.
 
-use super::Rest;
 use super::context::{ContextRecord, ContextState, DriverPhase, LifeRecord};
 use super::extension::Extension;
+use super::server_state::ServerState;
 use crate::identity::CallId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -54,8 +54,7 @@ pub fn fit_of(settings: &str) -> Option<String> {
     if !settings.contains(FIT_SETTING) {
         return None;
     }
-    let settings: Rest = serde_json::from_str(settings).ok()?;
-    Some(settings.get(FIT_SETTING)?.as_str()?.to_owned())
+    ServerState::parse(settings).spare_fit
 }
 
 /// Marks a context that nobody has taken.

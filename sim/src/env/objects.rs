@@ -19,6 +19,7 @@ use doyen_core::records::job::{BinaryRecord, BinaryType, BinaryVersion, ClassPat
 use doyen_core::records::layout::Layout;
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_core::records::reports::Segment;
+use doyen_core::records::server_state::CLASS_PATH;
 use doyen_core::store::encode;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, Transaction, TransactionId};
@@ -198,7 +199,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 if let CallOperation::CreateContext { settings, .. } = &mut call.operation
                     && let (Some(hash), Ok(mut parsed)) = (&newest, settings.parse::<Value>())
                 {
-                    parsed["doyen.class-path"] = json!([{"name": name, "hash": hash}]);
+                    parsed[CLASS_PATH] = json!([{"name": name, "hash": hash}]);
                     *settings = parsed.to_string();
                 }
                 call.id.to_string()

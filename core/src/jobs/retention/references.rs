@@ -1,17 +1,16 @@
 //! One search of all records that may reference a set of objects, one bounded read at a time.
 
 use crate::identity::ContextId;
-use crate::jobs::settings::ContextSettings;
 use crate::planted::planted;
 use crate::records::context::ContextRecord;
 use crate::records::data::DataSuspects;
 use crate::records::layout::Layout;
 use crate::records::orphans::Suspects;
 use crate::records::reports::{LogSegments, Segment};
+use crate::records::server_state::{ClassPathItem, ServerState};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 use crate::store::{RecordError, decode};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The objects that no record has referenced so far, and the remaining reads.
@@ -41,9 +40,8 @@ enum Source {
 /// The uploaded jars in a context's class path. Its next restart needs them again.
 #[must_use]
 pub fn class_path_objects(context: &ContextRecord) -> Vec<String> {
-    let settings = ContextSettings::parse(&context.settings);
-    let entries = settings.get("doyen.class-path").and_then(Value::as_array);
-    let hashes = (entries.into_iter().flatten()).filter_map(|entry| entry.get("hash")?.as_str());
+    let state = ServerState::parse(&context.settings);
+    let hashes = state.class_path.iter().filter_map(ClassPathItem::object);
     hashes.map(str::to_owned).collect()
 }
 

@@ -1,8 +1,8 @@
 //! What the server's configuration gives to every context.
 
 use super::report::Source;
-use super::spark_settings::DEFAULTED;
 use super::values::Values;
+use doyen_core::records::server_state::{DEFAULTED, ServerState};
 use serde_json::{Map, Value, json};
 
 pub(super) const PYTHON: &str = "spark.context-settings.python.executable";
@@ -18,6 +18,8 @@ pub(super) fn of(values: &Values) -> Value {
     let sources = values.sources();
     let is_set = |key: &str| sources.get(key).is_some_and(|s| *s != Source::Default);
     let mut map = object(values.json("spark.context-settings"));
+    // The file cannot set the server's state.
+    ServerState::split(&mut map);
     let cores = values.whole("spark.context-settings.num-cpu-cores");
     add(&mut map, "num-cpu-cores", json!(cores));
     let memory = values.text("spark.context-settings.memory-per-node");
@@ -99,4 +101,32 @@ fn absolute(path: &str) -> String {
         |_| path.to_owned(),
         |path| path.to_string_lossy().into_owned(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Configuration, Input, Scope};
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_file_cannot_set_the_state_of_the_server() {
+        let overrides = ["defaulted", "class-path"]
+            .map(|name| format!("spark.context-settings.doyen.{name}=x"));
+        let (read, report) = Configuration::inspect(
+            Input::File(None),
+            &overrides,
+            BTreeMap::new(),
+            Scope::Nothing,
+        );
+        let defaults = read.unwrap().settings.context_defaults;
+        assert_eq!(defaults["doyen"], json!({"defaulted": BUILT_IN}));
+        let notes = report.notes.iter();
+        assert_eq!(
+            notes
+                .filter(|note| note.ends_with("only the server sets it"))
+                .count(),
+            2
+        );
+    }
 }

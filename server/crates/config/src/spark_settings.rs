@@ -2,12 +2,6 @@
 
 use serde_json::{Map, Value};
 
-/// The setting that lists those whose value is only Doyen's built-in default.
-pub const DEFAULTED: &str = "doyen.defaulted";
-/// The list of a context's settings whose values a rule of `doyen.locks` has supplied.
-pub const SUPPLIED: &str = "doyen.supplied";
-/// The setting that lists what the server did not use of a request.
-pub const WARNINGS: &str = "doyen.warnings";
 /// What is shown in place of a secret. It is Spark's own text.
 const MASK: &str = "*********(redacted)";
 /// Everything below a longer path is masked.

@@ -23,7 +23,6 @@ use super::spark::{ConnectService, SparkEngine, Submitter};
 use super::{application, environment, held, job_defaults, process_engine};
 use async_trait::async_trait;
 use doyen_config::context_settings::restart;
-use doyen_config::context_settings::spare::MISS_SETTING;
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
@@ -467,7 +466,9 @@ async fn start_spark(
     }
     if let Some(reason) = base
         .settings
-        .text(MISS_SETTING)
+        .state()
+        .spare_miss
+        .as_ref()
         .filter(|_| base.context.attempt() == 1)
     {
         tracing::info!("{reason}");

@@ -1,12 +1,16 @@
 //! A context's settings: JSON, nested or with dotted keys.
 
 use doyen_core::config::switch;
+use doyen_core::records::server_state::ServerState;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// The settings of a context.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Settings(Map<String, Value>);
+pub struct Settings {
+    all: Map<String, Value>,
+    state: ServerState,
+}
 
 impl Settings {
     /// Reads the settings of a context record.
@@ -15,7 +19,10 @@ impl Settings {
     /// What the text is instead of a JSON object.
     pub fn parse(text: &str) -> Result<Self, String> {
         match serde_json::from_str(text) {
-            Ok(Value::Object(map)) => Ok(Self(map)),
+            Ok(Value::Object(map)) => Ok(Self {
+                state: ServerState::of(&map),
+                all: map,
+            }),
             Ok(_) => Err("the settings of the context are not a JSON object".into()),
             Err(e) => Err(format!("the settings of the context are not JSON: {e}")),
         }
@@ -24,7 +31,7 @@ impl Settings {
     /// The value at a dotted path, whichever way its keys were written.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<&Value> {
-        find(&self.0, path)
+        find(&self.all, path)
     }
 
     /// The text at a dotted path; numbers and booleans as they print.
@@ -59,10 +66,15 @@ impl Settings {
             .collect()
     }
 
+    /// The server's part of them.
+    pub(crate) const fn state(&self) -> &ServerState {
+        &self.state
+    }
+
     /// Every text, by its dotted path.
     pub(crate) fn flattened(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::new();
-        flatten(&self.0, "", &mut all);
+        flatten(&self.all, "", &mut all);
         all
     }
 }

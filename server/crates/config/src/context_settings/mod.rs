@@ -12,6 +12,7 @@ use super::keys;
 use super::spark_settings::spark_key;
 use super::units::{duration, missing_unit};
 use doyen_core::config::switch;
+use doyen_core::records::server_state;
 use doyen_support::text::cut;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -35,8 +36,7 @@ const FLAGS: [&str; 6] = [
 const LIMITS: [&str; 2] = ["doyen.idle-timeout", "doyen.max-age"];
 const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";
 /// The known settings that no other list has.
-const OTHERS: [&str; 16] = [
-    "doyen.class-path",
+const OTHERS: [&str; 15] = [
     "doyen.engine",
     "doyen.jvm-dir",
     "doyen.placement",
@@ -86,6 +86,10 @@ pub fn check(settings: &Flat<'_>) -> Result<(), String> {
 pub fn warning(name: &str, value: &Value) -> Option<String> {
     if value.is_null() || value.is_object() || spark_key(name).is_some() {
         return None;
+    }
+    if server_state::is_reserved(name) {
+        let name = cut(name, NAME_CHARS_MAX);
+        return Some(format!("{name} is ignored: only the server sets it"));
     }
     let mut durations = LIMITS.iter().chain(&restart::DURATIONS);
     if name == NAMED_OBJECT_TIMEOUT

@@ -3,7 +3,7 @@
 use super::secrets::{check_in_client_mode, exposure, variable_exposure};
 use super::site_files::{self, SiteDefaults};
 use crate::settings::Settings;
-use doyen_config::spark_settings::{DEFAULTED, SparkKey, spark_key};
+use doyen_config::spark_settings::{SparkKey, spark_key};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -28,13 +28,12 @@ impl SparkConf {
     /// `master` is that of the server's file, if it names one.
     pub(super) fn of(settings: &Settings, master: &str) -> Self {
         let mut conf = Self::default();
-        let defaulted = settings.texts(DEFAULTED);
         let mut found = Vec::new();
         for (spelling, value) in settings.flattened() {
             match spark_key(&spelling) {
                 // It selects a restart policy. Spark would restart the driver a second time.
                 Some(SparkKey { key, .. }) if key == "spark.driver.supervise" => {}
-                Some(SparkKey { key, .. }) if defaulted.contains(&spelling) => {
+                Some(SparkKey { key, .. }) if settings.state().is_defaulted(&spelling) => {
                     conf.defaults.insert(key, value);
                 }
                 Some(SparkKey { key, rank }) => {

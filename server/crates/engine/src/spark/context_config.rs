@@ -4,8 +4,8 @@
 //! These are there to be read. They are not stored, and Spark does not get them.
 
 use crate::settings::Settings;
-use doyen_config::context_settings::spare::OWN_PREFIX;
 use doyen_core::records::context::ContextRecord;
+use doyen_core::records::server_state::hide_spare_notes;
 use serde_json::{Map, Value, json};
 
 /// As JSON text.
@@ -40,11 +40,10 @@ pub(super) fn of(context: &ContextRecord, settings: &Settings) -> String {
     Value::Object(config).to_string()
 }
 
-/// The stored settings without the server's notes about spares. One of those says that no spare was
-/// used, and is stored before that is known.
+/// The stored settings without the server's notes about spares.
 fn visible(settings: &str) -> Map<String, Value> {
     let mut config: Map<_, _> = serde_json::from_str(settings).unwrap_or_default();
-    config.retain(|name, _| !name.starts_with(OWN_PREFIX));
+    hide_spare_notes(&mut config);
     config
 }
 

@@ -1,12 +1,13 @@
 //! The files of a session's context that lie in the binary store. They are entries of its
-//! `doyen.class-path`, which keeps them from the sweep.
+//! class path, which keeps them from the sweep.
 
 use super::{PACKAGE, failed};
 use crate::application::{Resource, check_name};
 use crate::base::EngineBase;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
+use doyen_core::records::server_state::ClassPathItem;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::json;
 use std::collections::BTreeMap;
 
 const JARS: &str = "spark.jars";
@@ -46,16 +47,15 @@ impl StoredFile {
     }
 
     /// `None` for a jar, which is an entry like any other.
-    pub(super) fn of(entry: &Value) -> Option<Self> {
-        (Self::deserialize(entry).ok()).filter(|file| file.setting != JARS)
+    pub(super) fn of(entry: &ClassPathItem) -> Option<Self> {
+        (Self::deserialize(json!(entry)).ok()).filter(|file| file.setting != JARS)
     }
 }
 
 /// Fetches them into the working folder; returns their paths by Spark's settings.
 pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>, JobError> {
-    let entries = (base.settings.get("doyen.class-path")).and_then(Value::as_array);
-    let files: Vec<StoredFile> =
-        (entries.into_iter().flatten().filter_map(StoredFile::of)).collect();
+    let entries = base.settings.state().class_path.iter();
+    let files: Vec<StoredFile> = entries.filter_map(StoredFile::of).collect();
     let mut lists = BTreeMap::<String, Vec<String>>::new();
     for mut file in files {
         check_name(&file.file).map_err(failed)?;

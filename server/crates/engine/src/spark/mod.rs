@@ -41,7 +41,7 @@ use super::job::{JobControl, JobEnd, JobFiles, unless_over};
 use super::settings::Settings;
 use application::OwnContext;
 use conf::SparkConf;
-use doyen_config::spark_settings::{DEFAULTED, masked};
+use doyen_config::spark_settings::masked;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::orphans::settings_object;
@@ -305,10 +305,7 @@ pub(crate) fn is_for_application(settings: &Settings) -> bool {
 pub(crate) fn admits_python(settings: &Settings) -> bool {
     let factory = settings.text("context-factory");
     factory.is_none_or(|factory| factory.starts_with(PYTHON_FACTORIES))
-        || settings
-            .texts(DEFAULTED)
-            .iter()
-            .any(|key| key == "context-factory")
+        || settings.state().is_defaulted("context-factory")
 }
 
 fn entries(copies: &[(String, UsedCopy)]) -> Value {

@@ -16,8 +16,8 @@ use crate::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec}
 use crate::managers::spark_submit::{is_padded, properties_text};
 use crate::result::RESULT_BYTES_MAX;
 use doyen_auth::engine_user::{Access, share};
-use doyen_config::spark_settings::DEFAULTED;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
+use doyen_core::records::server_state::ClassPathItem;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -174,7 +174,7 @@ impl Submission<'_> {
             "class_path": class_path,
             "files": context_files::fetch(base).await?,
             "factory": settings.text("context-factory"),
-            "factory_is_default": settings.texts(DEFAULTED).iter().any(|s| s == "context-factory"),
+            "factory_is_default": settings.state().is_defaulted("context-factory"),
             "job_api_missing": self.part.libraries.is_empty().then_some(missing),
             "hive": settings.get(hive).map(|_| settings.flag(hive)),
             "keeps_caches": settings.flag("doyen.sql.keep-caches"),
@@ -250,19 +250,21 @@ impl Submission<'_> {
     /// The context's class path, which the server fixed when the context was created: URIs as they
     /// are, and copies of uploaded jars.
     pub(super) async fn class_path(&self) -> Result<Vec<String>, JobError> {
-        let Some(Value::Array(entries)) = self.base.settings.get("doyen.class-path") else {
-            return Ok(Vec::new());
-        };
+        let entries = &self.base.settings.state().class_path;
         let mut jars = Vec::new();
         for entry in entries
             .iter()
             .filter(|entry| StoredFile::of(entry).is_none())
         {
-            let text = |key: &str| entry.get(key).and_then(Value::as_str);
-            jars.push(match (entry.as_str(), text("name"), text("hash")) {
-                (Some(uri), ..) => uri.to_owned(),
-                (None, Some(name), Some(hash)) => self.uploaded(name, hash).await?,
-                _ => return Err(failed(format!("{entry} is not an entry of a class path"))),
+            jars.push(match entry {
+                ClassPathItem::Uri(uri) => uri.clone(),
+                ClassPathItem::Stored { name, hash, .. } => self.uploaded(name, hash).await?,
+                _ => {
+                    return Err(failed(format!(
+                        "{} is not an entry of a class path",
+                        json!(entry)
+                    )));
+                }
             });
         }
         Ok(jars)

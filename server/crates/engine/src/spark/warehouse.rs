@@ -5,7 +5,6 @@
 use crate::paths::{WAREHOUSES, make_private};
 use crate::settings::Settings;
 use doyen_auth::ANONYMOUS;
-use doyen_config::spark_settings::DEFAULTED;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::store::key::escape;
 use doyen_support::hex::hex;
@@ -53,7 +52,7 @@ pub fn may_use_one(settings: &str) -> bool {
     const HIVE: &str = "spark.session.hive.enabled";
     const FACTORY: &str = "context-factory";
     let has_hive = Settings::parse(settings).is_ok_and(|settings| {
-        let is_default = settings.texts(DEFAULTED).iter().any(|name| name == FACTORY);
+        let is_default = settings.state().is_defaulted(FACTORY);
         let has_factory = settings.get(FACTORY).is_some() && !is_default;
         settings.flag(HIVE) || (has_factory && settings.get(HIVE).is_none())
     });

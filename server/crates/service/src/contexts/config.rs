@@ -4,11 +4,12 @@ use super::names::{self, Usage};
 use crate::{Error, Service, payload};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
-use doyen_config::context_settings::{restart, spare};
+use doyen_config::context_settings::restart;
 use doyen_config::spark_settings::masked;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::Payload;
 use doyen_core::records::orphans::settings_object;
+use doyen_core::records::server_state::{ServerState, hide_spare_notes};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -40,17 +41,12 @@ pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Confi
     let reported = reported.and_then(|text| serde_json::from_str(&text).ok());
     let mut reported: Reported = reported.unwrap_or_default();
     let mut settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
+    let mut own = Vec::new();
     if let Some(settings) = settings.as_object_mut() {
-        // A secret could be guessed from the fit, which is a digest of the settings.
-        settings.retain(|name, _| !name.starts_with(spare::OWN_PREFIX));
+        own = ServerState::of(settings).warnings;
+        hide_spare_notes(settings);
     }
-    let own = settings
-        .pointer("/doyen/warnings")
-        .and_then(Value::as_array);
-    let own = own.into_iter().flatten().filter_map(Value::as_str);
-    let own = own
-        .map(str::to_owned)
-        .chain(restart::damage(&context.settings));
+    own.extend(restart::damage(&context.settings));
     reported.warnings.splice(..0, own);
     Ok(Config {
         id: context.id,

@@ -5,6 +5,7 @@ use super::local_files::{LocalFiles, name_of};
 use crate::jobs::application::{Application, Source};
 use crate::{Error, Service, class_path};
 use doyen_config::spark_settings::spark_key;
+use doyen_core::records::server_state::CLASS_PATH;
 use doyen_engine::application::check_name;
 use doyen_support::text::cut;
 use std::collections::{BTreeMap, BTreeSet};
@@ -169,7 +170,7 @@ fn check_setting(
     name: &str,
     value: &str,
 ) -> Result<(), Error> {
-    if name.starts_with("spark.context-settings.") || name == "doyen.class-path" {
+    if name.starts_with("spark.context-settings.") || name == CLASS_PATH {
         return Err(Error::Invalid(format!("`conf` cannot have the key {name}")));
     }
     let key = spark_key(name).map_or_else(|| name.to_owned(), |found| found.key);

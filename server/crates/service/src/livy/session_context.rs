@@ -13,11 +13,12 @@ use doyen_config::spark_settings::spark_key;
 use doyen_core::jobs::livy::NewContext;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::livy::ObjectRecord;
+use doyen_core::records::server_state::ClassPathItem;
 use doyen_core::store::decode;
 use doyen_core::store::transaction::Query;
 use doyen_engine::settings::Settings;
 use doyen_engine::spark::context_files::{ARCHIVES, LINK_FILES, StoredFile};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The key of `conf` that names the context to attach to.
@@ -186,7 +187,7 @@ async fn add_files(
     caller: &Caller,
     application: &Application,
     conf: &mut BTreeMap<String, String>,
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<ClassPathItem>, Error> {
     let (mut files, mut class_path) = (Files::new(service, caller), Vec::new());
     let mut sources = BTreeMap::new();
     for (setting, list) in [
@@ -213,7 +214,7 @@ async fn add_files(
                     file.file
                 )));
             }
-            class_path.push(json!(file));
+            class_path.push(ClassPathItem::of(&json!(file)));
         }
         conf.extend((!uris.is_empty()).then(|| (setting.to_owned(), uris.join(","))));
     }

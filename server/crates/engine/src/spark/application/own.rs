@@ -55,7 +55,7 @@ impl OwnContext {
         conf: &SparkConf,
         python: &Python,
     ) -> Self {
-        let of_server = base.settings.texts(doyen_config::spark_settings::WARNINGS);
+        let of_server = base.settings.state().warnings.clone();
         Self {
             spark: spark.clone(),
             python: python.interpreter(),

@@ -5,7 +5,6 @@ use crate::base::EngineBase;
 use crate::spark::host::Ready;
 use crate::spark::installation::Installation;
 use doyen_auth::engine_user;
-use doyen_config::spark_settings::DEFAULTED;
 use std::collections::BTreeMap;
 
 const EXECUTABLE: &str = "python.executable";
@@ -36,8 +35,7 @@ impl Python {
         }
         let path = std::env::join_paths(&paths).map_err(|e| format!("python.paths: {e}"))?;
         let named = settings.text(EXECUTABLE);
-        let is_explicit =
-            named.is_some() && !settings.texts(DEFAULTED).contains(&EXECUTABLE.into());
+        let is_explicit = named.is_some() && !settings.state().is_defaulted(EXECUTABLE);
         let of_environment = base
             .environment
             .get("PYSPARK_PYTHON")

@@ -5,13 +5,10 @@ use crate::class_path::{check_entries, scheme, texts, uri};
 use crate::{Error, Service, binaries, private_uploads};
 use doyen_auth::caller::Caller;
 use doyen_core::records::job::BinaryType;
-use serde_json::{Value, json};
+use doyen_core::records::server_state::{CLASS_PATH, ClassPathItem};
 
 /// The settings that have it, in the order in which they count.
 pub(super) const KEYS: [&str; 2] = ["cp", "dependent-jar-uris"];
-
-/// The setting that the driver reads.
-pub(super) const RESOLVED: &str = "doyen.class-path";
 
 /// The class path as the driver takes it: URIs, and names with the hashes of their newest versions, so
 /// that an upload meanwhile changes nothing.
@@ -25,7 +22,7 @@ pub(super) async fn resolve(
     service: &Service,
     settings: &Layer,
     asked: &Layer,
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<ClassPathItem>, Error> {
     let mut path = asked.class_path.clone();
     for key in KEYS {
         let entries = texts(settings.get(key));
@@ -46,7 +43,7 @@ pub(super) async fn resolve(
         }
         for entry in entries {
             if !is_name(&entry) {
-                path.push(Value::from(entry));
+                path.push(ClassPathItem::Uri(entry));
                 continue;
             }
             match jar(service, &caller, &entry).await? {
@@ -67,12 +64,12 @@ pub(super) async fn resolve(
 }
 
 /// The resolved class path names objects by their checksums, which a user who may only see a binary
-/// knows too. So with private uploads, a client cannot give it.
+/// knows too. So with private uploads, a client that gives it is refused, and not only warned.
 pub(super) fn refuse_resolved(service: &Service, asked: &Layer) -> Result<(), Error> {
-    let is_given = asked.values.keys().any(|path| path.starts_with(RESOLVED));
+    let is_given = asked.values.keys().any(|path| path.starts_with(CLASS_PATH));
     match is_given && private_uploads::are_checked_for(service, &asked.caller) {
         true => Err(Error::NotAllowed(format!(
-            "only the server sets {RESOLVED}: name binaries in the setting cp"
+            "only the server sets {CLASS_PATH}: name binaries in the setting cp"
         ))),
         false => Ok(()),
     }
@@ -89,7 +86,7 @@ async fn jar(
     service: &Service,
     caller: &Caller,
     name: &str,
-) -> Result<Result<Value, Error>, Error> {
+) -> Result<Result<ClassPathItem, Error>, Error> {
     let newest = match binaries::newest(service, caller, name).await? {
         Ok(newest) => newest,
         Err(absent) => {
@@ -100,7 +97,7 @@ async fn jar(
         }
     };
     Ok(match newest.binary_type {
-        BinaryType::Jar => Ok(json!({"name": name, "hash": newest.hash})),
+        BinaryType::Jar => Ok(ClassPathItem::jar(name.to_owned(), newest.hash)),
         _ => {
             let text = format!(
                 "binary {name} is not a jar: the class path of a context takes JARs only; Python \

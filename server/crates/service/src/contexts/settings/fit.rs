@@ -6,15 +6,16 @@
 use super::{Layer, PROXY_USER, bounded, class_path};
 use crate::Service;
 use crate::class_path::texts;
-use doyen_config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
+use doyen_config::context_settings::spare::is_applied_at_hand_out;
 use doyen_config::features::spares::PoolSettings;
-use doyen_config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
+use doyen_config::spark_settings::spark_key;
 use doyen_core::records::context::ContextRecord;
-use doyen_core::records::spare::{FIT_SETTING, Pool};
+use doyen_core::records::server_state::{CLASS_PATH, ServerState};
+use doyen_core::records::spare::Pool;
 use doyen_support::hex::hex;
 use doyen_support::lock::lock;
 use doyen_support::text::cut;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -49,8 +50,9 @@ impl Template {
         resolved: &str,
     ) -> Result<Self, String> {
         let resolved: Value = serde_json::from_str(resolved).map_err(|e| e.to_string())?;
-        let mut settings = Layer::default();
-        settings.add_all(&resolved, &mut Vec::new());
+        let mut settings = Layer::of_stored(resolved);
+        settings.state.warnings.clear();
+        settings.state.clear_spare_notes();
         (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
         let fixed = Fixed::of(&settings);
         if fixed.has_proxy_user() {
@@ -69,11 +71,9 @@ impl Template {
 
 impl Fixed {
     fn of(settings: &Layer) -> Self {
-        let defaulted = settings.get(DEFAULTED).and_then(Value::as_array);
         let mut found = Vec::new();
         for (path, (_, value)) in &settings.values {
             let text = match value {
-                _ if [DEFAULTED, SUPPLIED].contains(&path.as_str()) => continue,
                 _ if is_applied_at_hand_out(path) => continue,
                 Value::String(text) if path == "doyen.engine" && text == "spark" => continue,
                 Value::Null | Value::Object(_) => continue,
@@ -82,7 +82,7 @@ impl Fixed {
                 Value::String(text) => text.clone(),
                 other => other.to_string(),
             };
-            let is_default = defaulted.is_some_and(|names| names.iter().any(|name| name == path));
+            let is_default = settings.state.is_defaulted(path);
             // Spark's keys stay apart from Doyen's: `passthrough.cp` is not `cp`.
             let (rank, name) = spark_key(path).map_or_else(
                 || (0, path.clone()),
@@ -93,6 +93,13 @@ impl Fixed {
                 meaning: (text, is_default),
             };
             found.push(((!is_default, rank), name, setting));
+        }
+        if !settings.state.class_path.is_empty() {
+            let setting = Setting {
+                spelling: CLASS_PATH.to_owned(),
+                meaning: (json!(settings.state.class_path).to_string(), false),
+            };
+            found.push(((true, 0), CLASS_PATH.to_owned(), setting));
         }
         // Of two spellings, the one that Spark gets comes last.
         found.sort_by_key(|(rank, ..)| *rank);
@@ -123,7 +130,7 @@ impl Fixed {
         let mut differing: Vec<_> = differing.collect();
         // The server derives the resolved class path from these.
         if class_path::KEYS.iter().any(|key| differing.contains(key)) {
-            differing.retain(|name| *name != class_path::RESOLVED);
+            differing.retain(|name| *name != CLASS_PATH);
         }
         differing
     }
@@ -132,8 +139,6 @@ impl Fixed {
 /// On a site with pools, adds to a new context's settings their fit, and the reason to show if it gets
 /// no spare. Returns that reason if it is certain already.
 pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Option<String> {
-    // No client chooses its own fit.
-    (settings.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
     if service.extras.spares.pools.get().is_empty() || asked.is_for_application {
         return None;
     }
@@ -141,18 +146,14 @@ pub(super) fn mark(service: &Service, asked: &Layer, settings: &mut Layer) -> Op
     if asked.has_incidental_name {
         fixed.0.remove("passthrough.spark.app.name");
     }
-    let mut add = |key: &str, text: String| {
-        let value = (vec![key.to_owned()], text.into());
-        settings.values.insert(key.to_owned(), value);
-    };
     let (reason, is_certain) = if fixed.has_proxy_user() {
         (AS_PROXY_USER.to_owned(), true)
     } else {
-        add(FIT_SETTING, fixed.fit(service));
+        settings.state.spare_fit = Some(fixed.fit(service));
         explain(service, &fixed)
     };
     let reason = format!("no warm spare was used: {reason}");
-    add(MISS_SETTING, reason.clone());
+    settings.state.spare_miss = Some(reason.clone());
     is_certain.then_some(reason)
 }
 
@@ -175,7 +176,7 @@ fn reason(pool: &str, differences: &[&str]) -> String {
     let names = names.join(", ");
     match differences.len() {
         0 => format!("pool {pool} had none ready"),
-        1 if names == class_path::RESOLVED => {
+        1 if names == CLASS_PATH => {
             format!("the jars of the class path, or their versions, differ from pool {pool}")
         }
         1 => format!("the setting {names} differs from pool {pool}"),
@@ -186,11 +187,7 @@ fn reason(pool: &str, differences: &[&str]) -> String {
 
 /// The reason to show if a context of these resolved settings got no spare.
 pub(crate) fn miss_of(settings: &str) -> Option<String> {
-    if !settings.contains(MISS_SETTING) {
-        return None;
-    }
-    let settings: Map<String, Value> = serde_json::from_str(settings).ok()?;
-    Some(settings.get(MISS_SETTING)?.as_str()?.to_owned())
+    ServerState::parse(settings).spare_miss
 }
 
 /// Why a context was started without a spare, on a site with pools.
@@ -206,7 +203,7 @@ mod tests {
     fn a_class_path_fits_spares_as_a_list_or_with_commas() {
         let fixed = |cp: Value, hash: &str| {
             let settings = json!({"cp": cp, "doyen": {"class-path": [{"hash": hash}]}});
-            Fixed::of(&Layer::of_configured(&settings))
+            Fixed::of(&Layer::of_stored(settings))
         };
         let template = fixed(json!(["a", "b"]), "1");
         for (cp, hash, expected) in [

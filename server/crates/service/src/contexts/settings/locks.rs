@@ -2,13 +2,12 @@
 
 use super::{Layer, NAME_CHARS_MAX, PROXY_USER};
 use crate::Error;
-use crate::class_path::texts;
 use doyen_auth::caller::Caller;
 use doyen_config::features::locks::spark::{
     CORES, DEPLOY_MODE, MASTER, canonical, local_threads, overridden_by,
 };
 use doyen_config::features::locks::{Locks, Rule};
-use doyen_config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
+use doyen_config::spark_settings::spark_key;
 use doyen_support::text::cut;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -27,7 +26,7 @@ impl<'a> Policy<'a> {
 
     /// `settings` is `asked` over the server's defaults. What the operator's own contexts and pools set stays.
     pub(super) fn enforce(&self, asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
-        settings.values.remove(SUPPLIED);
+        settings.state.supplied.clear();
         if self.0.is_empty() {
             return Ok(());
         }
@@ -36,16 +35,14 @@ impl<'a> Policy<'a> {
                 self.check(path, &text)?;
             }
         }
-        let mut supplied = Vec::new();
         for (key, rules) in &self.0 {
             let is_asked = values(asked).any(|(path, _)| is_spelling(path, key));
             if !(asked.is_configured && is_asked) {
                 complete(key, rules, settings);
             }
-            supplied.extend((!is_asked && settings.get(key).is_some()).then_some(*key));
-        }
-        if !supplied.is_empty() {
-            settings.set(SUPPLIED, supplied.into());
+            if !is_asked && settings.get(key).is_some() {
+                settings.state.supplied.push((*key).to_owned());
+            }
         }
         Ok(())
     }
@@ -116,10 +113,9 @@ fn complete(key: &str, rules: &[&Rule], settings: &mut Layer) {
     let Some(first) = rules.first() else {
         return;
     };
-    let defaulted = texts(settings.get(DEFAULTED));
     let spellings = values(settings).filter(|(path, _)| is_spelling(path, key));
     let ranked = spellings.filter_map(|(path, text)| {
-        let is_explicit = !defaulted.iter().any(|name| name == path);
+        let is_explicit = !settings.state.is_defaulted(path);
         let found = spark_key(path)?;
         Some((is_explicit, found.key == key, found.rank, text))
     });

@@ -12,8 +12,9 @@ use crate::{Error, Service, private_uploads};
 use doyen_auth::caller::Caller;
 use doyen_config::Hidden;
 use doyen_config::context_settings::{self, Flat, HIDDEN, restart};
-use doyen_config::spark_settings::{DEFAULTED, WARNINGS, context_setting, spark_key};
+use doyen_config::spark_settings::{context_setting, spark_key};
 use doyen_core::records::restart::RestartPolicy;
+use doyen_core::records::server_state::{self, ClassPathItem, ServerState};
 use doyen_support::text::cut;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -55,13 +56,15 @@ pub struct Layer {
     /// Whether its `spark.app.name` is only the name of a session, and so need not fit a pool.
     has_incidental_name: bool,
     /// Entries of the class path that are resolved already.
-    class_path: Vec<Value>,
+    class_path: Vec<ClassPathItem>,
+    /// Empty in the layer of a request, whatever its values are.
+    state: ServerState,
 }
 
 /// A context's settings as its record holds them.
 #[derive(Debug, Default)]
 pub(crate) struct Resolved {
-    /// JSON, with the class path of Spark under `doyen.class-path`.
+    /// JSON, with the [`ServerState`].
     pub(crate) text: String,
     pub(crate) proxy_user: Option<String>,
     pub(crate) warnings: Vec<String>,
@@ -140,6 +143,16 @@ impl Layer {
         layer
     }
 
+    /// Settings that a server has written: those of a record, or its defaults.
+    fn of_stored(mut settings: Value) -> Self {
+        let mut layer = Self::default();
+        if let Some(settings) = settings.as_object_mut() {
+            layer.state = ServerState::split(settings);
+        }
+        layer.add_all(&settings, &mut Vec::new());
+        layer
+    }
+
     /// Settings by their dotted names, as a query has them.
     ///
     /// # Errors
@@ -186,7 +199,7 @@ impl Layer {
     }
 
     /// Adds resolved entries to the class path of this top layer.
-    pub(crate) fn with_class_path(self, class_path: Vec<Value>) -> Self {
+    pub(crate) fn with_class_path(self, class_path: Vec<ClassPathItem>) -> Self {
         Self { class_path, ..self }
     }
 
@@ -296,6 +309,7 @@ impl Layer {
                 root.insert(path.clone(), value.clone());
             }
         }
+        self.state.join(&mut root);
         Value::Object(root)
     }
 }
@@ -332,10 +346,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
         settings.values.insert(key, value);
     }
     if settings.get("doyen.engine") != Some(&Value::from("process")) {
-        let path = class_path::resolve(service, &settings, &asked).await?;
-        if !path.is_empty() {
-            settings.set(class_path::RESOLVED, Value::Array(path));
-        }
+        settings.state.class_path = class_path::resolve(service, &settings, &asked).await?;
     }
     let misfit = fit::mark(service, &asked, &mut settings);
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
@@ -363,29 +374,20 @@ fn blocks(body: &Map<String, Value>) -> impl Iterator<Item = &Value> {
     nested.into_iter().chain(body.get(BLOCK))
 }
 
+/// Every source of a new context's settings passes here, and loses what it says of the server's state.
 fn merged(asked: &Layer, defaults: &Value) -> Layer {
-    let mut below = Layer::default();
-    below.add_all(defaults, &mut Vec::new());
-    let listed = below.get(DEFAULTED).and_then(Value::as_array);
-    let listed = listed.into_iter().flatten().filter_map(Value::as_str);
+    let below = Layer::of_stored(defaults.clone());
+    let mut defaulted = below.state.defaulted.clone();
     // The factory of the server's file is no choice of this client either.
-    let defaulted: Vec<&str> = (listed.chain(below.get(FACTORY).map(|_| FACTORY)))
-        .filter(|name| asked.get(name).is_none())
-        .collect();
-    let defaulted = Value::from(defaulted);
+    defaulted.extend(below.get(FACTORY).map(|_| FACTORY.to_owned()));
+    defaulted.retain(|name| asked.get(name).is_none());
     let mut settings = asked.clone().over(below);
+    (settings.values).retain(|path, _| !server_state::is_reserved(path));
+    settings.state.defaulted = defaulted;
+    settings.state.warnings.clone_from(&asked.warnings);
     if let Some(user) = &asked.proxy_user {
         settings.values.retain(|path, _| !names_proxy_user(path));
         settings.set(PROXY_USER, user.as_str().into());
-    }
-    for (name, list) in [
-        (DEFAULTED, defaulted),
-        (WARNINGS, asked.warnings.clone().into()),
-    ] {
-        settings.values.remove(name);
-        if list.as_array().is_some_and(|list| !list.is_empty()) {
-            settings.set(name, list);
-        }
     }
     let is_streaming = settings
         .get(FACTORY)
@@ -531,6 +533,48 @@ mod tests {
             layers(&body, "cp=a&cp=b", &json!({})).to_json(),
             json!({"cp": "b", "doyen": {"warnings": warnings}})
         );
+    }
+
+    #[test]
+    fn no_source_of_settings_sets_the_state_of_the_server() {
+        for part in [
+            "class-path",
+            "defaulted",
+            "supplied",
+            "warnings",
+            "spare-fit",
+            "spare-miss",
+        ] {
+            let name = format!("doyen.{part}");
+            let mut sources = Vec::new();
+            // Also the `conf` of Livy and of applications.
+            for query in [
+                format!("{name}=x"),
+                format!("{BLOCK}.{name}=x"),
+                format!("{name}.a=x"),
+            ] {
+                sources.push(Layer::of_query(pairs(&query)).unwrap());
+            }
+            for block in [json!({&name: ["x"]}), json!({"doyen": {part: ["x"]}})] {
+                let body = json!({BLOCK: block});
+                sources.push(Layer::of_body(body.as_object().unwrap()).unwrap());
+                // `spark.contexts`, which an import writes, and the template of a pool.
+                sources.push(Layer::of_configured(&block));
+            }
+            for asked in sources {
+                assert_eq!(merged(&asked, &json!({})).to_json(), json!({}), "{asked:?}");
+                let warnings = asked.reviewed().warnings;
+                assert!(warnings[0].ends_with("only the server sets it"), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn defaults_set_only_the_list_of_defaulted_settings() {
+        let defaults = json!({"doyen.spare-fit": "0f",
+                              "doyen": {"class-path": ["x"], "supplied": ["x"], "defaulted": ["a"]}});
+        let expected = json!({"doyen": {"defaulted": ["a"]}});
+        assert_eq!(layers(&json!({}), "", &defaults).to_json(), expected);
     }
 
     #[test]

@@ -6,9 +6,8 @@ use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user};
 use crate::class_path::texts;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
-use doyen_config::context_settings::spare::OWN_PREFIX;
-use doyen_config::spark_settings::SUPPLIED;
 use doyen_core::records::job::{BinaryType, ClassPathEntry};
+use doyen_core::records::server_state::ClassPathItem;
 use serde_json::Value;
 
 /// What the settings name.
@@ -24,8 +23,7 @@ pub(crate) struct Reused {
 pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Reused, Error> {
     let settings: Value = serde_json::from_str(text)
         .map_err(|error| Error::Internal(format!("a context's settings are damaged: {error}")))?;
-    let mut stored = Layer::default();
-    stored.add_all(&settings, &mut Vec::new());
+    let stored = Layer::of_stored(settings);
     let proxy_user = stored.get(PROXY_USER).and_then(Value::as_str);
     let proxy_user = proxy_user.map(str::to_owned);
     if let Some(own) = caller.proxy_user() {
@@ -38,25 +36,23 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
             )));
         }
     }
-    let entries = stored.get("doyen.class-path").and_then(Value::as_array);
-    let class_path = entries.into_iter().flatten().filter_map(jar).collect();
-    let mut defaults = Layer::default();
-    defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
+    let class_path = stored.state.class_path.iter().filter_map(jar).collect();
+    let defaults = Layer::of_stored(service.settings.context_defaults.clone());
     let mut asked = stored.clone();
     (asked.values).retain(|path, (_, value)| defaults.get(path) != Some(&*value));
     // What the rules of that time supplied follows today's.
-    let supplied = texts(stored.get(SUPPLIED));
+    let supplied = &stored.state.supplied;
     let is_supplied = |path: &str| supplied.iter().any(|key| is_spelling(path, key));
-    (asked.values).retain(|path, _| path != SUPPLIED && !is_supplied(path));
+    (asked.values).retain(|path, _| !is_supplied(path));
     let mut locked = stored.clone();
     (locked.values).retain(|path, _| !is_supplied(path));
     (locked.values).extend((defaults.values.into_iter()).filter(|(path, _)| is_supplied(path)));
     Policy::of(&service.extras.locks.get(), caller).enforce(&asked, &mut locked)?;
-    let text = if locked.values == stored.values {
+    let text = if locked.values == stored.values && locked.state == stored.state {
         text.to_owned()
     } else {
         // The spares that fitted the old settings do not fit these.
-        (locked.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
+        locked.state.clear_spare_notes();
         bounded(&locked.to_json()).map_err(Error::Invalid)?
     };
     if service.extras.has_engine_user {
@@ -71,16 +67,18 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
 
 /// Whether the server's own file puts this binary on the class path of contexts.
 pub(crate) fn is_configured(service: &Service, binary: &str) -> bool {
-    let mut defaults = Layer::default();
-    defaults.add_all(&service.settings.context_defaults, &mut Vec::new());
+    let defaults = Layer::of_stored(service.settings.context_defaults.clone());
     (KEYS.iter()).any(|key| texts(defaults.get(key)).iter().any(|name| name == binary))
 }
 
 /// `None` for a URI.
-fn jar(entry: &Value) -> Option<ClassPathEntry> {
+fn jar(entry: &ClassPathItem) -> Option<ClassPathEntry> {
+    let ClassPathItem::Stored { name, hash, .. } = entry else {
+        return None;
+    };
     Some(ClassPathEntry {
-        name: entry["name"].as_str()?.to_owned(),
+        name: name.clone(),
         binary_type: BinaryType::Jar,
-        hash: Some(entry["hash"].as_str()?.to_owned()),
+        hash: Some(hash.clone()),
     })
 }
