@@ -32,7 +32,7 @@ use std::process::ExitCode;
 pub fn server(settings: Settings) -> ExitCode {
     match Configuration::complete(settings, Scope::Server) {
         Ok(configuration) => server_of(configuration),
-        Err(error) => fail(exit::USAGE, &error),
+        Err(error) => fail(exit::USAGE, &format!("{error:#}")),
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
 pub fn driver(settings: Settings, args: DriverArgs) -> ExitCode {
     match Configuration::complete(settings, Scope::Stores) {
         Ok(configuration) => driver_of(configuration, args),
-        Err(error) => fail(exit::USAGE, &error),
+        Err(error) => fail(exit::USAGE, &format!("{error:#}")),
     }
 }
 

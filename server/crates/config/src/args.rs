@@ -14,9 +14,9 @@ pub struct ConfigArgs {
     pub set: Vec<String>,
 }
 
-fn assignment(text: &str) -> Result<String, String> {
+fn assignment(text: &str) -> Result<String, &'static str> {
     match text.split_once('=') {
         Some((key, _)) if !key.trim().is_empty() => Ok(text.to_owned()),
-        _ => Err("expected KEY=VALUE, e.g. spark.jobserver.port=8091".to_owned()),
+        _ => Err("expected KEY=VALUE, e.g. spark.jobserver.port=8091"),
     }
 }

@@ -4,6 +4,7 @@ use super::defaults;
 use super::hocon::fault::{Fault, Sources};
 use super::hocon::{Document, Input, Snapshot, parse};
 use super::types::Settings;
+use anyhow::bail;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -33,7 +34,7 @@ pub(super) fn of_snapshot(
     settings: &Settings,
     snapshot: &Snapshot,
     overrides: &[String],
-) -> Result<Document, String> {
+) -> anyhow::Result<Document> {
     let mut environment = defaults::variables();
     environment.extend(settings.environment.clone());
     match parse(
@@ -44,6 +45,6 @@ pub(super) fn of_snapshot(
         None,
     ) {
         Ok(parsed) => Ok(parsed.document),
-        Err((_, fault)) => Err(format!("cannot read the configuration: {}", fault.message)),
+        Err((_, fault)) => bail!("cannot read the configuration: {}", fault.message),
     }
 }

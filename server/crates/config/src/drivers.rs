@@ -40,7 +40,7 @@ pub struct DriverConfig {
 }
 
 impl DriverConfig {
-    pub fn of(settings: &Settings, snapshot: &Snapshot) -> Result<Self, String> {
+    pub fn of(settings: &Settings, snapshot: &Snapshot) -> anyhow::Result<Self> {
         let mut document =
             document::of_snapshot(settings, snapshot, &settings.overrides_of_drivers())?;
         spray::rename(&mut document, &mut Report::default());

@@ -12,7 +12,7 @@ impl DataSettings {
         &self,
         settings: &Settings,
         snapshot: &Snapshot,
-    ) -> Result<Option<JobDefaults>, String> {
+    ) -> anyhow::Result<Option<JobDefaults>> {
         if self.roots.is_empty() {
             return Ok(None);
         }

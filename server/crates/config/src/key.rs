@@ -3,6 +3,7 @@
 use super::aliases::current_name;
 use super::hocon::value::{Located, Tree};
 use super::units::{duration, show_duration, show_size, size};
+use anyhow::{anyhow, bail};
 use doyen_core::config::switch;
 use doyen_core::identity::Address;
 use serde::Serialize;
@@ -153,6 +154,10 @@ impl KeyDoc {
     /// # Errors
     /// What was expected, for people.
     pub fn read(&self, value: &Located) -> Result<Typed, String> {
+        self.typed(value).map_err(|error| format!("{error:#}"))
+    }
+
+    fn typed(&self, value: &Located) -> anyhow::Result<Typed> {
         let text = value.text();
         let typed = match self.kind {
             Kind::Text | Kind::Path | Kind::Class => text.map(|text| Typed::Text(text.to_owned())),
@@ -182,7 +187,7 @@ impl KeyDoc {
             }
             Kind::Any => Some(Typed::Json(value.to_json())),
         };
-        typed.ok_or_else(|| self.kind.expected())
+        typed.ok_or_else(|| anyhow!(self.kind.expected()))
     }
 }
 
@@ -211,20 +216,18 @@ fn texts(value: &Located) -> Option<Vec<String>> {
     }
 }
 
-fn addresses(value: &Located) -> Result<Typed, String> {
-    let expected = || Kind::Addresses.expected();
+fn addresses(value: &Located) -> anyhow::Result<Typed> {
+    let expected = || anyhow!(Kind::Addresses.expected());
     let mut list = Vec::new();
     for text in texts(value).ok_or_else(expected)? {
         if text.contains('<') && text.contains('>') {
-            return Err(format!(
-                "HOST:PORT; `{text}` is a placeholder of the documentation: write the real one"
-            ));
+            bail!("HOST:PORT; `{text}` is a placeholder of the documentation: write the real one");
         }
         let address: Address = text
             .parse()
-            .map_err(|_| format!("{}; `{text}` is not valid", expected()))?;
+            .map_err(|_| anyhow!("{}; `{text}` is not valid", expected()))?;
         if address.port() == 0 {
-            return Err(format!("ports from 1 to 65535; `{text}` has port 0"));
+            bail!("ports from 1 to 65535; `{text}` has port 0");
         }
         list.push(address);
     }
@@ -232,10 +235,10 @@ fn addresses(value: &Located) -> Result<Typed, String> {
 }
 
 /// A list of texts that `read` brings into the form of browsers.
-fn names(value: &Located, kind: Kind, read: fn(&str) -> Option<String>) -> Result<Typed, String> {
-    let expected = || kind.expected();
+fn names(value: &Located, kind: Kind, read: fn(&str) -> Option<String>) -> anyhow::Result<Typed> {
+    let expected = || anyhow!(kind.expected());
     let read =
-        |text: String| read(&text).ok_or_else(|| format!("{}; `{text}` is not valid", expected()));
+        |text: String| read(&text).ok_or_else(|| anyhow!("{}; `{text}` is not valid", expected()));
     let list = texts(value).ok_or_else(expected)?;
     list.into_iter()
         .map(read)

@@ -86,7 +86,7 @@ impl Configuration {
     fn document(&self) -> Result<Document, Vec<Problem>> {
         let Self { settings, features } = self;
         let document = document::of_snapshot(settings, &features.snapshot, &settings.overrides);
-        document.map_err(|error| self.refusal(&error))
+        document.map_err(|error| self.refusal(&format!("{error:#}")))
     }
 
     /// An error about the file as a whole.

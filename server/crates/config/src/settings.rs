@@ -6,6 +6,7 @@ pub use super::types::{BinaryKind, Cluster, Http, Jobs, Settings, StoreKind};
 use super::configuration::{Configuration, Scope};
 use super::hocon::Input;
 use super::report::{ConfigErrors, Report};
+use anyhow::bail;
 use doyen_support::named_file;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -66,23 +67,23 @@ fn inspect_given(
 impl Configuration {
     /// For the public functions that take [`Settings`] alone, which do not carry the rest. The file
     /// is read again, and refused unless it sets the same keys in the same places.
-    pub fn complete(settings: Settings, scope: Scope) -> Result<Self, String> {
+    pub fn complete(settings: Settings, scope: Scope) -> anyhow::Result<Self> {
         let file = settings.config_file.as_deref();
         if let Some(pipe) = file.filter(|file| named_file::is_pipe(file)) {
-            return Err(format!("{} is a pipe: give a file", pipe.display()));
+            bail!("{} is a pipe: give a file", pipe.display());
         }
         let variables = settings.environment.clone();
         match Self::inspect(Input::File(file), &settings.overrides, variables, scope) {
             (Some(again), report) if report.errors.is_empty() => {
                 if again.settings.sources != settings.sources {
-                    return Err("the configuration has changed since it was loaded".to_owned());
+                    bail!("the configuration has changed since it was loaded");
                 }
                 for warning in report.warnings() {
                     tracing::warn!("{warning}");
                 }
                 Ok(Self { settings, ..again })
             }
-            (_, report) => Err(ConfigErrors(report.errors).to_string()),
+            (_, report) => Err(ConfigErrors(report.errors).into()),
         }
     }
 }

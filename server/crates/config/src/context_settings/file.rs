@@ -1,7 +1,7 @@
 //! Context settings in the server's file: `spark.context-settings`, `spark.contexts.NAME` and the
 //! templates of `doyen.spares`.
 
-use super::{Flat, HIDDEN, NAME_CHARS_MAX, restart, spare, warning};
+use super::{Flat, HIDDEN, NAME_CHARS_MAX, SettingError, restart, spare, warning};
 use crate::features::spares::POOLS;
 use crate::hocon::value::{Located, Tree};
 use crate::hocon::{Document, Hidden};
@@ -53,10 +53,10 @@ pub(crate) fn check(document: &Document, report: &mut Report) {
                 Ok(warning) => report
                     .notes
                     .extend(warning.map(|text| format!("{place}: {text}"))),
-                Err(message) => report.errors.push(Problem {
+                Err(error) => report.errors.push(Problem {
                     place: Some(place),
                     key: Some(DEFAULTS.to_owned()),
-                    message,
+                    message: error.to_string(),
                 }),
             }
         });
@@ -92,7 +92,7 @@ fn check_templates(document: &Document, report: &mut Report) {
         for_each_setting(template, "", &mut |name, value| {
             let found = finding(name, value).and_then(|warning| {
                 if spark_key(name).is_some_and(|found| found.key == "spark.proxy.user") {
-                    return Err(format!("a spare cannot run as a proxy user: remove {name}"));
+                    return Err(SettingError::ProxyUserInPool(name.to_owned()));
                 }
                 let unused =
                     || format!("{name} has no effect in a pool: a spare gets it from its owner");
@@ -103,10 +103,10 @@ fn check_templates(document: &Document, report: &mut Report) {
                 Ok(warning) => {
                     (report.notes).extend(warning.map(|text| format!("{place}: {text}")));
                 }
-                Err(message) => report.errors.push(Problem {
+                Err(error) => report.errors.push(Problem {
                     place: Some(place),
                     key: Some(POOLS.to_owned()),
-                    message,
+                    message: error.to_string(),
                 }),
             }
         });
@@ -114,7 +114,7 @@ fn check_templates(document: &Document, report: &mut Report) {
 }
 
 /// The error or the warning that a request with this setting would get.
-fn finding(name: &str, value: &Located) -> Result<Option<String>, String> {
+fn finding(name: &str, value: &Located) -> Result<Option<String>, SettingError> {
     let value = value.to_json();
     let alone = Flat::from([(name, &value)]);
     super::check(&alone)?;

@@ -56,11 +56,36 @@ const OTHERS: [&str; 15] = [
 /// Longer names are cut in messages, and resemble no known one.
 const NAME_CHARS_MAX: usize = 100;
 
+/// Why a context's settings are refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingError {
+    #[error("context setting {name} is {value}: it may be {expected}")]
+    Invalid {
+        name: String,
+        value: Value,
+        expected: String,
+    },
+    #[error("context setting {0} is unknown: the settings of restarts are {known}", known = restart::SETTINGS.join(", "))]
+    UnknownOfRestarts(String),
+    #[error("a spare cannot run as a proxy user: remove {0}")]
+    ProxyUserInPool(String),
+}
+
+impl SettingError {
+    fn invalid(name: &str, value: &Value, expected: impl Into<String>) -> Self {
+        Self::Invalid {
+            name: name.to_owned(),
+            value: value.clone(),
+            expected: expected.into(),
+        }
+    }
+}
+
 /// Checks all but the restart policy, which [`restart::resolve`] checks.
 ///
 /// # Errors
 /// Which setting is invalid, and what it may be.
-pub fn check(settings: &Flat<'_>) -> Result<(), String> {
+pub fn check(settings: &Flat<'_>) -> Result<(), SettingError> {
     result_limit::of(settings.get(result_limit::SETTING).copied())?;
     for (&name, &value) in settings {
         let is_among = |words: &[&str]| words.iter().any(|word| value == word);
@@ -75,9 +100,7 @@ pub fn check(settings: &Flat<'_>) -> Result<(), String> {
             }
             _ => continue,
         };
-        return Err(format!(
-            "context setting {name} is {value}: it may be {expected}"
-        ));
+        return Err(SettingError::invalid(name, value, expected));
     }
     Ok(())
 }

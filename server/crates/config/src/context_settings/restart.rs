@@ -1,6 +1,6 @@
 //! A context's restart policy, resolved from the settings that select it.
 
-use super::Flat;
+use super::{Flat, SettingError};
 use crate::units::duration;
 use doyen_core::config::switch;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
@@ -35,17 +35,14 @@ const SUPERVISE: [&str; 3] = [
 ///
 /// # Errors
 /// Which setting is invalid, and what it may be.
-pub fn resolve(asked: &Flat<'_>, merged: &Flat<'_>) -> Result<Option<RestartPolicy>, String> {
+pub fn resolve(asked: &Flat<'_>, merged: &Flat<'_>) -> Result<Option<RestartPolicy>, SettingError> {
     let is_ours = |path: &&str| {
         let rest = path.strip_prefix(PREFIX);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '-']))
     };
     let mut ours = merged.keys().copied().filter(is_ours);
     if let Some(path) = ours.find(|path| !SETTINGS.contains(path)) {
-        return Err(format!(
-            "context setting {path} is unknown: the settings of restarts are {}",
-            SETTINGS.join(", ")
-        ));
+        return Err(SettingError::UnknownOfRestarts(path.to_owned()));
     }
     let when = match selection(asked)? {
         Some(when) => when,
@@ -69,7 +66,7 @@ pub fn damage(record: &str) -> Option<String> {
 }
 
 /// What one layer selects, if anything; the inner `None` is `never`.
-fn selection(layer: &Flat<'_>) -> Result<Option<Option<RestartWhen>>, String> {
+fn selection(layer: &Flat<'_>) -> Result<Option<Option<RestartWhen>>, SettingError> {
     let policies = "never, on-failure or always";
     let mut selected = read(layer, POLICY, policies, |text| match text {
         "never" => Some(None),
@@ -84,7 +81,7 @@ fn selection(layer: &Flat<'_>) -> Result<Option<Option<RestartWhen>>, String> {
     Ok(selected)
 }
 
-fn read_limits(layer: &Flat<'_>, policy: &mut RestartPolicy) -> Result<(), String> {
+fn read_limits(layer: &Flat<'_>, policy: &mut RestartPolicy) -> Result<(), SettingError> {
     let expected = "a whole number from 0, or unlimited";
     let max = read(layer, MAX_RESTARTS, expected, |text| match text {
         "unlimited" => Some(None),
@@ -116,7 +113,7 @@ fn read<T>(
     name: &str,
     expected: &str,
     parse: impl Fn(&str) -> Option<T>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, SettingError> {
     let parsed = match layer.get(name).copied() {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text),
@@ -124,7 +121,7 @@ fn read<T>(
     };
     parsed.map(Some).ok_or_else(|| {
         let value = layer.get(name).copied().unwrap_or(&Value::Null);
-        format!("context setting {name} is {value}: it may be {expected}")
+        SettingError::invalid(name, value, expected)
     })
 }
 

@@ -1,5 +1,6 @@
 //! The context setting that limits the rows of one query.
 
+use super::SettingError;
 use crate::units::{show_size, size};
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ const MAX: u64 = 32 << 30;
 ///
 /// # Errors
 /// What the setting may be.
-pub fn of(value: Option<&Value>) -> Result<u64, String> {
+pub fn of(value: Option<&Value>) -> Result<u64, SettingError> {
     let Some(value) = value.filter(|value| !value.is_null()) else {
         return Ok(DEFAULT);
     };
@@ -20,10 +21,8 @@ pub fn of(value: Option<&Value>) -> Result<u64, String> {
     bytes
         .filter(|bytes| (1..=MAX).contains(bytes))
         .ok_or_else(|| {
-            let max = show_size(MAX);
-            format!(
-                "context setting {SETTING} is {value}: it may be a size up to {max}, such as 500m"
-            )
+            let expected = format!("a size up to {}, such as 500m", show_size(MAX));
+            SettingError::invalid(SETTING, value, expected)
         })
 }
 

@@ -6,6 +6,7 @@ use crate::checks::Context;
 use crate::key::{KeyDoc, Kind, key};
 use crate::report::Problem;
 use crate::units::size;
+use anyhow::anyhow;
 use doyen_auth::{Logins, check_name, check_role};
 use doyen_core::records::quota::{Limits, Resource};
 use serde_json::Value;
@@ -92,7 +93,7 @@ impl QuotaSettings {
 
 pub(super) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaSettings {
     let default = limits(&context.values.json(DEFAULT)).unwrap_or_else(|why| {
-        context.refuse(DEFAULT, why);
+        context.refuse(DEFAULT, format!("{why:#}"));
         Written::new()
     });
     let roles = table(context, ROLES, check_role).into_iter();
@@ -144,28 +145,28 @@ fn table(
     let all = context.values.json(key);
     for (name, value) in all.as_object().into_iter().flatten() {
         match check(name)
-            .map_err(String::from)
+            .map_err(anyhow::Error::msg)
             .and_then(|()| limits(value))
         {
             Ok(limits) => drop(table.insert(name.clone(), limits)),
-            Err(why) => context.refuse(key, format!("{name}: {why}")),
+            Err(why) => context.refuse(key, format!("{name}: {why:#}")),
         }
     }
     table
 }
 
-fn limits(value: &Value) -> Result<Written, String> {
+fn limits(value: &Value) -> anyhow::Result<Written> {
     let fields = value.as_object();
     let fields = fields
-        .ok_or_else(|| format!("found `{value}`, expected an object, e.g. {{ jobs = 10 }}"))?;
+        .ok_or_else(|| anyhow!("found `{value}`, expected an object, e.g. {{ jobs = 10 }}"))?;
     let field = |(name, value): (&String, &Value)| {
         let resource = Resource::ALL.into_iter().find(|one| one.name() == name);
         let resource = resource.ok_or_else(|| {
-            format!("found `{name}`, expected contexts, jobs or bytes; quote a name that has dots")
+            anyhow!("found `{name}`, expected contexts, jobs or bytes; quote a name that has dots")
         })?;
         let text = (value.as_str()).map_or_else(|| value.to_string(), str::to_owned);
         let wrong =
-            |expected| format!("{name}: found `{text}`, expected {expected}, or {UNLIMITED}");
+            |expected| anyhow!("{name}: found `{text}`, expected {expected}, or {UNLIMITED}");
         Ok((resource, limit(resource, text.trim()).map_err(wrong)?))
     };
     let set = fields.iter().filter(|(_, value)| !value.is_null());

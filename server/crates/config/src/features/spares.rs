@@ -3,6 +3,7 @@
 use crate::checks::Context;
 use crate::key::{KeyDoc, Kind, key};
 use crate::units::duration;
+use anyhow::{Context as _, bail};
 use doyen_support::text::cut;
 use serde_json::{Map, Value};
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(super) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
             Ok(pool) => pools.extend(pool.filter(|pool| pool.size > 0)),
             Err(why) => {
                 let name = cut(name, NAME_CHARS_MAX + 1);
-                context.refuse(POOLS, format!("pool `{name}`: {why}"));
+                context.refuse(POOLS, format!("pool `{name}`: {why:#}"));
             }
         }
     }
@@ -59,30 +60,26 @@ pub(super) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
 }
 
 /// `None` for a pool that is set to `null`.
-fn pool(name: &str, fields: &Value) -> Result<Option<PoolSettings>, String> {
+fn pool(name: &str, fields: &Value) -> anyhow::Result<Option<PoolSettings>> {
     let fields = match fields {
         Value::Null => return Ok(None),
         Value::Object(fields) => fields,
         _ => {
-            return Err(format!(
-                "write it in braces, as {POOLS}.default {{ size = 2 }}"
-            ));
+            bail!("write it in braces, as {POOLS}.default {{ size = 2 }}");
         }
     };
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if !(1..=NAME_CHARS_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
-        return Err(format!(
-            "a name has up to {NAME_CHARS_MAX} lower-case letters, digits and dashes"
-        ));
+        bail!("a name has up to {NAME_CHARS_MAX} lower-case letters, digits and dashes");
     }
     if let Some(field) = fields
         .keys()
         .find(|field| !FIELDS.contains(&field.as_str()))
     {
-        return Err(format!(
+        bail!(
             "`{}` is unknown: a pool has size, max-age, and context settings in the block settings",
             cut(field, 100)
-        ));
+        );
     }
     let text = |field: &str| match fields.get(field)? {
         Value::Null => None,
@@ -95,12 +92,12 @@ fn pool(name: &str, fields: &Value) -> Result<Option<PoolSettings>, String> {
     let max_age = max_age.filter(|age| *age >= MAX_AGE_MIN);
     Ok(Some(PoolSettings {
         name: name.to_owned(),
-        size: size.ok_or_else(|| format!("set size to a whole number from 0 to {SIZE_MAX}"))?,
-        max_age: max_age.ok_or("set max-age to a duration of at least 1m")?,
+        size: size.with_context(|| format!("set size to a whole number from 0 to {SIZE_MAX}"))?,
+        max_age: max_age.context("set max-age to a duration of at least 1m")?,
         template: match fields.get("settings") {
             None | Some(Value::Null) => Map::new().into(),
             Some(settings @ Value::Object(_)) => settings.clone(),
-            Some(_) => return Err("write its settings in braces".to_owned()),
+            Some(_) => bail!("write its settings in braces"),
         },
     }))
 }

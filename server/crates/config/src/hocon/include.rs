@@ -7,6 +7,7 @@ use super::parser::Loader;
 use super::snapshot::Snapshot;
 use super::tree::{Definition, Fields, Key, Node, assign};
 use crate::spark_settings::{context_setting, spark_key};
+use anyhow::{Context as _, anyhow, bail};
 use doyen_support::encoding::{Encoding, NOT_UTF_8, UNDECODABLE};
 use doyen_support::named_file;
 use hocon::HoconValue;
@@ -68,7 +69,7 @@ impl Loader {
         let text = files.text(path, FILE_MAX.saturating_sub(self.bytes));
         let text = text.map_err(|reason| Fault {
             origin: from,
-            ..Fault::whole(format!("cannot read {}: {reason}", path.display()))
+            ..Fault::whole(format!("cannot read {}: {reason:#}", path.display()))
         })?;
         let source = files.sources.add(path.display().to_string());
         files.open.push(path.to_path_buf());
@@ -89,12 +90,12 @@ impl Loader {
     }
 
     pub(super) fn include(&mut self, include: &Include<'_>, to: &mut Fields) -> Result<(), Fault> {
-        let refuse = |message: String| Fault::at(include.origin, message);
+        let refuse = |error: anyhow::Error| Fault::at(include.origin, format!("{error:#}"));
         if include.form == Form::File {
             self.variables.insert(WORKING_DIRECTORY.to_owned());
         }
         let Some(files) = self.files.as_mut().filter(|files| !files.open.is_empty()) else {
-            return Err(refuse("`include` is not allowed here".to_owned()));
+            return Err(refuse(anyhow!("`include` is not allowed here")));
         };
         let found = files.find(include).map_err(refuse)?;
         for path in &found {
@@ -214,17 +215,17 @@ impl Files {
     }
 
     /// Reads a file once, however often it is included.
-    fn text(&mut self, path: &Path, room: usize) -> Result<String, String> {
+    fn text(&mut self, path: &Path, room: usize) -> anyhow::Result<String> {
         match self.snapshot.text(path) {
             Some(text) if text.len() > room && !self.is_replay => Err(too_large()),
             Some(text) => Ok(text.to_owned()),
-            None if self.is_replay => Err("the server did not read it".to_owned()),
+            None if self.is_replay => bail!("the server did not read it"),
             None => read(path, room).inspect(|text| self.snapshot.insert(path, text)),
         }
     }
 
     /// The files to read for an include, in order.
-    fn find(&mut self, include: &Include<'_>) -> Result<Vec<PathBuf>, String> {
+    fn find(&mut self, include: &Include<'_>) -> anyhow::Result<Vec<PathBuf>> {
         let name = include.name;
         let folder = self.open.last().and_then(|file| file.parent());
         let beside = folder.unwrap_or(Path::new("")).join(name);
@@ -233,14 +234,13 @@ impl Files {
             // These are spark-jobserver's defaults, which always apply.
             Form::ClassPath if is_defaults(name) => return Ok(Vec::new()),
             Form::ClassPath => {
-                let message = "Doyen has no class path: include the file by its path";
-                return Err(message.to_owned());
+                bail!("Doyen has no class path: include the file by its path");
             }
             Form::Name if !is_url => (beside.clone(), self.with_endings(&beside)),
             Form::Name | Form::Url => {
                 let url = Url::parse(name).ok().filter(|url| url.scheme() == "file");
                 let path = url.and_then(|url| url.to_file_path().ok());
-                let path = path.ok_or("only local files can be included: give a path")?;
+                let path = path.context("only local files can be included: give a path")?;
                 (path.clone(), self.existing([path]))
             }
             Form::File => {
@@ -252,7 +252,7 @@ impl Files {
         if found.is_empty() {
             if include.required {
                 let target = target.display();
-                return Err(format!("the included file {target} does not exist"));
+                bail!("the included file {target} does not exist");
             }
             self.count_one()?;
             self.missing.push((include.origin, target));
@@ -285,24 +285,22 @@ impl Files {
         paths.into_iter().filter(exists).collect()
     }
 
-    fn admit(&mut self, path: &Path) -> Result<(), String> {
+    fn admit(&mut self, path: &Path) -> anyhow::Result<()> {
         let real = path.canonicalize().ok().filter(|_| !self.is_replay);
         let is_same = |open: &PathBuf| real.is_some() && open.canonicalize().ok() == real;
         if self.open.iter().any(is_same) {
-            return Err(format!("{} includes itself", path.display()));
+            bail!("{} includes itself", path.display());
         }
         if self.open.len() > INCLUDE_DEPTH_MAX {
-            return Err(format!(
-                "includes are nested deeper than {INCLUDE_DEPTH_MAX} files"
-            ));
+            bail!("includes are nested deeper than {INCLUDE_DEPTH_MAX} files");
         }
         self.count_one()
     }
 
-    fn count_one(&mut self) -> Result<(), String> {
+    fn count_one(&mut self) -> anyhow::Result<()> {
         self.included += 1;
         if self.included > INCLUDES_MAX {
-            return Err(format!("more than {INCLUDES_MAX} files are included"));
+            bail!("more than {INCLUDES_MAX} files are included");
         }
         Ok(())
     }
@@ -314,25 +312,23 @@ fn is_defaults(resource: &str) -> bool {
 }
 
 /// Reads at most `room` bytes. The size is not taken from the metadata, which a pipe does not have.
-fn read(path: &Path, room: usize) -> Result<String, String> {
+fn read(path: &Path, room: usize) -> anyhow::Result<String> {
     if path.is_dir() {
-        return Err("it is a directory".to_owned());
+        bail!("it is a directory");
     }
     let is_pipe = named_file::is_pipe(path);
     let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(room as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| error.to_string())?;
+    File::open(path).and_then(|file| file.take(room as u64 + 1).read_to_end(&mut bytes))?;
     if bytes.len() > room {
         return Err(too_large());
     }
     // It would stand for the defaults, which ask for no login.
     if is_pipe && bytes.trim_ascii().is_empty() {
-        return Err(named_file::EMPTY_PIPE.to_owned());
+        bail!(named_file::EMPTY_PIPE);
     }
     Ok(Encoding::of_file(&bytes).decode(&bytes))
 }
 
-fn too_large() -> String {
-    format!("a configuration and its includes may have at most {FILE_MAX} bytes")
+fn too_large() -> anyhow::Error {
+    anyhow!("a configuration and its includes may have at most {FILE_MAX} bytes")
 }

@@ -363,8 +363,7 @@ impl<'a> Resolver<'a> {
             return Ok(None);
         };
         let joined = parts.try_fold(first, |left, (right, _, at)| {
-            let joined = left.join(right, self.merge);
-            let joined = joined.map_err(|message| Fault::at(at, message))?;
+            let joined = left.join(right, self.merge, at)?;
             Ok(Value { origin, ..joined })
         });
         joined.map(Some)
@@ -456,8 +455,8 @@ impl Value<'_> {
         Self { shape, origin }
     }
 
-    /// Concatenates two values.
-    fn join(mut self, mut right: Self, merge: Merge) -> Result<Self, String> {
+    /// Concatenates two values. `at` is the place of the right one.
+    fn join(mut self, mut right: Self, merge: Merge, at: Origin) -> Result<Self, Fault> {
         match (&mut self.shape, &mut right.shape) {
             (Shape::Object { .. }, Shape::Object { .. }) => return Ok(right.over(self, merge)),
             (Shape::List(first), Shape::List(second)) => first.append(second),
@@ -467,10 +466,11 @@ impl Value<'_> {
             }
             (first, second) => {
                 let (first, second) = (first.name(), second.name());
-                return Err(format!(
+                let message = format!(
                     "{first} and {second} cannot be joined into one value: write a comma between \
                      them, or the whole value in double quotes"
-                ));
+                );
+                return Err(Fault::at(at, message));
             }
         }
         Ok(self)

@@ -322,7 +322,7 @@ fn json_is_sorted_and_a_key_that_comes_twice_is_merged() {
 }
 
 /// Reads these bytes as `main.conf` in `folder`.
-fn file(folder: &Path, bytes: impl AsRef<[u8]>) -> Result<Value, String> {
+fn file(folder: &Path, bytes: impl AsRef<[u8]>) -> Result<Value, Fault> {
     let main = folder.join("main.conf");
     std::fs::write(&main, bytes).unwrap();
     let variables = [(
@@ -333,7 +333,7 @@ fn file(folder: &Path, bytes: impl AsRef<[u8]>) -> Result<Value, String> {
         Ok(document) => Ok(document.root.to_json()),
         Err((sources, fault)) => {
             let place = fault.origin.map(|at| sources.place(at)).unwrap_or_default();
-            Err(format!("{place}: {}", fault.message))
+            Err(Fault::whole(format!("{place}: {}", fault.message)))
         }
     }
 }
@@ -359,7 +359,7 @@ fn files_are_decoded_or_refused_with_the_place() {
         (b"\nto = Troms\xf8".to_vec(), "2:11"),
         (b"to = \"\"\"\n\xf8\"\"\"".to_vec(), "2:1"),
     ] {
-        let error = file(folder.path(), bytes).unwrap_err();
+        let error = file(folder.path(), bytes).unwrap_err().message;
         let expected = format!("main.conf:{place}: the text is not valid UTF-8");
         assert!(error.contains(&expected), "{error}");
     }
@@ -393,7 +393,7 @@ fn includes_are_limited_in_number_depth_and_bytes() {
         (times("half", 1), times("half", 2), "at most 4194304 bytes"),
     ] {
         assert_eq!(file(folder, fits), Ok(json!({})));
-        let found = file(folder, excess).unwrap_err();
+        let found = file(folder, excess).unwrap_err().message;
         assert!(found.contains(error), "{found}");
     }
 }

@@ -8,6 +8,7 @@ pub(super) use keys::KEYS;
 
 use crate::checks::{self, Context};
 use crate::report::{Problem, Source};
+use anyhow::Context as _;
 use doyen_auth::settings::{Grants, KeycloakSettings, LoginSettings, OidcSettings, Secret};
 use doyen_auth::{Logins, Permissions, is_confidential};
 use doyen_core::records::ownership::UploadPolicy;
@@ -271,8 +272,8 @@ fn grants(context: &mut Context<'_>) -> Grants {
         roles_of_users,
         roles_of_everyone: roles_in(&context.values.json(key)),
         users: table(context, "doyen.access.users", &roles),
-        everyone: everyone.unwrap_or_else(|message| {
-            context.refuse(key, message);
+        everyone: everyone.unwrap_or_else(|error| {
+            context.refuse(key, format!("{error:#}"));
             Permissions::default()
         }),
         roles,
@@ -295,18 +296,17 @@ fn table(
                     format!("{name}: expected a list; put a name with dots in quotes"),
                 );
             }
-            Err(message) => context.refuse(key, format!("{name}: {message}")),
+            Err(error) => context.refuse(key, format!("{name}: {error:#}")),
         }
     }
     table
 }
 
-fn granted(list: &Value, roles: &BTreeMap<String, Permissions>) -> Result<Permissions, String> {
-    let names = texts(list).ok_or("expected a list, e.g. [\"jobs\", \"contexts:read\"]")?;
-    let of_name = |name| {
-        roles
-            .get(name)
-            .map_or_else(|| Permissions::parse(name), |role| Ok(*role))
+fn granted(list: &Value, roles: &BTreeMap<String, Permissions>) -> anyhow::Result<Permissions> {
+    let names = texts(list).context("expected a list, e.g. [\"jobs\", \"contexts:read\"]")?;
+    let of_name = |name| match roles.get(name) {
+        Some(role) => Ok(*role),
+        None => Permissions::parse(name).map_err(anyhow::Error::msg),
     };
     names.into_iter().map(of_name).collect()
 }

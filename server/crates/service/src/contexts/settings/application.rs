@@ -13,7 +13,8 @@ pub(super) fn adapt(asked: &Layer, settings: &mut Layer) -> Result<(), String> {
             "an application starts Spark itself: leave out the setting {name}"
         ));
     }
-    if restart::resolve(&asked.flat(), &asked.flat())?.is_some() {
+    let policy = restart::resolve(&asked.flat(), &asked.flat());
+    if policy.map_err(|error| error.to_string())?.is_some() {
         return Err(
             "an application in a context of its own never runs twice: leave out \
                     spark.driver.supervise and doyen.restart.policy, or run it in a context that \

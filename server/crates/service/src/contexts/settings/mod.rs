@@ -11,7 +11,7 @@ pub(crate) mod reuse;
 use crate::{Error, Service, private_uploads};
 use doyen_auth::caller::Caller;
 use doyen_config::Hidden;
-use doyen_config::context_settings::{self, Flat, HIDDEN, restart};
+use doyen_config::context_settings::{self, Flat, HIDDEN, SettingError, restart};
 use doyen_config::spark_settings::{context_setting, spark_key};
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::records::server_state::{self, ClassPathItem, ServerState};
@@ -336,8 +336,9 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     let mut settings = merged(&asked, &service.settings.context_defaults);
     let locks = service.extras.locks.get();
     locks::Policy::of(&locks, &asked.caller).enforce(&asked, &mut settings)?;
-    context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
-    let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
+    let invalid = |error: SettingError| Error::Invalid(error.to_string());
+    context_settings::check(&settings.flat()).map_err(invalid)?;
+    let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(invalid)?;
     if asked.is_for_application {
         application::adapt(&asked, &mut settings).map_err(Error::Invalid)?;
     } else if let Some(policy) = policy {
@@ -477,7 +478,7 @@ mod tests {
         ] {
             let error =
                 context_settings::check(&layers(&json!({}), query, &json!({})).flat()).err();
-            assert_eq!(error.as_deref(), expected);
+            assert_eq!(error.map(|error| error.to_string()).as_deref(), expected);
         }
     }
 
