@@ -31,8 +31,9 @@ pub(crate) struct Obstacle {
 
 /// The first obstacle of each check.
 pub(crate) fn obstacles(configuration: &Configuration) -> Vec<Obstacle> {
-    let Configuration { settings, features } = configuration;
-    let (access, data) = (&features.access, &settings.data_dir);
+    let settings = &configuration.settings();
+    let access = &configuration.security.access;
+    let data = &settings.data_dir;
     let audit_log = access.audit_log_in(data);
     let audit_log = audit_log.map_or(Ok(()), |file| appendable(&file, data));
     let account = access.engine_user.as_deref();

@@ -3,7 +3,7 @@
 use doyen_api::http::access::{Access, Policy};
 use doyen_auth::Logins;
 use doyen_auth::audit::AuditLog;
-use doyen_config::Settings;
+use doyen_config::Configuration;
 use doyen_config::features::access::AccessSettings;
 use doyen_support::exit::Failure;
 use std::fs::{self, Permissions};
@@ -12,11 +12,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 /// Runs before the server joins its cluster, so that a wrong file disturbs nobody.
-pub(super) fn start(
-    settings: &Settings,
-    access: &AccessSettings,
-    data_dir: &Path,
-) -> Result<Access, Failure> {
+pub(super) fn start(config: &Configuration, data_dir: &Path) -> Result<Access, Failure> {
+    let access = &config.security.access;
     let logins = access
         .logins
         .is_on()
@@ -25,7 +22,7 @@ pub(super) fn start(
     let logins =
         logins.map_err(|error| Failure::usage(format!("{}: {}", error.key, error.message)))?;
     let audit_log = access.audit_log_in(data_dir).map(|path| {
-        let server = settings.cluster.address.to_string();
+        let server = config.cluster.member.address.to_string();
         AuditLog::open(&path, access.audit_log_bytes_max, server).map_err(|error| {
             Failure::failed(format!(
                 "cannot open the audit log {}: {error}; set `doyen.access.audit-log` to a file that \

@@ -2,8 +2,7 @@
 
 use super::DriverArgs;
 use doyen_api::connect::Port;
-use doyen_config::Settings;
-use doyen_config::features::Features;
+use doyen_config::Configuration;
 use doyen_engine::observed::relay::Relay;
 use doyen_runtime::transport::Encryption;
 use doyen_support::exit::Failure;
@@ -14,14 +13,11 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 /// `None` if the gateway is off.
-pub(super) async fn listen(
-    settings: &Settings,
-    features: &Features,
-) -> Result<Option<Port>, Failure> {
-    let Some(connect) = &features.connect else {
+pub(super) async fn listen(config: &Configuration) -> Result<Option<Port>, Failure> {
+    let Some(connect) = &config.api.connect else {
         return Ok(None);
     };
-    let (bind, port) = (&settings.http.bind, connect.port);
+    let (bind, port) = (&config.api.http.bind, connect.port);
     let listener = TcpListener::bind((bind.as_str(), port)).await;
     let listener = listener.map_err(|error| {
         Failure::failed(format!(
@@ -30,39 +26,40 @@ pub(super) async fn listen(
         ))
     })?;
     let address = listener.local_addr().map_err(Failure::failed)?;
-    let https = features.tls.https.as_ref();
+    let https = config.security.tls.https.as_ref();
     let https = https.map(|https| Https::open_for(https, b"h2"));
     tracing::info!(%address, "listening for Spark Connect clients");
     Ok(Some(Port {
         listener,
         address,
         https: https.transpose().map_err(Failure::usage)?,
-        cluster_tls: cluster_tls(features)?.map(|encryption| ServerTls {
+        cluster_tls: cluster_tls(config)?.map(|encryption| ServerTls {
             encryption,
-            host: settings.cluster.address.host().to_owned(),
+            host: config.cluster.member.address.host().to_owned(),
         }),
     }))
 }
 
 /// `None` if the gateway is off.
-pub(super) fn relay(
-    settings: &Settings,
-    features: &Features,
-    args: &DriverArgs,
-) -> Result<Option<Relay>, Failure> {
-    let Some(connect) = &features.connect else {
+pub(super) fn relay(config: &Configuration, args: &DriverArgs) -> Result<Option<Relay>, Failure> {
+    let Some(connect) = &config.api.connect else {
         return Ok(None);
     };
-    let launcher = std::iter::once(&settings.cluster.address);
+    let launcher = std::iter::once(&config.cluster.member.address);
     Ok(Some(Relay {
         driver: args.incarnation,
         servers: launcher.chain(&args.servers).cloned().collect(),
         ports: connect.driver_ports.clone(),
-        tls: cluster_tls(features)?,
+        tls: cluster_tls(config)?,
     }))
 }
 
-fn cluster_tls(features: &Features) -> Result<Option<Arc<dyn Encryption>>, Failure> {
-    let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
+fn cluster_tls(config: &Configuration) -> Result<Option<Arc<dyn Encryption>>, Failure> {
+    let tls = config
+        .security
+        .tls
+        .cluster
+        .as_ref()
+        .map(ClusterTlsSettings::open);
     tls.transpose().map_err(Failure::usage)
 }

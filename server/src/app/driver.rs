@@ -4,8 +4,7 @@ use super::DriverArgs;
 use super::server::{Signals, start_host};
 use super::stores::Stores;
 use doyen_auth::engine_user::EngineUser;
-use doyen_config::features::Features;
-use doyen_config::{BinaryKind, Configuration, Settings, is_loopback};
+use doyen_config::{BinaryKind, Configuration, is_loopback};
 use doyen_core::identity::{Address, ClusterId, ContextId, Role};
 use doyen_core::jobs::application::Tag;
 use doyen_core::jobs::driver::{DriverLaunch, DriverProcess, Heeded};
@@ -34,8 +33,7 @@ use doyen_support::exit;
 use doyen_support::exit::Failure;
 use std::sync::Arc;
 
-pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Result<u8, Failure> {
-    let Configuration { settings, features } = configuration;
+pub(super) async fn run(config: Configuration, args: DriverArgs) -> Result<u8, Failure> {
     let context = ContextId::new(args.context.clone());
     // E2: the lock first, then the record, then the engine.
     let (folder, lock) = locked_folder(&args, &context)?;
@@ -46,22 +44,20 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
         binaries,
         mut rolled_back,
         ..
-    } = Stores::open_for(heeded, &settings, &args.data_dir)?;
+    } = Stores::open_for(heeded, &config.settings(), &args.data_dir)?;
     let publication = Publication {
         stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
         attempt: IntentNumber(args.intent),
-        log_bytes_max: features.observe.log_bytes_max,
-        relay: super::connect::relay(&settings, &features, &args)?,
+        log_bytes_max: config.observe.log_bytes_max,
+        relay: super::connect::relay(&config, &args)?,
         folder: folder.clone(),
         context: context.clone(),
     };
-    let launcher = launcher(
-        &settings, &features, &args, &folder, lock, &metadata, binaries,
-    )?;
+    let launcher = launcher(&config, &args, &folder, lock, &metadata, binaries)?;
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
-    let (core, servers) = (settings.core.clone(), args.servers);
+    let (core, servers) = (config.cluster.core.clone(), args.servers);
     let make = move |identity, now| {
         let launch = DriverLaunch {
             identity,
@@ -79,12 +75,12 @@ pub(super) async fn run(configuration: Configuration, args: DriverArgs) -> Resul
         address: Address::new(format!("driver-{}", args.incarnation), 0),
         incarnation: Some(args.incarnation),
         role: Role::Driver,
-        cluster_name: settings.cluster.name.clone(),
+        cluster_name: config.cluster.member.name.clone(),
         metadata,
         launcher: Arc::new(launcher.clone()),
-        store_call: settings.core.times().store_call,
+        store_call: config.cluster.core.times().store_call,
     };
-    let (handle, mut stopped) = start_host(parts, &features).await?;
+    let (handle, mut stopped) = start_host(parts, &config).await?;
     let mut signals = Signals::new()?;
     let reason = loop {
         tokio::select! {
@@ -117,7 +113,7 @@ fn locked_folder(
     Ok((folder, lock))
 }
 
-fn succession(settings: &Settings, args: &DriverArgs) -> Succession {
+fn succession(config: &Configuration, args: &DriverArgs) -> Succession {
     let cluster = ClusterId::new(args.cluster.clone());
     let context = ContextId::new(args.context.clone());
     Succession {
@@ -127,27 +123,32 @@ fn succession(settings: &Settings, args: &DriverArgs) -> Succession {
             IntentNumber(args.intent),
             args.incarnation,
         ),
-        start_timeout: settings.core.times().context_init,
+        start_timeout: config.cluster.core.times().context_init,
     }
 }
 
 /// What carries out this driver's effects: its engine under a keeper.
 fn launcher(
-    settings: &Settings,
-    features: &Features,
+    config: &Configuration,
     args: &DriverArgs,
     folder: &DriverFolder,
     lock: DriverLock,
     metadata: &Arc<dyn MetaDataDao>,
     binaries: Arc<dyn BinaryDao>,
 ) -> Result<DriverLauncher, Failure> {
-    let cache = BinaryCache::open(&settings.cache_dir, CACHE_BYTES_MAX).map_err(Failure::failed)?;
-    let hdfs = match &settings.binaries {
+    let cache =
+        BinaryCache::open(&config.storage.cache_dir, CACHE_BYTES_MAX).map_err(Failure::failed)?;
+    let hdfs = match &config.storage.binaries {
         BinaryKind::Hdfs(options) => options.clone(),
         _ => HdfsOptions::new(""),
     };
-    let downloader = Downloader::new(features.data.ca_file.clone(), hdfs);
-    let user = features.access.engine_user.as_deref().map(EngineUser::find);
+    let downloader = Downloader::new(config.jobs.data.ca_file.clone(), hdfs);
+    let user = config
+        .security
+        .access
+        .engine_user
+        .as_deref()
+        .map(EngineUser::find);
     let user = user.transpose().map_err(Failure::usage)?;
     let keeper = KeeperCommand {
         program: std::env::current_exe().map_err(Failure::failed)?,
@@ -168,14 +169,14 @@ fn launcher(
         )),
         results: Arc::new(Results(binaries)),
         defaults: EngineDefaults {
-            python: settings.python.clone(),
-            spark_master: match settings.is_set("spark.master") {
-                true => settings.spark_master.clone(),
+            python: config.contexts.python.clone(),
+            spark_master: match config.source.is_set("spark.master") {
+                true => config.contexts.spark_master.clone(),
                 false => String::new(),
             },
         },
     };
-    let mut variables = match &settings.binaries {
+    let mut variables = match &config.storage.binaries {
         BinaryKind::Hdfs(options) => options.environment_of_jobs(),
         BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
     };
@@ -184,23 +185,19 @@ fn launcher(
         Arc::clone(metadata),
         Arc::clone(&setup.binaries),
         folder.data_files(),
-        (features.access.uploads == UploadPolicy::Private).then(|| setup.context.clone()),
+        (config.security.access.uploads == UploadPolicy::Private).then(|| setup.context.clone()),
     );
     let address = data_files
         .serve()
         .map_err(|error| Failure::failed(format!("cannot serve data files to jobs: {error}")))?;
-    if is_loopback(&settings.http.bind) {
+    if is_loopback(&config.api.http.bind) {
         variables.insert(UI_ADDRESS.into(), "127.0.0.1".into());
     }
     variables.insert(DATA_FILES.into(), address);
     variables.insert(PROGRAM.into(), setup.keeper.program.display().to_string());
     let launcher = DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)?;
-    launcher.set_succession(succession(settings, args));
-    if let Some(defaults) = features
-        .data
-        .job_defaults(settings, &features.snapshot)
-        .map_err(Failure::usage)?
-    {
+    launcher.set_succession(succession(config, args));
+    if let Some(defaults) = config.job_defaults().map_err(Failure::usage)? {
         launcher.set_job_defaults(defaults.0);
     }
     Ok(launcher)

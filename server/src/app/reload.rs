@@ -4,7 +4,6 @@
 
 use super::server::Site;
 use doyen_config::Configuration;
-use doyen_config::features::Features;
 use doyen_config::reload::ReloadStatus;
 use doyen_service::Extras;
 use doyen_support::exit::Failure;
@@ -24,10 +23,7 @@ pub(super) fn start(
     mut hangups: Signal,
     published: Reloadable<ReloadStatus>,
 ) {
-    let at_start = Arc::new(Configuration {
-        settings: site.settings.clone(),
-        features: site.features.clone(),
-    });
+    let at_start = Arc::new(site.config.clone());
     let apply = applier(service);
     site.tasks
         .spawn("the reload of the configuration", async move {
@@ -37,7 +33,7 @@ pub(super) fn start(
                 let read = tokio::task::spawn_blocking(move || configuration.reload()).await;
                 match read.unwrap_or_else(|error| Err(at_start.refusal(&error.to_string()))) {
                     Ok(reload) => {
-                        apply(reload.features);
+                        apply(reload.configuration);
                         status.errors.clear();
                         status.needs_restart = reload.needs_restart;
                     }
@@ -49,20 +45,20 @@ pub(super) fn start(
         });
 }
 
-fn applier(service: &Extras) -> impl Fn(Features) + use<> {
+fn applier(service: &Extras) -> impl Fn(Configuration) + use<> {
     let logins = service.logins.clone();
     let quotas = service.quotas.settings.clone();
     let locks = service.locks.clone();
     let pools = service.spares.pools.clone();
-    move |features| {
+    move |config| {
         if let Some(logins) = &logins {
-            logins.set_grants(features.access.logins.grants);
+            logins.set_grants(config.security.access.logins.grants);
         }
-        if *quotas.get() != features.quotas {
-            quotas.set(features.quotas);
+        if *quotas.get() != config.security.quotas {
+            quotas.set(config.security.quotas);
         }
-        locks.set(features.locks);
-        pools.set(features.spares);
+        locks.set(config.contexts.locks);
+        pools.set(config.contexts.spares);
     }
 }
 

@@ -7,8 +7,7 @@ use doyen_api as api;
 use doyen_api::http::access::Access;
 use doyen_api::rest::metrics::Meters;
 use doyen_api::{Gateway, Http, HttpSettings, ServeLimits};
-use doyen_config::features::Features;
-use doyen_config::{BinaryKind, Configuration, Settings, StoreKind, is_loopback, parse_untrusted};
+use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
 use doyen_core::cluster::Founding;
 use doyen_core::identity::{ClusterId, ContextId, Identity, JobId, Role};
 use doyen_core::input::{EffectReport, NewCall, NewJob};
@@ -56,8 +55,7 @@ const CONNECTIONS_MAX: usize = 2_200;
 
 /// What the features of a running server are started with.
 pub(super) struct Site<'a> {
-    pub(super) settings: &'a Settings,
-    pub(super) features: &'a Features,
+    pub(super) config: &'a Configuration,
     pub(super) metadata: &'a Arc<dyn MetaDataDao>,
     pub(super) binaries: &'a Arc<dyn BinaryDao>,
     folders: Arc<dyn FolderList>,
@@ -76,12 +74,10 @@ impl Site<'_> {
         connect: Option<api::connect::Port>,
         hangups: Signal,
     ) -> Result<axum::Router, Failure> {
-        let Self {
-            settings, features, ..
-        } = self;
+        let config = self.config;
         let core_runtime = Some(tokio::runtime::Handle::current());
         let _entered = self.requests.runtime.enter();
-        let job_defaults = features.data.job_defaults(settings, &features.snapshot);
+        let job_defaults = config.job_defaults();
         let logins = access.logins();
         let of_api = api::Extras {
             access,
@@ -91,27 +87,27 @@ impl Site<'_> {
             credentials: super::tasks::credentials(self, logins.clone())?,
             reload: Reloadable::default(),
             job_defaults: job_defaults.map_err(Failure::usage)?,
-            is_https: features.tls.https.is_some(),
+            is_https: config.security.tls.https.is_some(),
             meters,
-            seeds: settings.cluster.seeds.clone(),
-            strategy: settings.core.strategy(),
+            seeds: config.cluster.member.seeds.clone(),
+            strategy: config.cluster.core.strategy(),
         };
         let of_service = service::Extras {
             admission: Arc::clone(&of_api.meters.admission),
-            configured_contexts: settings.contexts.clone(),
+            configured_contexts: config.contexts.configured.clone(),
             spares: super::tasks::spares(self),
             backlog: super::tasks::backlog(self),
-            callback_hosts: features.callbacks.allowed_hosts.clone(),
+            callback_hosts: config.jobs.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
-            has_engine_user: features.access.engine_user.is_some(),
+            has_engine_user: config.security.access.engine_user.is_some(),
             logins,
-            upload_policy: features.access.uploads,
+            upload_policy: config.security.access.uploads,
             followers: super::tasks::followers(self),
-            memory: features.memory,
-            livy: Some(features.livy.clone()),
-            locks: Reloadable::new(features.locks.clone()),
-            quotas: service::quotas::Quotas::new(features.quotas.clone()),
-            warehouses: Some(Warehouses::of(&settings.data_dir)),
+            memory: config.api.memory,
+            livy: Some(config.api.livy.clone()),
+            locks: Reloadable::new(config.contexts.locks.clone()),
+            quotas: service::quotas::Quotas::new(config.security.quotas.clone()),
+            warehouses: Some(Warehouses::of(&config.storage.data_dir)),
             tasks: self.tasks.clone(),
             folders: Some(Arc::clone(&self.folders)),
         };
@@ -120,39 +116,37 @@ impl Site<'_> {
     }
 }
 
-pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
+pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let hangups = super::reload::hangups()?;
-    crate::admin::preflight::require(&configuration)?;
-    let Configuration { settings, features } = configuration;
-    let https = https(&features)?;
-    let listener = listen(&settings).await?;
-    let connect = super::connect::listen(&settings, &features).await?;
-    let data_dir = data_dir(&settings, &features)?;
+    crate::admin::preflight::require(&config)?;
+    let https = https(&config)?;
+    let listener = listen(&config).await?;
+    let connect = super::connect::listen(&config).await?;
+    let data_dir = data_dir(&config)?;
     let _container = lock_as_main_process(&data_dir).map_err(Failure::failed)?;
-    check_cache(&settings.cache_dir)?;
-    let access = super::access::start(&settings, &features.access, &data_dir)?;
+    check_cache(&config.storage.cache_dir)?;
+    let access = super::access::start(&config, &data_dir)?;
     let Stores {
         metadata,
         folders,
         binaries,
         rolled_back,
-    } = Stores::open(&settings, &data_dir)?;
+    } = Stores::open(&config.settings(), &data_dir)?;
     let half_restored = super::backup::unfinished_restore(Arc::clone(&metadata));
-    let meters = Meters::new(settings.core.times());
+    let meters = Meters::new(config.cluster.core.times());
     let metadata = meters.measure(metadata);
 
     let (surroundings, seen) = watch::channel(Surroundings::default());
-    let launcher = launcher(&settings, &features, &data_dir, &metadata, seen)?;
+    let launcher = launcher(&config, &data_dir, &metadata, seen)?;
     let cluster_mode = Arc::clone(&launcher.mode);
     let effects = effects(launcher, Arc::clone(&binaries));
-    let recorder = Recorder::new(&features.recorder, &data_dir);
+    let recorder = Recorder::new(&config.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
-    let parts = parts(&settings, recorder, metadata.clone(), effects.clone());
-    let (handle, stopped) = start_host(parts, &features).await?;
-    log_start(&settings, &listener, &data_dir)?;
+    let parts = parts(&config, recorder, metadata.clone(), effects.clone());
+    let (handle, stopped) = start_host(parts, &config).await?;
+    log_start(&config, &listener, &data_dir)?;
     let site = Site {
-        settings: &settings,
-        features: &features,
+        config: &config,
         metadata: &metadata,
         folders,
         binaries: &binaries,
@@ -167,7 +161,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         gateway: Arc::new(HostGateway(handle.clone(), cluster_mode)),
         metadata: Arc::clone(&metadata),
         binaries: Arc::clone(&binaries),
-        settings: http_settings(&settings, &features, &data_dir)?,
+        settings: http_settings(&config, &data_dir)?,
     };
     let router = site.router(parts, access, meters, connect, hangups)?;
     let mut signals = Signals::new()?;
@@ -184,7 +178,7 @@ pub(super) async fn run(configuration: Configuration) -> Result<u8, Failure> {
         }
     };
     let reason = serve_until(stopped, listener, https, router, &site).await?;
-    if features.stops_drivers {
+    if config.contexts.stops_drivers {
         stop_own_drivers(&mut signals).await?;
     }
     exit_code(reason)
@@ -203,24 +197,24 @@ async fn stop_own_drivers(signals: &mut Signals) -> Result<(), Failure> {
 
 /// What starts, verifies and kills drivers: on this host, or through a cluster manager.
 fn launcher(
-    settings: &Settings,
-    features: &Features,
+    config: &Configuration,
     data_dir: &Path,
     metadata: &Arc<dyn MetaDataDao>,
     surroundings: watch::Receiver<Surroundings>,
 ) -> Result<ClusterLauncher, Failure> {
     let program = std::env::current_exe().map_err(Failure::failed)?;
-    let config = settings.config_file.as_deref();
-    let local = ServerLauncher::new(&program, config, data_dir, surroundings.clone());
-    let mut variables = environment_of_drivers(settings);
-    features.snapshot.give(&mut variables);
+    let file = config.source.file.as_deref();
+    let local = ServerLauncher::new(&program, file, data_dir, surroundings.clone());
+    let mut variables = environment_of_drivers(config);
+    config.source.snapshot.give(&mut variables);
     let local = local.map_err(Failure::failed)?;
+    let settings = config.settings();
     let local = local.with_overrides(settings.overrides_of_drivers(), variables);
     let mode = ClusterMode::new(ClusterSetup {
-        settings: settings.clone(),
-        snapshot: Arc::clone(&features.snapshot),
-        own: features.cluster_mode.clone(),
-        has_connect: features.connect.is_some(),
+        settings,
+        snapshot: Arc::clone(&config.source.snapshot),
+        own: config.contexts.cluster_mode.clone(),
+        has_connect: config.api.connect.is_some(),
         data_dir: data_dir.to_owned(),
         metadata: Arc::clone(metadata),
         surroundings,
@@ -255,7 +249,7 @@ async fn serve_until<T>(
     site: &Site<'_>,
 ) -> Result<T, Failure> {
     let limits = ServeLimits {
-        idle_timeout: site.settings.http.idle_timeout,
+        idle_timeout: site.config.api.http.idle_timeout,
         drain: DRAIN,
         connections_max: connections_max(),
     };
@@ -277,9 +271,14 @@ async fn serve_until<T>(
 /// Starts the process of a server or driver, with TLS to the other members if that is configured.
 pub(super) async fn start_host(
     parts: HostParts<impl Decider>,
-    features: &Features,
+    config: &Configuration,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), Failure> {
-    let tls = features.tls.cluster.as_ref().map(ClusterTlsSettings::open);
+    let tls = config
+        .security
+        .tls
+        .cluster
+        .as_ref()
+        .map(ClusterTlsSettings::open);
     let tls = tls.transpose().map_err(Failure::usage)?;
     host::start_with(parts, tls).await.map_err(Failure::failed)
 }
@@ -293,13 +292,17 @@ async fn leave_on_signal(handle: &HostHandle, signals: &mut Signals) -> Failure 
     Failure::failed("stopped by a second signal before it had left the cluster")
 }
 
-fn log_start(settings: &Settings, listener: &TcpListener, data_dir: &Path) -> Result<(), Failure> {
+fn log_start(
+    config: &Configuration,
+    listener: &TcpListener,
+    data_dir: &Path,
+) -> Result<(), Failure> {
     let http = listener.local_addr().map_err(Failure::failed)?;
     tracing::info!(
         %http,
-        cluster = %settings.cluster.address,
+        cluster = %config.cluster.member.address,
         data_dir = %data_dir.display(),
-        strategy = %settings.core.strategy(),
+        strategy = %config.cluster.core.strategy(),
         "server started"
     );
     Ok(())
@@ -323,14 +326,14 @@ fn exit_code(reason: Result<StopReason, JoinError>) -> Result<u8, Failure> {
     })
 }
 
-fn https(features: &Features) -> Result<Option<Https>, Failure> {
-    let https = features.tls.https.as_ref().map(Https::open);
+fn https(config: &Configuration) -> Result<Option<Https>, Failure> {
+    let https = config.security.tls.https.as_ref().map(Https::open);
     https.transpose().map_err(Failure::usage)
 }
 
 /// The HTTP port opens before anything else, so that readiness can be asked.
-async fn listen(settings: &Settings) -> Result<TcpListener, Failure> {
-    let (bind, port) = (&settings.http.bind, settings.http.port);
+async fn listen(config: &Configuration) -> Result<TcpListener, Failure> {
+    let (bind, port) = (&config.api.http.bind, config.api.http.port);
     TcpListener::bind((bind.as_str(), port))
         .await
         .map_err(|error| {
@@ -342,17 +345,17 @@ async fn listen(settings: &Settings) -> Result<TcpListener, Failure> {
 }
 
 /// The variables that the configuration refers to, also in Hadoop's files: drivers resolve it again.
-fn environment_of_drivers(settings: &Settings) -> BTreeMap<String, String> {
-    let mut environment = settings.environment.clone();
-    if let BinaryKind::Hdfs(options) = &settings.binaries {
+fn environment_of_drivers(config: &Configuration) -> BTreeMap<String, String> {
+    let mut environment = config.source.environment.clone();
+    if let BinaryKind::Hdfs(options) = &config.storage.binaries {
         environment.extend(options.environment());
     }
     environment
 }
 
-fn data_dir(settings: &Settings, features: &Features) -> Result<PathBuf, Failure> {
-    let folder = &settings.data_dir;
-    let made = super::access::create_data_dir(folder, &features.access);
+fn data_dir(config: &Configuration) -> Result<PathBuf, Failure> {
+    let folder = &config.storage.data_dir;
+    let made = super::access::create_data_dir(folder, &config.security.access);
     let made = made.and_then(|()| std::fs::canonicalize(folder));
     made.map_err(|error| {
         Failure::failed(format!(
@@ -375,12 +378,12 @@ fn check_cache(folder: &Path) -> Result<(), Failure> {
 }
 
 fn parts(
-    settings: &Settings,
+    config: &Configuration,
     recorder: Recorder,
     metadata: Arc<dyn MetaDataDao>,
     launcher: Arc<dyn Launcher>,
 ) -> HostParts<Recorded> {
-    let core = settings.core.clone();
+    let core = config.cluster.core.clone();
     let make = move |identity: Identity, now: Time| {
         let founding = Founding {
             cluster: ClusterId::new(uuid::Uuid::new_v4().to_string()),
@@ -394,21 +397,17 @@ fn parts(
     };
     HostParts {
         make: Box::new(make),
-        address: settings.cluster.address.clone(),
+        address: config.cluster.member.address.clone(),
         incarnation: None,
         role: Role::Server,
-        cluster_name: settings.cluster.name.clone(),
+        cluster_name: config.cluster.member.name.clone(),
         metadata,
         launcher,
-        store_call: settings.core.times().store_call,
+        store_call: config.cluster.core.times().store_call,
     }
 }
 
-fn http_settings(
-    settings: &Settings,
-    features: &Features,
-    data_dir: &Path,
-) -> Result<HttpSettings, Failure> {
+fn http_settings(config: &Configuration, data_dir: &Path) -> Result<HttpSettings, Failure> {
     let spool_dir = data_dir.join("spool");
     std::fs::create_dir_all(&spool_dir).map_err(|error| {
         Failure::failed(format!("cannot create {}: {error}", spool_dir.display()))
@@ -416,35 +415,35 @@ fn http_settings(
     let mut http = HttpSettings::new(spool_dir, |text| {
         parse_untrusted(text).map_err(|error| error.to_string())
     });
-    http.max_content_length = settings.http.max_content_length;
+    http.max_content_length = config.api.http.max_content_length;
     http.allowed_origins
-        .clone_from(&settings.http.allowed_origins);
-    http.host_names.clone_from(&settings.http.host_names);
-    http.max_text_length = settings.http.max_content_length;
-    http.request_timeout = settings.http.request_timeout;
-    http.idle_timeout = settings.http.idle_timeout;
-    http.short_timeout = settings.jobs.short_timeout;
-    http.context_creation_timeout = settings.jobs.context_creation_timeout;
-    http.context_deletion_timeout = settings.jobs.context_deletion_timeout;
-    let times = settings.core.times();
+        .clone_from(&config.api.http.allowed_origins);
+    http.host_names.clone_from(&config.api.http.host_names);
+    http.max_text_length = config.api.http.max_content_length;
+    http.request_timeout = config.api.http.request_timeout;
+    http.idle_timeout = config.api.http.idle_timeout;
+    http.short_timeout = config.jobs.limits.short_timeout;
+    http.context_creation_timeout = config.jobs.limits.context_creation_timeout;
+    http.context_deletion_timeout = config.jobs.limits.context_deletion_timeout;
+    let times = config.cluster.core.times();
     http.gateway_hold = times.gateway_hold;
     // A store that may take longer is waited for by readers, too.
     http.read_deadline = http.read_deadline.max(times.store_call);
     let lost = times.vacant_after.saturating_add(times.store_call);
     http.store_lost_after = http.store_lost_after.max(lost);
-    http.retention = settings.jobs.dao_cleanup_after;
-    http.context_defaults = context_defaults(settings);
-    http.spark_master.clone_from(&settings.spark_master);
-    if let StoreKind::ZooKeeper(options) = &settings.store
+    http.retention = config.jobs.limits.dao_cleanup_after;
+    http.context_defaults = context_defaults(config);
+    http.spark_master.clone_from(&config.contexts.spark_master);
+    if let StoreKind::ZooKeeper(options) = &config.storage.store
         && let Some(text) = options.access_warning()
     {
         tracing::warn!("{text}");
         http.warnings.push(text.to_owned());
     }
-    if !is_loopback(&settings.http.bind) && !features.access.logins.is_on() {
+    if !is_loopback(&config.api.http.bind) && !config.security.access.logins.is_on() {
         let text = format!(
             "HTTP listens on {} without authentication: anyone who reaches it can run code",
-            settings.http.bind
+            config.api.http.bind
         );
         tracing::warn!("{text}");
         http.warnings.push(text);
@@ -453,13 +452,13 @@ fn http_settings(
 }
 
 /// A context that says nothing else gets the server's engine, and its driver is placed by load.
-fn context_defaults(settings: &Settings) -> Value {
-    let mut defaults = settings.context_defaults.clone();
+fn context_defaults(config: &Configuration) -> Value {
+    let mut defaults = config.contexts.defaults.clone();
     if let Some(tree) = defaults.as_object_mut() {
         let own = tree.entry("doyen").or_insert_with(|| json!({}));
         if let Some(own) = own.as_object_mut() {
             own.entry("engine")
-                .or_insert_with(|| json!(settings.engine));
+                .or_insert_with(|| json!(config.contexts.engine));
             own.entry("placement").or_insert_with(|| json!("spread"));
         }
     }

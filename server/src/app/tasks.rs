@@ -37,7 +37,7 @@ pub(super) fn clean_up(
 ) {
     let (tasks, handle) = (&site.tasks, || site.handle.clone());
     let (metadata, binaries) = (|| Arc::clone(site.metadata), || Arc::clone(site.binaries));
-    let retention = site.settings.jobs.dao_cleanup_after;
+    let retention = site.config.jobs.limits.dao_cleanup_after;
     tasks.spawn(
         "sweep",
         sweep(Sweeper::new(metadata(), binaries()), handle()),
@@ -47,7 +47,7 @@ pub(super) fn clean_up(
         keep_cleaning(metadata(), binaries(), handle(), retention),
     );
     tasks.spawn("old folders", keep_removing(data_dir.to_owned(), retention));
-    tasks.spawn("class data archive", keep_archive(site.settings.clone()));
+    tasks.spawn("class data archive", keep_archive(site.config.settings()));
     let killer = Killer::new(data_dir, metadata(), launcher);
     tasks.spawn("lost drivers", keep_killing(killer, handle()));
     tasks.spawn(
@@ -70,13 +70,13 @@ pub(super) fn backlog(site: &Site<'_>) -> LastBacklog {
 
 /// Starts the delivery of callbacks.
 pub(super) fn callbacks(site: &Site<'_>) -> Result<Arc<Counts>, Failure> {
-    let settings = site.features.callbacks.clone();
+    let settings = site.config.jobs.callbacks.clone();
     let refused = |key: &str, why: String| Failure::usage(format!("{key}: {why}"));
     let signer = settings.secret_file.as_deref().map(Signer::read);
     let signer = signer
         .transpose()
         .map_err(|why| refused(SECRET_FILE, why))?;
-    let ca_file = site.features.data.ca_file.clone();
+    let ca_file = site.config.jobs.data.ca_file.clone();
     if let Some(file) = &ca_file {
         authorities(file).map_err(|why| refused(CA_FILE, why))?;
     }
@@ -114,11 +114,11 @@ pub(super) fn credentials(
     logins: Option<Arc<Logins>>,
 ) -> Result<Reloadable<CredentialStatus>, Failure> {
     let mut ports = Vec::new();
-    if let Some(https) = site.features.tls.https.clone() {
+    if let Some(https) = site.config.security.tls.https.clone() {
         let expiry = Expiry::open(https.identity, https.clients)?;
         ports.push((Credential::Https, Arc::new(expiry)));
     }
-    if let Some(cluster) = site.features.tls.cluster.clone() {
+    if let Some(cluster) = site.config.security.tls.cluster.clone() {
         let expiry = Expiry::open(cluster.identity, Some(cluster.trust))?;
         ports.push((Credential::Cluster, Arc::new(expiry)));
     }
@@ -130,15 +130,15 @@ pub(super) fn credentials(
 
 /// The pools of warm spares. Starts counting their hand-outs.
 pub(super) fn spares(site: &Site<'_>) -> Spares {
-    let features = site.features;
+    let config = site.config;
     let of_drivers = serde_json::json!([
         env!("CARGO_PKG_VERSION"),
-        site.settings.spark_master,
-        features.access.engine_user,
-        features.connect.is_some(),
+        site.config.contexts.spark_master,
+        config.security.access.engine_user,
+        config.api.connect.is_some(),
     ]);
     let spares = Spares {
-        pools: Reloadable::new(features.spares.clone()),
+        pools: Reloadable::new(config.contexts.spares.clone()),
         site: of_drivers.to_string(),
         counts: Arc::default(),
     };
@@ -158,7 +158,7 @@ pub(super) fn console(site: &Site<'_>) -> Console {
     });
     Console {
         journal,
-        slots: site.settings.jobs.max_jobs_per_context,
+        slots: site.config.jobs.limits.max_jobs_per_context,
     }
 }
 
@@ -170,5 +170,5 @@ pub(super) fn followers(site: &Site<'_>) -> Followers {
         while views.changed().await.is_ok() {}
         stop.send_replace(true);
     });
-    Followers::new(site.features.observe.followers_max, stopped)
+    Followers::new(site.config.observe.followers_max, stopped)
 }

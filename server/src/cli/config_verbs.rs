@@ -42,10 +42,10 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
             .extend(obstacles.map(|obstacle| obstacle.problem));
         report
             .notes
-            .extend(preflight::foreign_addresses(&read.settings));
+            .extend(preflight::foreign_addresses(&read.settings()));
     }
     let ok = report.errors.is_empty();
-    let settings = read.filter(|_| ok).map(|read| read.settings);
+    let settings = read.filter(|_| ok).map(|read| read.settings());
     let effective = settings.as_ref().map(effective);
     if !args.skip_host_checks
         && let Some(BinaryKind::Hdfs(options)) = settings.map(|settings| settings.binaries)

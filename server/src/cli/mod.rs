@@ -134,7 +134,7 @@ fn with_settings(
 ) -> ExitCode {
     let input = Input::File(config.config.as_deref());
     load(input, &config.set, given, Scope::Stores, |read| {
-        go(read.settings)
+        go(read.settings())
     })
 }
 

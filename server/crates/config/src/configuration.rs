@@ -1,19 +1,24 @@
 //! Reads a configuration once, into the one value from which a process takes all its settings.
 
 use super::checks::{self, Context};
-use super::context_defaults::{self, object};
-use super::features::{Features, cluster_mode, downing, engine_user, locks};
+use super::features::{
+    access, callbacks, cluster_mode, connect, downing, engine_user, lifecycle, locks, observe,
+    quotas, recorder, spares, tls,
+};
 use super::hocon::{Input, Parsed, parse};
 use super::key::Kind;
 use super::report::{Report, Source, problem};
 use super::stores::{self, hdfs};
-use super::types::{BinaryKind, Http, Jobs, Settings};
+use super::subjects::{
+    ApiConfig, ClusterConfig, ContextsConfig, JobsConfig, SecurityConfig, SourceConfig,
+    StorageConfig,
+};
+use super::types::{BinaryKind, Http, Jobs};
 use super::values::Values;
 use super::{context_settings, defaults, keys, protection, spray, times};
 use doyen_support::named_file;
-use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// What stands for `infinite`: long enough for any request, short enough for sums of times.
@@ -26,11 +31,18 @@ const CREATED: [&str; 3] = [
     stores::BINARIES_DIR,
 ];
 
-/// The settings of a process, public and private.
+/// The settings of a process, by subject.
 #[derive(Clone, Debug)]
 pub struct Configuration {
-    pub settings: Settings,
-    pub features: Features,
+    pub source: SourceConfig,
+    pub api: ApiConfig,
+    pub cluster: ClusterConfig,
+    pub storage: StorageConfig,
+    pub contexts: ContextsConfig,
+    pub jobs: JobsConfig,
+    pub security: SecurityConfig,
+    pub observe: observe::ObserveSettings,
+    pub recorder: recorder::RecorderSettings,
 }
 
 /// What is checked of this host, besides the configuration itself.
@@ -92,15 +104,14 @@ impl Configuration {
             report: &mut report,
             is_site_host: scope != Scope::Nothing,
         };
-        let built = build(&mut context, file, overrides, scope, locks);
-        let configuration = built.map(|(mut settings, mut features)| {
-            settings.environment = document.environment;
-            if let BinaryKind::S3(options) = &settings.binaries {
-                settings.environment.extend(options.variables());
-            }
-            features.snapshot = snapshot;
-            Self { settings, features }
-        });
+        let source = SourceConfig {
+            file,
+            overrides: overrides.to_vec(),
+            environment: document.environment,
+            keys: values.sources(),
+            snapshot,
+        };
+        let configuration = build(&mut context, source, scope, locks);
         report.cut();
         (configuration, report)
     }
@@ -108,8 +119,8 @@ impl Configuration {
     /// Whether a server that was refused with this report may start later with the same text: the
     /// text is valid, and names a file or an account that is missing, as before a mount at boot.
     pub fn waits_for_host(&self, report: &Report) -> bool {
-        let input = Input::Snapshot(&self.features.snapshot);
-        let overrides = &self.settings.overrides;
+        let input = Input::Snapshot(&self.source.snapshot);
+        let overrides = &self.source.overrides;
         let (_, alone) = Self::inspect(input, overrides, BTreeMap::new(), Scope::Nothing);
         let mut keys = report
             .errors
@@ -121,7 +132,7 @@ impl Configuration {
     /// Whether something is missing that the error of this key may be about.
     fn lacks(&self, key: &str, report: &Report) -> bool {
         if key == engine_user::KEY {
-            let name = self.features.access.engine_user.as_deref();
+            let name = self.security.access.engine_user.as_deref();
             return name.is_some_and(engine_user::is_missing);
         }
         if key == hdfs::DIR {
@@ -135,62 +146,65 @@ impl Configuration {
     }
 }
 
+/// The report has its errors in the order of these reads.
 fn build(
     context: &mut Context<'_>,
-    file: Option<PathBuf>,
-    overrides: &[String],
+    mut source: SourceConfig,
     scope: Scope,
     locks: locks::Locks,
-) -> Option<(Settings, Features)> {
+) -> Option<Configuration> {
     let values = context.values;
     let data_dir = checks::data_dir(context);
-    let cluster = checks::cluster(context);
+    let member = checks::cluster(context);
     let http = http(values);
-    checks::http(context, &http, &cluster);
-    let (store, binaries) = stores::stores(context, &cluster);
+    checks::http(context, &http, &member);
+    let stores = stores::stores(context, &member);
     checks::features(context);
-    let strategy = downing::read(context, cluster.seeds.len());
-    let features = Features::read(context, locks);
+    let strategy = downing::read(context, member.seeds.len());
+    let access = access::read(context);
+    let quotas = quotas::read(context, &access);
+    let callbacks = callbacks::read(context);
+    let cluster_mode = cluster_mode::read(context);
+    let connect = connect::read(context);
+    let jobs = JobsConfig::read(context, jobs(values), callbacks);
+    let api = ApiConfig::read(context, http, connect);
+    let observe = observe::read(context);
+    let recorder = recorder::read(context);
+    let spares = spares::read(context);
+    let stops_drivers = lifecycle::stops_drivers(context);
+    let mut security = SecurityConfig {
+        access,
+        quotas,
+        tls: tls::read(context),
+        token_file: None,
+    };
     if scope == Scope::Server {
-        features.verify(context);
+        jobs.verify(context);
+        security.verify(context);
+        locks.verify(&security.access, context.report);
         refuse_pipes_of_drivers(context);
     }
-    let core = times::core(context, &cluster.seeds, http.request_timeout)?;
-    let token_file = checks::path(context, "doyen.token-file");
-    let cache_dir = checks::path(context, "spark.jobserver.daorootdir");
-    let binaries_dir = checks::path(context, stores::BINARIES_DIR);
-    let data_dir = data_dir?;
-    let cache_dir = cache_dir.unwrap_or_else(|| {
-        let path = data_dir.join("cache");
-        let key = "spark.jobserver.daorootdir";
-        context
-            .report
-            .describe_default(key, path.display().to_string());
-        path
-    });
-    let settings = Settings {
-        config_file: file,
-        overrides: overrides.to_vec(),
-        environment: BTreeMap::new(),
-        http,
-        cluster,
-        cache_dir,
-        binaries_dir: binaries_dir.unwrap_or_else(|| data_dir.clone()),
-        data_dir,
-        store,
-        binaries,
-        spark_master: values.text("spark.master"),
-        context_defaults: context_defaults::of(values),
-        contexts: contexts(values),
-        jobs: jobs(values),
-        stable_after: values.time("custom-downing.stable-after"),
-        engine: values.text("doyen.engine"),
-        python: context_defaults::python(values),
-        token_file,
-        core: core.with_strategy(strategy),
-        sources: values.sources(),
-    };
-    Some((settings, features))
+    let core = times::core(context, &member.seeds, api.http.request_timeout)?;
+    security.token_file = checks::path(context, "doyen.token-file");
+    let storage = StorageConfig::read(context, data_dir, stores)?;
+    if let BinaryKind::S3(options) = &storage.binaries {
+        source.environment.extend(options.variables());
+    }
+    Some(Configuration {
+        source,
+        api,
+        cluster: ClusterConfig {
+            member,
+            core: core.with_strategy(strategy),
+            stable_after: values.time("custom-downing.stable-after"),
+        },
+        storage,
+        contexts: ContextsConfig::new(values, locks, spares, cluster_mode, stops_drivers),
+        jobs,
+        security,
+        observe,
+        recorder,
+    })
 }
 
 fn http(values: &Values) -> Http {
@@ -217,10 +231,6 @@ fn jobs(values: &Values) -> Jobs {
         context_init_timeout: values.time("spark.context-settings.context-init-timeout"),
         dao_cleanup_after: values.time("spark.jobserver.dao-cleanup-after"),
     }
-}
-
-fn contexts(values: &Values) -> BTreeMap<String, Value> {
-    object(values.json("spark.contexts")).into_iter().collect()
 }
 
 /// Refuses files that only this process can read, where drivers must read them too.

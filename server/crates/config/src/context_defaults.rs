@@ -119,7 +119,7 @@ mod tests {
             BTreeMap::new(),
             Scope::Nothing,
         );
-        let defaults = read.unwrap().settings.context_defaults;
+        let defaults = read.unwrap().contexts.defaults;
         assert_eq!(defaults["doyen"], json!({"defaulted": BUILT_IN}));
         let notes = report.notes.iter();
         assert_eq!(

@@ -3,7 +3,7 @@
 use super::defaults;
 use super::hocon::fault::{Fault, Sources};
 use super::hocon::{Document, Input, Snapshot, parse};
-use super::types::Settings;
+use super::subjects::SourceConfig;
 use anyhow::bail;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,14 +29,14 @@ pub fn parse_file(
     Ok(parsed.document)
 }
 
-/// The document of `settings` once more, with these overrides. No file is opened.
+/// The document of a snapshot once more, with these variables and overrides. No file is opened.
 pub(super) fn of_snapshot(
-    settings: &Settings,
+    variables: &BTreeMap<String, String>,
     snapshot: &Snapshot,
     overrides: &[String],
 ) -> anyhow::Result<Document> {
     let mut environment = defaults::variables();
-    environment.extend(settings.environment.clone());
+    environment.extend(variables.clone());
     match parse(
         Input::Snapshot(snapshot),
         overrides,
@@ -46,5 +46,12 @@ pub(super) fn of_snapshot(
     ) {
         Ok(parsed) => Ok(parsed.document),
         Err((_, fault)) => bail!("cannot read the configuration: {}", fault.message),
+    }
+}
+
+impl SourceConfig {
+    /// The document that the configuration was read from.
+    pub(super) fn document(&self) -> anyhow::Result<Document> {
+        of_snapshot(&self.environment, &self.snapshot, &self.overrides)
     }
 }

@@ -41,8 +41,11 @@ pub struct DriverConfig {
 
 impl DriverConfig {
     pub fn of(settings: &Settings, snapshot: &Snapshot) -> anyhow::Result<Self> {
-        let mut document =
-            document::of_snapshot(settings, snapshot, &settings.overrides_of_drivers())?;
+        let mut document = document::of_snapshot(
+            &settings.environment,
+            snapshot,
+            &settings.overrides_of_drivers(),
+        )?;
         spray::rename(&mut document, &mut Report::default());
         let mut tree = document.root.to_json();
         let roots: Vec<String> = match tree.pointer(&pointer(ROOTS)) {
@@ -111,9 +114,10 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let input = Input::File(Some(&file));
         let (read, _) = Configuration::inspect(input, &[], BTreeMap::new(), Scope::Stores);
-        let Configuration { settings, features } = read.unwrap();
+        let read = read.unwrap();
+        let settings = read.settings();
         std::fs::remove_file(&file).unwrap();
-        let config = DriverConfig::of(&settings, &features.snapshot).unwrap();
+        let config = DriverConfig::of(&settings, &read.source.snapshot).unwrap();
         let expected = [("doyen.postgres.password-file".to_owned(), password)];
         assert_eq!(config.files, expected.into());
         assert_eq!(config.tree["doyen"]["store"], "postgres");

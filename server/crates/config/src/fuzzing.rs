@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 type IsOn = fn(&Configuration) -> bool;
 
-const HAS_LOGINS: IsOn = |it| it.features.access.logins.is_on();
-const HAS_HTTPS: IsOn = |it| it.features.tls.https.is_some();
+const HAS_LOGINS: IsOn = |it| it.security.access.logins.is_on();
+const HAS_HTTPS: IsOn = |it| it.security.tls.https.is_some();
 
 /// Valid requests for protection, each on one line, and how to see that it is met.
 pub(super) const REQUESTS: [(&str, IsOn); 9] = [
@@ -30,16 +30,16 @@ pub(super) const REQUESTS: [(&str, IsOn); 9] = [
     ),
     (
         "doyen.cluster-tls { mode = required, ca-file = /a, certificate-file = /c, key-file = /k }",
-        |it| it.features.tls.cluster.is_some(),
+        |it| it.security.tls.cluster.is_some(),
     ),
     ("doyen.engine-user = jobs", |it| {
-        it.features.access.engine_user.is_some()
+        it.security.access.engine_user.is_some()
     }),
     ("doyen.callbacks.secret-file = /s", |it| {
-        it.features.callbacks.secret_file.is_some()
+        it.jobs.callbacks.secret_file.is_some()
     }),
     ("doyen.access.audit-log = /l", |it| {
-        it.features.access.audit_log.is_some()
+        it.security.access.audit_log.is_some()
     }),
 ];
 

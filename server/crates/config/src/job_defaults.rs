@@ -1,23 +1,23 @@
 //! The part of a server's configuration that jobs get: the paths in `doyen.job-config-roots`.
 
-use super::document;
-use super::features::data::{DataSettings, JobDefaults, ROOTS};
+use super::configuration::Configuration;
+use super::features::data::{JobDefaults, ROOTS};
+use super::hocon::to_json_text;
 use super::hocon::value::{Located, Tree};
-use super::hocon::{Snapshot, to_json_text};
-use super::types::Settings;
 
-impl DataSettings {
+impl Configuration {
     /// `None` if no root is listed.
-    pub fn job_defaults(
-        &self,
-        settings: &Settings,
-        snapshot: &Snapshot,
-    ) -> anyhow::Result<Option<JobDefaults>> {
-        if self.roots.is_empty() {
+    pub fn job_defaults(&self) -> anyhow::Result<Option<JobDefaults>> {
+        if self.jobs.data.roots.is_empty() {
             return Ok(None);
         }
-        let mut root = document::of_snapshot(settings, snapshot, &settings.overrides)?.root;
-        let paths = self.roots.iter().map(|path| path.split('.').collect());
+        let mut root = self.source.document()?.root;
+        let paths = self
+            .jobs
+            .data
+            .roots
+            .iter()
+            .map(|path| path.split('.').collect());
         let paths: Vec<Vec<&str>> = paths.collect();
         for path in paths.iter().filter(|path| root.get(path).is_none()) {
             let path = path.join(".");

@@ -9,7 +9,7 @@
 //! | `key`, `values`, `types`, [`report`], `checks` | a key, the values of all, the released types, and what operators see |
 //! | `features`, `stores`, `times`, `context_defaults` | one module for each section: reads and checks its keys |
 //! | [`keys`], `document`, `reader`, `protection`, `context_settings` | the whole table of keys, and what needs it |
-//! | `configuration` | reads all of it once, into one private value |
+//! | [`subjects`], `configuration` | reads all of it once, into one private value with a part for each subject |
 //! | [`settings`], `drivers`, `job_defaults` | what is derived from that value for library users, drivers and jobs |
 //!
 //! This crate is a part of the `doyen` program, not a library for users: its items may change in any
@@ -42,6 +42,7 @@ pub mod reload;
 pub mod spark_settings;
 mod spray;
 mod stores;
+pub mod subjects;
 mod times;
 pub(crate) mod types;
 mod units;

@@ -1,9 +1,8 @@
 //! Reads the configuration of a running server again, and compares it with that of its start.
 
-use super::features::Features;
 use super::hocon::{Document, Input};
 use super::report::Problem;
-use super::{Configuration, Scope, document};
+use super::{Configuration, Scope};
 use doyen_support::named_file;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +19,7 @@ const RELOADED: [&str; 6] = [
 
 /// A valid configuration.
 pub struct Reload {
-    pub features: Features,
+    pub configuration: Configuration,
     /// The other keys that differ from the start.
     pub needs_restart: Vec<String>,
 }
@@ -55,18 +54,18 @@ impl ReloadStatus {
 impl Configuration {
     /// Reads the file with the checks of a start. `self` is what the server started with.
     pub fn reload(&self) -> Result<Reload, Vec<Problem>> {
-        let file = self.settings.config_file.as_deref();
+        let file = self.source.file.as_deref();
         if file.is_some_and(named_file::is_pipe) {
             return Err(self.refusal("a pipe cannot be read again; restart the server"));
         }
-        let variables = self.settings.environment.clone();
-        let overrides = &self.settings.overrides;
+        let variables = self.source.environment.clone();
+        let overrides = &self.source.overrides;
         let (read, report) = Self::inspect(Input::File(file), overrides, variables, Scope::Server);
         let Some(read) = read.filter(|_| report.errors.is_empty()) else {
             return Err(report.errors);
         };
         // An emptied file is valid, and would lift every limit.
-        if read.features.access.logins.is_on() != self.features.access.logins.is_on() {
+        if read.security.access.logins.is_on() != self.security.access.logins.is_on() {
             return Err(self.refusal("only a restart switches logins on or off"));
         }
         let documents = [self.document()?, read.document()?];
@@ -78,20 +77,19 @@ impl Configuration {
         let mut keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         keys.retain(|key| before.get(*key) != after.get(*key));
         Ok(Reload {
-            features: read.features,
+            configuration: read,
             needs_restart: keys.into_iter().cloned().collect(),
         })
     }
 
     fn document(&self) -> Result<Document, Vec<Problem>> {
-        let Self { settings, features } = self;
-        let document = document::of_snapshot(settings, &features.snapshot, &settings.overrides);
+        let document = self.source.document();
         document.map_err(|error| self.refusal(&format!("{error:#}")))
     }
 
     /// An error about the file as a whole.
     pub fn refusal(&self, message: &str) -> Vec<Problem> {
-        let file = self.settings.config_file.as_ref();
+        let file = self.source.file.as_ref();
         vec![Problem {
             place: file.map(|file| file.display().to_string()),
             key: None,

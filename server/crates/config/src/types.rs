@@ -1,4 +1,4 @@
-//! The released types of settings. They have public fields and cannot grow: new settings go to `features`.
+//! The released types of settings. They have public fields and cannot grow: new settings go to `subjects`.
 
 use super::report::Source;
 use doyen_core::config::ValidConfig;

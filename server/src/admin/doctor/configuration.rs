@@ -2,7 +2,7 @@
 
 use super::finding::Finding;
 use doyen_config::ConfigArgs;
-use doyen_config::{Configuration, Input, Scope, Settings};
+use doyen_config::{Configuration, Input, Scope};
 use std::collections::BTreeMap;
 
 const MASTERS: &str = "spark.jobserver.ha.masters";
@@ -25,7 +25,8 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Configuration>, Vec<Finding>) 
     let warnings = warnings.map(|text| Finding::warning("config", text, "correct or remove it"));
     let mut findings: Vec<Finding> = errors.chain(warnings).collect();
     let read = read.filter(|_| report.errors.is_empty());
-    if let Some(Settings { cluster, core, .. }) = read.as_ref().map(|read| &read.settings) {
+    if let Some(read) = &read {
+        let cluster = &read.cluster.member;
         let evidence = match &args.config {
             Some(file) => format!("{} is valid", file.display()),
             None => "no file is given, so the defaults apply".to_owned(),
@@ -35,10 +36,13 @@ pub(super) fn check(args: &ConfigArgs) -> (Option<Configuration>, Vec<Finding>) 
         let place = cluster.seeds.iter().take_while(|seed| *seed != own).count() + 1;
         let evidence = format!("this server, {own}, is seed node {place} of {count}");
         findings.push(Finding::ok("seeds", evidence));
-        let evidence = format!("partitions are resolved by {}", core.strategy());
+        let evidence = format!(
+            "partitions are resolved by {}",
+            read.cluster.core.strategy()
+        );
         findings.push(Finding::ok("strategy", evidence));
     }
-    for pool in read.iter().flat_map(|read| &read.features.spares) {
+    for pool in read.iter().flat_map(|read| &read.contexts.spares) {
         let evidence = format!(
             "pool {} has the size {}; GET /spares shows its spares",
             pool.name, pool.size

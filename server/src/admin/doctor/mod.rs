@@ -102,11 +102,11 @@ impl Doctor {
         const STORE: &str = "check that the store runs, and firewalls that drop packets";
         const MOUNT: &str = "check the mounts of the configured folders, and `dmesg`";
         const PROGRAM: &str = "run `java -version` and the configured Python by hand";
-        let settings = &Arc::new(configuration.settings.clone());
-        let uses_tls = configuration.features.tls.https.is_some();
+        let settings = &Arc::new(configuration.settings());
+        let uses_tls = configuration.security.tls.https.is_some();
         let servers =
             async move |settings: &Settings| servers::check(settings, uses_tls, &connection).await;
-        let has_connect = configuration.features.connect.is_some();
+        let has_connect = configuration.api.connect.is_some();
         let spark = async move |settings: &Settings| spark::spark(settings, has_connect).await;
         let obstacles = self.start(async move || preflight::obstacles(&configuration));
         let folders = async |settings: &Settings| folders::check(settings);

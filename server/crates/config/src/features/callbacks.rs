@@ -63,7 +63,7 @@ pub struct CallbackSettings {
     pub policy: RetryPolicy,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> CallbackSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> CallbackSettings {
     let mut patterns = Vec::new();
     for text in texts(context, ALLOWED_HOSTS) {
         match Pattern::parse(&text) {
@@ -94,7 +94,7 @@ pub(super) fn read(context: &mut Context<'_>) -> CallbackSettings {
 }
 
 impl CallbackSettings {
-    pub(super) fn verify(&self, context: &mut Context<'_>) {
+    pub(crate) fn verify(&self, context: &mut Context<'_>) {
         if let Some(Err(why)) = self.secret_file.as_deref().map(Signer::read) {
             context.refuse(SECRET_FILE, why);
         }

@@ -83,7 +83,7 @@ pub struct ClusterModeSettings {
     pub worker_files: BTreeMap<String, PathBuf>,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
     let values = context.values;
     let master = values.text("spark.master");
     if values.text("spark.submit.deployMode") == "cluster" && master.starts_with("local") {

@@ -32,7 +32,7 @@ pub struct ConnectSettings {
 }
 
 /// `None` if the gateway is off.
-pub(super) fn read(context: &mut Context<'_>) -> Option<ConnectSettings> {
+pub(crate) fn read(context: &mut Context<'_>) -> Option<ConnectSettings> {
     let mut driver_ports = 0..=0;
     if let Some(text) = context.values.maybe_text(DRIVER_PORTS) {
         match port_range(&text) {

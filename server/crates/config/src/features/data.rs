@@ -43,7 +43,7 @@ pub struct DataSettings {
     pub ca_file: Option<PathBuf>,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> DataSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> DataSettings {
     let roots = texts(context, ROOTS);
     for root in &roots {
         if root.split('.').any(str::is_empty) {
@@ -96,7 +96,7 @@ impl JobDefaults {
 }
 
 impl DataSettings {
-    pub(super) fn verify(&self, context: &mut Context<'_>) {
+    pub(crate) fn verify(&self, context: &mut Context<'_>) {
         if let Some(Err(why)) = self.ca_file.as_deref().map(authorities) {
             context.refuse(CA_FILE, why);
         }

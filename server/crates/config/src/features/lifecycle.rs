@@ -40,7 +40,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
     ),
 ];
 
-pub(super) fn stops_drivers(context: &mut Context<'_>) -> bool {
+pub(crate) fn stops_drivers(context: &mut Context<'_>) -> bool {
     let text = std::env::var(STOP_DRIVERS_VARIABLE).unwrap_or_default();
     match text.trim().to_ascii_lowercase().as_str() {
         "" => context.values.switch(STOP_DRIVERS),

@@ -47,7 +47,7 @@ pub struct LivySettings {
     pub is_exact: bool,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> LivySettings {
+pub(crate) fn read(context: &mut Context<'_>) -> LivySettings {
     let folders = texts(context, LOCAL_FOLDERS).into_iter().map(PathBuf::from);
     let local_folders: Vec<PathBuf> = folders.collect();
     for folder in &local_folders {

@@ -33,7 +33,7 @@ impl RequestMemory {
     }
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> RequestMemory {
+pub(crate) fn read(context: &mut Context<'_>) -> RequestMemory {
     let bytes = context.values.size(REQUEST_MEMORY);
     if (1..BYTES_MIN).contains(&bytes) {
         context.refuse(

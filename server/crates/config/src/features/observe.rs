@@ -33,7 +33,7 @@ pub struct ObserveSettings {
     pub followers_max: usize,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> ObserveSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> ObserveSettings {
     let log_bytes_max = context.values.size(LOG_SIZE);
     if log_bytes_max != 0 && !LOG_SIZES.contains(&log_bytes_max) {
         let message = format!("found {log_bytes_max} bytes, expected 1m to 256m, or 0");

@@ -69,7 +69,7 @@ impl QuotaSettings {
     }
 
     /// A misspelt name would limit nobody. An unknown user is only a warning, because tokens come and go.
-    pub(super) fn verify(&self, access: &AccessSettings, context: &mut Context<'_>) {
+    pub(crate) fn verify(&self, access: &AccessSettings, context: &mut Context<'_>) {
         if (self.roles.is_empty() && self.users.is_empty()) || !context.report.errors.is_empty() {
             return;
         }
@@ -91,7 +91,7 @@ impl QuotaSettings {
     }
 }
 
-pub(super) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaSettings {
+pub(crate) fn read(context: &mut Context<'_>, access: &AccessSettings) -> QuotaSettings {
     let default = limits(&context.values.json(DEFAULT)).unwrap_or_else(|why| {
         context.refuse(DEFAULT, format!("{why:#}"));
         Written::new()

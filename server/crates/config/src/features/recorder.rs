@@ -48,7 +48,7 @@ pub struct RecorderSettings {
     pub history_bytes_max: u64,
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> RecorderSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> RecorderSettings {
     let file_bytes_max = context.values.size(FILE_SIZE);
     let history_bytes_max = context.values.size(HISTORY_SIZE);
     if file_bytes_max < FILE_BYTES_MIN {

@@ -41,7 +41,7 @@ impl std::fmt::Debug for PoolSettings {
 }
 
 /// The pools that keep at least one spare.
-pub(super) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
+pub(crate) fn read(context: &mut Context<'_>) -> Vec<PoolSettings> {
     let (all, mut pools) = (context.values.json(POOLS), Vec::new());
     for (name, fields) in all.as_object().into_iter().flatten() {
         match pool(name, fields) {

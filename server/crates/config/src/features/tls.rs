@@ -117,7 +117,7 @@ pub struct TlsSettings {
 
 impl TlsSettings {
     /// Loads the files, as a starting server does.
-    pub(super) fn verify(&self, context: &mut Context<'_>) {
+    pub(crate) fn verify(&self, context: &mut Context<'_>) {
         if let Some(https) = &self.https
             && let Err(error) = Https::open(https)
         {
@@ -130,7 +130,7 @@ impl TlsSettings {
     }
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> TlsSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> TlsSettings {
     TlsSettings {
         https: https(context),
         cluster: cluster(context),

@@ -54,7 +54,7 @@ impl AccessSettings {
     }
 
     /// Loads the files, as a starting server does.
-    pub(super) fn verify(&self, context: &mut Context<'_>) {
+    pub(crate) fn verify(&self, context: &mut Context<'_>) {
         if !self.logins.is_on() || !context.report.errors.is_empty() {
             return;
         }
@@ -65,7 +65,7 @@ impl AccessSettings {
     }
 }
 
-pub(super) fn read(context: &mut Context<'_>) -> AccessSettings {
+pub(crate) fn read(context: &mut Context<'_>) -> AccessSettings {
     let values = context.values;
     let settings = AccessSettings {
         engine_user: super::engine_user::read(context),

@@ -74,7 +74,7 @@ impl Locks {
     }
 
     /// The rules of a misspelt role would bind nobody.
-    pub(super) fn verify(&self, access: &AccessSettings, report: &mut Report) {
+    pub(crate) fn verify(&self, access: &AccessSettings, report: &mut Report) {
         if self.roles.is_empty() || !report.errors.is_empty() {
             return;
         }

@@ -1,0 +1,202 @@
+//! The parts of a [`Configuration`](crate::Configuration), one for each subject.
+
+use super::checks::{self, Context};
+use super::context_defaults::{self, object};
+use super::features::access::AccessSettings;
+use super::features::callbacks::CallbackSettings;
+use super::features::cluster_mode::ClusterModeSettings;
+use super::features::connect::ConnectSettings;
+use super::features::data::{self, DataSettings};
+use super::features::engine_user;
+use super::features::livy::{self, LivySettings};
+use super::features::locks::Locks;
+use super::features::memory::{self, RequestMemory};
+use super::features::quotas::QuotaSettings;
+use super::features::spares::PoolSettings;
+use super::features::tls::TlsSettings;
+use super::hocon::Snapshot;
+use super::report::Source;
+use super::stores;
+use super::types::{BinaryKind, Cluster, Http, Jobs, StoreKind};
+use super::values::Values;
+use doyen_core::config::ValidConfig;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What the configuration was read from.
+#[derive(Clone, Debug, Default)]
+pub struct SourceConfig {
+    pub file: Option<PathBuf>,
+    /// `--set KEY=VALUE`.
+    pub overrides: Vec<String>,
+    /// The variables that the texts name, or that S3 is reached with.
+    pub environment: BTreeMap<String, String>,
+    /// Where the value of each key comes from.
+    pub keys: BTreeMap<&'static str, Source>,
+    /// The texts of all files.
+    pub snapshot: Arc<Snapshot>,
+}
+
+/// How clients reach a server.
+#[derive(Clone, Debug)]
+pub struct ApiConfig {
+    pub http: Http,
+    pub connect: Option<ConnectSettings>,
+    pub livy: LivySettings,
+    pub memory: RequestMemory,
+}
+
+/// Membership, and the times of core.
+#[derive(Clone, Debug)]
+pub struct ClusterConfig {
+    pub member: Cluster,
+    pub core: ValidConfig,
+    pub(crate) stable_after: Duration,
+}
+
+/// Where records and binaries are. Paths are absolute.
+#[derive(Clone, Debug)]
+pub struct StorageConfig {
+    pub data_dir: PathBuf,
+    pub cache_dir: PathBuf,
+    pub store: StoreKind,
+    pub binaries: BinaryKind,
+    pub binaries_dir: PathBuf,
+}
+
+/// What contexts are started with, and where their drivers run.
+#[derive(Clone, Debug)]
+pub struct ContextsConfig {
+    /// `spark.context-settings`, with the defaults of the known keys.
+    pub defaults: Value,
+    /// `spark.contexts`.
+    pub configured: BTreeMap<String, Value>,
+    pub spark_master: String,
+    pub engine: String,
+    pub python: String,
+    pub locks: Locks,
+    pub spares: Vec<PoolSettings>,
+    pub cluster_mode: ClusterModeSettings,
+    pub stops_drivers: bool,
+}
+
+/// The limits of jobs, what they may read, and whom they report to.
+#[derive(Clone, Debug)]
+pub struct JobsConfig {
+    pub limits: Jobs,
+    pub callbacks: CallbackSettings,
+    pub data: DataSettings,
+}
+
+/// Logins, rights, quotas and encryption.
+#[derive(Clone, Debug)]
+pub struct SecurityConfig {
+    pub access: AccessSettings,
+    pub quotas: QuotaSettings,
+    pub tls: TlsSettings,
+    /// Only for library users: the program reads `access`.
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+impl SourceConfig {
+    /// Whether the file or the command line sets this key of the table, even to its default value.
+    pub fn is_set(&self, key: &str) -> bool {
+        (self.keys.get(key)).is_some_and(|source| *source != Source::Default)
+    }
+}
+
+impl ApiConfig {
+    pub(super) fn read(
+        context: &mut Context<'_>,
+        http: Http,
+        connect: Option<ConnectSettings>,
+    ) -> Self {
+        Self {
+            http,
+            connect,
+            livy: livy::read(context),
+            memory: memory::read(context),
+        }
+    }
+}
+
+impl StorageConfig {
+    /// `None` without a data directory.
+    pub(super) fn read(
+        context: &mut Context<'_>,
+        data_dir: Option<PathBuf>,
+        (store, binaries): (StoreKind, BinaryKind),
+    ) -> Option<Self> {
+        const CACHE_DIR: &str = "spark.jobserver.daorootdir";
+        let cache_dir = checks::path(context, CACHE_DIR);
+        let binaries_dir = checks::path(context, stores::BINARIES_DIR);
+        let data_dir = data_dir?;
+        let cache_dir = cache_dir.unwrap_or_else(|| {
+            let path = data_dir.join("cache");
+            (context.report).describe_default(CACHE_DIR, path.display().to_string());
+            path
+        });
+        Some(Self {
+            cache_dir,
+            binaries_dir: binaries_dir.unwrap_or_else(|| data_dir.clone()),
+            data_dir,
+            store,
+            binaries,
+        })
+    }
+}
+
+impl ContextsConfig {
+    pub(super) fn new(
+        values: &Values,
+        locks: Locks,
+        spares: Vec<PoolSettings>,
+        cluster_mode: ClusterModeSettings,
+        stops_drivers: bool,
+    ) -> Self {
+        Self {
+            defaults: context_defaults::of(values),
+            configured: object(values.json("spark.contexts")).into_iter().collect(),
+            spark_master: values.text("spark.master"),
+            engine: values.text("doyen.engine"),
+            python: context_defaults::python(values),
+            locks,
+            spares,
+            cluster_mode,
+            stops_drivers,
+        }
+    }
+}
+
+impl JobsConfig {
+    pub(super) fn read(
+        context: &mut Context<'_>,
+        limits: Jobs,
+        callbacks: CallbackSettings,
+    ) -> Self {
+        Self {
+            limits,
+            callbacks,
+            data: data::read(context),
+        }
+    }
+
+    /// Checks the files that only servers need; a driver's host may lack them.
+    pub(super) fn verify(&self, context: &mut Context<'_>) {
+        self.callbacks.verify(context);
+        self.data.verify(context);
+    }
+}
+
+impl SecurityConfig {
+    /// Checks the files and the account that only servers need.
+    pub(super) fn verify(&self, context: &mut Context<'_>) {
+        self.tls.verify(context);
+        engine_user::verify(self.access.engine_user.as_deref(), context);
+        self.access.verify(context);
+        self.quotas.verify(&self.access, context);
+    }
+}
