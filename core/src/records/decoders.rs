@@ -91,6 +91,7 @@ mod tests {
         ] {
             assert_checked::<LifeRecord>(&life, "lease", &lease, &damaged);
         }
+        assert_checked::<LifeRecord>(&life, "unclaimed", &json!(true), &json!(1));
     }
 
     #[test]
@@ -102,12 +103,25 @@ mod tests {
         let restarts = |total: i32| json!({ "total": total });
         assert_checked::<ContextRecord>(&context, "restarts", &restarts(2), &restarts(-2));
         assert_checked::<ContextRecord>(&context, "server", &json!("h:1"), &json!(1));
+        let stop = json!({ "cause": "deleted", "user": null });
+        let spare = json!({ "pool": "p", "fit": "0f" });
+        let hand_out = json!({ "pool": "p", "call": "c" });
+        for (field, valid) in [
+            ("stop", stop),
+            ("past_attempts", json!([])),
+            ("previous", json!("b")),
+            ("spare", spare),
+            ("hand_out", hand_out),
+        ] {
+            assert_checked::<ContextRecord>(&context, field, &valid, &json!(1));
+        }
         let call = json!({
             "id": "c", "user": "u", "route": "DELETE /contexts", "deadline_ms": 1,
             "operation": CallOperation::DeleteContext { name: "etl".to_owned() },
             "progress": CallState::Open,
         });
         assert_checked::<CallRecord>(&call, "pin", &json!("c"), &json!(1));
+        assert_checked::<CallRecord>(&call, "stopped_by", &json!("ann"), &json!(1));
     }
 
     #[test]
@@ -116,6 +130,7 @@ mod tests {
         assert_checked::<BinaryRecord>(&binary, "owner", &json!("alice"), &json!(["alice"]));
         let (valid, damaged) = (json!({ "users": { "bob": "use" } }), json!({ "users": 1 }));
         assert_checked::<BinaryRecord>(&binary, "grants", &valid, &damaged);
+        assert_checked::<BinaryRecord>(&binary, "uploaders", &json!({ "0f": "ann" }), &json!(1));
     }
 
     #[test]
@@ -124,6 +139,8 @@ mod tests {
         let report = json!({ "url": "http://h", "status": "DELIVERED", "attempts": 1 });
         for (field, valid, damaged) in [
             ("attempt", json!(2), json!("2")),
+            ("starts", json!([[1, Stamp(1)]]), json!(1)),
+            ("expired", json!(Stamp(1)), json!(true)),
             ("killed_by", json!("ann"), json!(1)),
             ("callback", report, json!({ "url": "http://h" })),
             ("imported", json!("whole"), json!(true)),

@@ -2,6 +2,10 @@
 //!
 //! They are checked when the record is decoded: a damaged one makes the whole record unreadable, as a
 //! damaged field of the struct does. So in a decoded record, an [`Extension`] is valid or absent.
+//! Each must be listed in its record's function in [`super::decoders`].
+//!
+//! The decoded value cannot be kept in the record: `rest` is a public map of JSON, which users build
+//! and change. Code that needs a field often keeps its value, as the supervisor does for ready spares.
 
 use super::Rest;
 use serde::Serialize;
