@@ -16,8 +16,8 @@ use doyen_core::records::livy::ObjectRecord;
 use doyen_core::records::server_state::ClassPathItem;
 use doyen_core::store::decode;
 use doyen_core::store::transaction::Query;
-use doyen_engine::settings::Settings;
-use doyen_engine::spark::context_files::{ARCHIVES, LINK_FILES, StoredFile};
+use doyen_jobs::context_files::{ARCHIVES, LINK_FILES, StoredFile};
+use doyen_jobs::settings::Settings;
 use serde_json::json;
 use std::collections::BTreeMap;
 

@@ -67,12 +67,14 @@ impl Settings {
     }
 
     /// The server's part of them.
-    pub(crate) const fn state(&self) -> &ServerState {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn state(&self) -> &ServerState {
         &self.state
     }
 
     /// Every text, by its dotted path.
-    pub(crate) fn flattened(&self) -> BTreeMap<String, String> {
+    pub fn flattened(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::new();
         flatten(&self.all, "", &mut all);
         all
