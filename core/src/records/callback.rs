@@ -8,6 +8,7 @@ use crate::identity::JobId;
 use crate::records::Rest;
 use crate::records::extension::Extension;
 use crate::records::job::{JobError, JobRecord};
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use crate::time::Stamp;
@@ -96,7 +97,7 @@ impl Layout {
     /// The folder of pending callbacks.
     #[must_use]
     pub fn callbacks(&self) -> Key {
-        self.root().child("callback")
+        self.key_of(RecordKind::Callback)
     }
 
     /// The pending callback of a job.

@@ -6,6 +6,7 @@
 //! (C1).
 
 use crate::records::Rest;
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::Key;
 use crate::store::transaction::{Snapshot, Transaction, Version};
@@ -182,7 +183,7 @@ impl Layout {
     /// The folder of data files, in the order of their uploads.
     #[must_use]
     pub fn data_files(&self) -> Key {
-        self.root().child("data")
+        self.key_of(RecordKind::Data)
     }
 
     /// The key for a data file of this name; `None` if no file can have the name. The record there
@@ -210,7 +211,7 @@ impl Layout {
     /// See [`DataIndex`].
     #[must_use]
     pub fn data_index(&self) -> Key {
-        self.root().child("data-index")
+        self.key_of(RecordKind::DataIndex)
     }
 }
 

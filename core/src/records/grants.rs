@@ -11,6 +11,7 @@ use super::context::ContextRecord;
 use super::data::DataRecord;
 use super::extension::Extension;
 use super::job::BinaryRecord;
+use super::kind::RecordKind;
 use super::layout::Layout;
 use crate::identity::ContextId;
 use crate::planted::planted;
@@ -22,7 +23,7 @@ use std::fmt;
 /// The maximum number of grants for one object.
 pub const GRANTS_MAX: usize = 64;
 /// The folder of [`ContextGrants`].
-pub(super) const CONTEXT_GRANTS: &str = "context-grants";
+pub(super) const CONTEXT_GRANTS: &str = RecordKind::ContextGrants.name();
 pub(super) const GRANTS: Extension<Grants> = Extension::new("grants");
 
 /// The sender of a request, as its login shows it.
@@ -285,7 +286,7 @@ impl Layout {
     #[doc(hidden)]
     #[must_use]
     pub fn shared_contexts(&self) -> Key {
-        self.root().child(CONTEXT_GRANTS)
+        self.key_of(RecordKind::ContextGrants)
     }
 
     /// The grants of a context.

@@ -8,6 +8,7 @@ use crate::identity::JobId;
 use crate::records::Rest;
 use crate::records::extension::Extension;
 use crate::records::job::JobRecord;
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,7 @@ impl Layout {
     #[must_use]
     pub fn imported(&self, id: &JobId) -> Key {
         let shard: String = id.as_str().chars().chain(['-']).take(2).collect();
-        let folder = self.root().child("imported").child(&escape(&shard));
+        let folder = self.key_of(RecordKind::Imported).child(&escape(&shard));
         folder.child(&escape(id.as_str()))
     }
 }

@@ -1,6 +1,7 @@
 //! The key of each record in the store (rule W3).
 
 use crate::identity::{CallId, ClusterId, ContextId, JobId, hour_of};
+use crate::records::kind::RecordKind;
 use crate::store::key::{Key, escape, escape_into};
 use std::sync::{Arc, LazyLock};
 
@@ -34,14 +35,14 @@ impl Layout {
     pub fn new(cluster: &ClusterId) -> Self {
         let root = Key::new("c").child(cluster.as_str());
         Self(Arc::new(Paths {
-            singleton: root.child("singleton"),
-            pulse: root.child("pulse"),
-            challenge: root.child("challenge"),
-            split: root.child("split"),
-            calls: root.child("call"),
-            contexts: root.child("context"),
-            owners: root.child("owner"),
-            lives: root.child("life"),
+            singleton: root.child(RecordKind::Singleton.name()),
+            pulse: root.child(RecordKind::Pulse.name()),
+            challenge: root.child(RecordKind::Challenge.name()),
+            split: root.child(RecordKind::Split.name()),
+            calls: root.child(RecordKind::Call.name()),
+            contexts: root.child(RecordKind::Context.name()),
+            owners: root.child(RecordKind::Owner.name()),
+            lives: root.child(RecordKind::Life.name()),
             root,
         }))
     }
@@ -110,14 +111,14 @@ impl Layout {
     /// A settled or expired call, in the folder of the hour of its id.
     #[must_use]
     pub fn settled(&self, id: &CallId) -> Key {
-        self.history("settled", id.as_str())
+        self.history(RecordKind::Settled, id.as_str())
     }
 
     /// The idempotency key with this digest of user, route and key: in one of 256 folders.
     #[must_use]
     pub fn idempotency(&self, digest: &str) -> Key {
         let shard: String = digest.chars().take(2).collect();
-        self.root().child("key").child(&shard).child(digest)
+        self.key_of(RecordKind::Key).child(&shard).child(digest)
     }
 
     /// The folder of contexts that have not ended.
@@ -135,7 +136,7 @@ impl Layout {
     /// An ended context, in the folder of the hour of its id.
     #[must_use]
     pub fn ended(&self, id: &ContextId) -> Key {
-        self.history("ended", id.as_str())
+        self.history(RecordKind::Ended, id.as_str())
     }
 
     /// The name of a context that has not ended.
@@ -145,13 +146,13 @@ impl Layout {
     }
 
     pub(crate) fn context_names(&self) -> Key {
-        self.root().child("context-name")
+        self.key_of(RecordKind::ContextName)
     }
 
     /// The last ended context of a name.
     #[must_use]
     pub fn last_context(&self, name: &str) -> Key {
-        self.root().child("context-last").child(&escape(name))
+        self.key_of(RecordKind::ContextLast).child(&escape(name))
     }
 
     /// The folder of owner records.
@@ -181,7 +182,7 @@ impl Layout {
     /// The folder of a context's jobs that have not ended.
     #[must_use]
     pub fn jobs(&self, context: &ContextId) -> Key {
-        self.root().child("job").child(context.as_str())
+        self.key_of(RecordKind::Job).child(context.as_str())
     }
 
     /// A job that has not ended.
@@ -193,26 +194,26 @@ impl Layout {
     /// An ended job, in the folder of the hour of its id.
     #[must_use]
     pub fn done(&self, id: &JobId) -> Key {
-        self.history("done", id.as_str())
+        self.history(RecordKind::Done, id.as_str())
     }
 
     /// The pointer to a job's context, for look-up by id until the job ends.
     #[must_use]
     pub fn job_context(&self, id: &JobId) -> Key {
-        self.history("job-context", id.as_str())
+        self.history(RecordKind::JobContext, id.as_str())
     }
 
     /// The folder of pointers to the jobs and contexts that ended in this hour, long after the hour
     /// of their id.
     #[must_use]
     pub fn long_lived(&self, hour: u64) -> Key {
-        self.hour("long-lived", hour)
+        self.hour(RecordKind::LongLived.name(), hour)
     }
 
     /// The folder of binaries' records.
     #[must_use]
     pub fn binaries(&self) -> Key {
-        self.root().child("binary")
+        self.key_of(RecordKind::Binary)
     }
 
     /// The versions of a binary.
@@ -227,7 +228,8 @@ impl Layout {
         self.root().child(what).child(&format!("{hour:08}"))
     }
 
-    fn history(&self, what: &str, id: &str) -> Key {
+    fn history(&self, kind: RecordKind, id: &str) -> Key {
+        let what = kind.name();
         let root = self.root().as_str();
         let mut path = String::with_capacity(root.len() + what.len() + id.len() + 16);
         let hour = hour_of(id).unwrap_or(0);

@@ -5,6 +5,7 @@
 use crate::identity::{CallId, ContextId, Incarnation, JobId};
 use crate::records::Rest;
 use crate::records::job::{ClassPathEntry, Payload};
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use crate::time::Stamp;
@@ -233,13 +234,16 @@ impl Layout {
     /// The counter of a kind.
     #[must_use]
     pub fn livy_counter(&self, kind: Kind) -> Key {
-        self.root().child("livy-counter").child(kind.name())
+        self.key_of(RecordKind::LivyCounter).child(kind.name())
     }
 
     /// The folder of all batches, or of all sessions. Their keys sort by number.
     #[must_use]
     pub fn livy_objects(&self, kind: Kind) -> Key {
-        self.root().child(&format!("livy-{}", kind.name()))
+        self.key_of(match kind {
+            Kind::Batch => RecordKind::LivyBatch,
+            Kind::Session => RecordKind::LivySession,
+        })
     }
 
     /// A batch or a session.
@@ -251,14 +255,16 @@ impl Layout {
     /// The name of a batch or a session.
     #[must_use]
     pub fn livy_name(&self, kind: Kind, name: &str) -> Key {
-        let folder = self.root().child("livy-name").child(kind.name());
+        let folder = self.key_of(RecordKind::LivyName).child(kind.name());
         folder.child(&escape(name))
     }
 
     /// A statement of a session.
     #[must_use]
     pub fn livy_statement(&self, session: u32, number: u32) -> Key {
-        let folder = self.root().child("livy-statement").child(&padded(session));
+        let folder = self
+            .key_of(RecordKind::LivyStatement)
+            .child(&padded(session));
         folder.child(&padded(number))
     }
 }

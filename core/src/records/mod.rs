@@ -18,6 +18,7 @@ pub mod grants;
 pub mod history;
 pub mod imported;
 pub mod job;
+pub(crate) mod kind;
 pub mod layout;
 #[doc(hidden)]
 pub mod livy;

@@ -5,6 +5,7 @@
 
 use crate::records::Rest;
 use crate::records::cluster::Generation;
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::recent_uploads::RecentUploads;
 use crate::store::key::Key;
@@ -221,6 +222,6 @@ impl Layout {
 
     /// The folder of these records.
     pub(crate) fn quotas(&self, resource: Resource) -> Key {
-        self.root().child("quota").child(resource.name())
+        self.key_of(RecordKind::Quota).child(resource.name())
     }
 }

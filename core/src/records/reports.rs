@@ -5,6 +5,7 @@
 
 use crate::identity::hour_of;
 use crate::records::context::IntentNumber;
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::store::key::{Key, escape};
 use serde::{Deserialize, Serialize};
@@ -82,6 +83,6 @@ impl Layout {
     }
 
     fn report_folder(&self, shard: &str) -> Key {
-        self.root().child("observe").child(shard)
+        self.key_of(RecordKind::Observe).child(shard)
     }
 }

@@ -4,6 +4,7 @@
 //! record with the files of that time. It keeps no object alive.
 
 use super::Rest;
+use super::kind::RecordKind;
 use super::layout::Layout;
 use super::orphans::UNNAMED_AFTER;
 use crate::store::key::{Key, escape};
@@ -72,6 +73,6 @@ impl Layout {
 
     /// The folder of these records.
     pub(crate) fn uploads(&self) -> Key {
-        self.root().child("uploads")
+        self.key_of(RecordKind::Uploads)
     }
 }

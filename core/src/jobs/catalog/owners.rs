@@ -8,6 +8,7 @@ use crate::records::Rest;
 use crate::records::data::DataRecord;
 use crate::records::grants::{Principal, Right};
 use crate::records::job::{BinaryRecord, BinaryVersion};
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::ownership::UploadPolicy;
 use crate::store::key::Key;
@@ -155,7 +156,7 @@ impl SameBinary {
 }
 
 fn deletions_key(layout: &Layout) -> Key {
-    layout.root().child("binary-deletions")
+    layout.key_of(RecordKind::BinaryDeletions)
 }
 
 impl Decide for SameBinary {

@@ -7,7 +7,7 @@
 //! | the quotas' records again, and those of the transaction | refused, unless any has changed |
 
 use super::census::{Census, Departure};
-use super::demand::{Demand, paths_of};
+use super::demand::{Demand, UnknownKind, paths_of};
 use crate::identity::ContextId;
 use crate::planted::planted;
 use crate::records::cluster::Generation;
@@ -61,6 +61,8 @@ enum Stage {
     Counting(Census),
     /// Confirming a refusal, with the contexts whose end may make room.
     Confirming(Exceeded, Vec<(Departure, ContextId)>),
+    /// The demand of this operation is unknown, so the transaction is never admitted.
+    Refusing(usize),
 }
 
 /// The result of an admission. A further read restarts the admission.
@@ -176,8 +178,13 @@ impl Admission {
         generation: Generation,
         transaction: &Transaction,
     ) -> Option<Self> {
-        let demands = Demand::of(layout, &transaction.operations);
-        let mut admission = Self::new(layout, account, generation, &demands)?;
+        let mut admission = match Demand::of(layout, &transaction.operations) {
+            Ok(demands) => Self::new(layout, account, generation, &demands)?,
+            Err(UnknownKind(operation)) => Self {
+                stage: Stage::Refusing(operation),
+                ..Self::with_guards(layout, account, generation, Vec::new())
+            },
+        };
         admission.operations.clone_from(&transaction.operations);
         Some(admission)
     }
@@ -200,7 +207,16 @@ impl Admission {
         };
         let of_demand = |demand| (account.quotas.iter()).filter_map(move |one| guard(one, demand));
         let guards: Vec<Guard> = demands.iter().flat_map(of_demand).collect();
-        (!guards.is_empty()).then(|| Self {
+        (!guards.is_empty()).then(|| Self::with_guards(layout, account, generation, guards))
+    }
+
+    fn with_guards(
+        layout: &Layout,
+        account: &Account,
+        generation: Generation,
+        guards: Vec<Guard>,
+    ) -> Self {
+        Self {
             layout: layout.clone(),
             user: account.user.clone(),
             generation,
@@ -208,7 +224,7 @@ impl Admission {
             guards,
             stage: Stage::Bounds,
             now: Stamp(0),
-        })
+        }
     }
 
     /// Makes the upload a version of this binary.
@@ -234,6 +250,7 @@ impl Admission {
         let guards = self.guards.iter().map(|guard| guard.key.clone());
         match &self.stage {
             Stage::Bounds => Query::keys(guards),
+            Stage::Refusing(_) => Query::keys(self.operations.iter().map(Operation::key).cloned()),
             Stage::Counting(census) => census.query().unwrap_or_default(),
             Stage::Confirming(_, departures) => {
                 let own = self.operations.iter().map(|one| one.key().clone());
@@ -249,6 +266,10 @@ impl Admission {
     pub(crate) fn see(&mut self, found: &Snapshot) -> Option<Verdict> {
         match std::mem::replace(&mut self.stage, Stage::Bounds) {
             Stage::Bounds => self.see_bounds(found),
+            Stage::Refusing(operation) => {
+                self.stage = Stage::Refusing(operation);
+                Some(Verdict::Conflict(operation))
+            }
             Stage::Counting(mut census) => {
                 census.see(found);
                 if census.query().is_some() {

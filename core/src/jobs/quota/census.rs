@@ -6,13 +6,14 @@
 //!
 //! With an index (Q7) no folder is listed: each record points to the next record of its item.
 
-use super::demand::{Demand, kind, path};
+use super::demand::Demand;
 use crate::identity::{CallId, ContextId, JobId};
 use crate::planted::planted;
 use crate::records::call::{CallOperation, CallOutcome, CallRecord, CallState};
 use crate::records::context::{ContextRecord, ContextState};
 use crate::records::data::DataRecord;
 use crate::records::job::{BINARY_VERSIONS_MAX, BinaryRecord, BinaryVersion, JobRecord};
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::livy::{Kind, ObjectId, Statements};
 use crate::records::quota::Resource;
@@ -159,12 +160,12 @@ impl Census {
     }
 
     fn follow(&mut self, key: Key) {
-        let source = match kind(&self.layout, &key) {
-            Some("livy-batch" | "livy-session") => Source::LivyObjects,
-            Some("call") => Source::Calls,
-            Some("settled") => Source::SettledCalls,
-            Some("context") => Source::Contexts,
-            Some("job") => Source::Jobs,
+        let source = match self.layout.kind_of(&key) {
+            Some(RecordKind::LivyBatch | RecordKind::LivySession) => Source::LivyObjects,
+            Some(RecordKind::Call) => Source::Calls,
+            Some(RecordKind::Settled) => Source::SettledCalls,
+            Some(RecordKind::Context) => Source::Contexts,
+            Some(RecordKind::Job) => Source::Jobs,
             _ => return,
         };
         planted!(QuotaIgnoresRequested if source == Source::Calls => return);
@@ -416,7 +417,7 @@ impl Census {
     fn note_path(&mut self, user: &str, resource: Resource, key: &Key) {
         if self.is_counted(user, resource) {
             let paths = self.paths.entry((user.to_owned(), resource)).or_default();
-            paths.extend(path(&self.layout, key).map(str::to_owned));
+            paths.extend(self.layout.path_of(key).map(str::to_owned));
         }
     }
 

@@ -3,6 +3,7 @@
 use crate::records::call::{CallOperation, CallRecord};
 use crate::records::data::DataRecord;
 use crate::records::job::BinaryRecord;
+use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
 use crate::records::livy::PlannedJob;
 use crate::records::quota::Resource;
@@ -25,6 +26,9 @@ pub(super) struct Demand {
     pub(super) binary: Option<Key>,
 }
 
+/// The index of an operation that writes a record of no known kind, whose demand is unknown too.
+pub(super) struct UnknownKind(pub(super) usize);
+
 impl Demand {
     fn new(resource: Resource, id: &str, amount: u64) -> Self {
         let id = Some(id.to_owned());
@@ -43,23 +47,32 @@ impl Demand {
     }
 
     /// The demands of a transaction, at most one for each resource.
-    pub(super) fn of(layout: &Layout, operations: &[Operation]) -> Vec<Self> {
-        let of = |operation: &Operation| match operation {
-            Operation::Create { key, value } => Self::of_new(layout, key, value),
-            Operation::Put { key, value, .. } => {
-                Self::of_upload(layout, key, value).map(|upload| vec![upload])
-            }
-            Operation::Check { .. } | Operation::CheckAbsent { .. } | Operation::Delete { .. } => {
-                None
-            }
-        };
-        operations.iter().find_map(of).unwrap_or_default()
+    pub(super) fn of(layout: &Layout, operations: &[Operation]) -> Result<Vec<Self>, UnknownKind> {
+        let mut demands = None;
+        for (index, operation) in operations.iter().enumerate() {
+            let (Operation::Create { key, value } | Operation::Put { key, value, .. }) = operation
+            else {
+                continue;
+            };
+            let kind = layout.kind_of(key).ok_or(UnknownKind(index))?;
+            let is_new = matches!(operation, Operation::Create { .. });
+            demands = demands.or_else(|| Self::of_write(kind, key, value, is_new));
+        }
+        Ok(demands.unwrap_or_default())
     }
 
-    fn of_new(layout: &Layout, key: &Key, value: &Content) -> Option<Vec<Self>> {
+    /// Names every kind, so that no write is free by omission.
+    fn of_write(kind: RecordKind, key: &Key, value: &Content, is_new: bool) -> Option<Vec<Self>> {
         let job = |id: &str| Self::new(Resource::Jobs, id, 1);
-        Some(match kind(layout, key)? {
-            "call" => match value.read::<CallRecord>().ok()?.operation {
+        let swept = |hash: &str, bytes| Self {
+            awaits_sweep: true,
+            ..Self::new(Resource::Bytes, hash, bytes)
+        };
+        Some(match kind {
+            RecordKind::Call | RecordKind::Job | RecordKind::LivyStatement if !is_new => {
+                return None;
+            }
+            RecordKind::Call => match value.read::<CallRecord>().ok()?.operation {
                 CallOperation::CreateContext { name, adhoc, .. } => {
                     // Charge the job too, so that no context is started for a job that would then
                     // be refused.
@@ -69,35 +82,52 @@ impl Demand {
                 }
                 CallOperation::DeleteContext { .. } => return None,
             },
-            "job" => vec![job(key.name())],
-            "livy-statement" => vec![job(value.read::<PlannedJob>().ok()?.id.as_str())],
-            _ => vec![Self::of_upload(layout, key, value)?],
-        })
-    }
-
-    fn of_upload(layout: &Layout, key: &Key, value: &Content) -> Option<Self> {
-        let kind = kind(layout, key)?;
-        let (object, bytes) = match kind {
-            "binary" => {
+            RecordKind::Job => vec![job(key.name())],
+            RecordKind::LivyStatement => vec![job(value.read::<PlannedJob>().ok()?.id.as_str())],
+            RecordKind::Binary => {
                 let binary = value.read::<BinaryRecord>().ok()?;
-                let newest = binary.versions.into_iter().next()?;
-                (newest.hash, newest.bytes)
+                let newest = binary.versions.first()?;
+                vec![Self {
+                    binary: Some(key.clone()),
+                    ..swept(&newest.hash, newest.bytes)
+                }]
             }
-            "data" => {
+            RecordKind::Data => {
                 let file = value.read::<DataRecord>().ok()?;
-                (file.object, file.bytes)
+                vec![Self::new(Resource::Bytes, &file.object, file.bytes)]
             }
-            "uploads" => {
+            RecordKind::Uploads => {
                 let uploads = value.read::<UploadsRecord>().ok()?;
-                let newest = uploads.files.into_iter().next()?;
-                (newest.hash, newest.bytes)
+                let newest = uploads.files.first()?;
+                vec![swept(&newest.hash, newest.bytes)]
             }
-            _ => return None,
-        };
-        Some(Self {
-            awaits_sweep: kind != "data",
-            binary: (kind == "binary").then(|| key.clone()),
-            ..Self::new(Resource::Bytes, &object, bytes)
+            // Free: these accompany one of the records above, or a user's request never adds one.
+            RecordKind::Singleton
+            | RecordKind::Pulse
+            | RecordKind::Challenge
+            | RecordKind::Split
+            | RecordKind::Settled
+            | RecordKind::Key
+            | RecordKind::Context
+            | RecordKind::Ended
+            | RecordKind::ContextName
+            | RecordKind::ContextLast
+            | RecordKind::ContextGrants
+            | RecordKind::Owner
+            | RecordKind::Life
+            | RecordKind::Done
+            | RecordKind::JobContext
+            | RecordKind::LongLived
+            | RecordKind::Callback
+            | RecordKind::BinaryDeletions
+            | RecordKind::DataIndex
+            | RecordKind::Imported
+            | RecordKind::LivyCounter
+            | RecordKind::LivyBatch
+            | RecordKind::LivySession
+            | RecordKind::LivyName
+            | RecordKind::Quota
+            | RecordKind::Observe => return None,
         })
     }
 }
@@ -109,28 +139,16 @@ pub(super) fn paths_of(
     resource: Resource,
     operations: &[Operation],
 ) -> Vec<String> {
-    let leads_there = |key: &&Key| match kind(layout, key) {
-        Some("livy-batch" | "livy-session") => true,
-        Some("call") => resource == Resource::Contexts,
-        Some("job") => resource == Resource::Jobs,
+    let leads_there = |key: &&Key| match layout.kind_of(key) {
+        Some(RecordKind::LivyBatch | RecordKind::LivySession) => true,
+        Some(RecordKind::Call) => resource == Resource::Contexts,
+        Some(RecordKind::Job) => resource == Resource::Jobs,
         _ => false,
     };
     (operations.iter())
         .filter(|operation| matches!(operation, Operation::Create { .. } | Operation::Put { .. }))
         .map(Operation::key)
         .filter(leads_there)
-        .filter_map(|key| path(layout, key).map(str::to_owned))
+        .filter_map(|key| layout.path_of(key).map(str::to_owned))
         .collect()
-}
-
-/// A key relative to the folder of its cluster.
-pub(super) fn path<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
-    key.as_str()
-        .strip_prefix(layout.root().as_str())?
-        .strip_prefix('/')
-}
-
-/// The first folder of that path.
-pub(super) fn kind<'a>(layout: &Layout, key: &'a Key) -> Option<&'a str> {
-    path(layout, key)?.split('/').next()
 }

@@ -6,7 +6,8 @@
 //! the records are counted only when the bound reaches the limit.
 //!
 //! The code that builds such a transaction is unaware of quotas. The gateway holds the transaction
-//! back until it is admitted, and [`Charged`] does so for a task.
+//! back until it is admitted, and [`Charged`] does so for a task. Each kind of record has a stated
+//! demand (`demand`); a write of any other record is refused.
 
 mod admission;
 mod census;

@@ -292,3 +292,18 @@ fn q7_a_creation_is_followed_to_its_spare_also_after_its_outcome_is_deleted() {
     site.undo(&settled);
     assert_eq!(site.admit(limit, &open("b")), (Err(1), 53));
 }
+
+#[test]
+fn a_write_of_an_unknown_kind_of_record_is_never_admitted() {
+    let account = Account {
+        user: "ann".into(),
+        quotas: vec![Quota::of_user("ann", [(Resource::Jobs, 9)].into())],
+    };
+    let site = Site::default();
+    let new = new_job(1, "ann").create(layout().root().child("unknown"), "{}".into());
+    let mut admission = Admission::of(&layout(), &account, site.generation, &new).unwrap();
+    for _ in 0..2 {
+        let found = site.store.read(&admission.query(), site.now);
+        assert_eq!(admission.see(&found), Some(Verdict::Conflict(1)));
+    }
+}
