@@ -1,7 +1,7 @@
 //! Every input of a process: one closed enum, so that a run can be recorded and replayed.
 
 use crate::identity::{Address, CallId, ContextId, Identity, Incarnation, JobId};
-use crate::records::call::{CallOperation, DeletionMode};
+use crate::records::call::{CallOperation, DeletionMode, Origin};
 use crate::records::context::IntentNumber;
 use crate::records::job::{ClassPathEntry, JobError, JobRefusal, Payload};
 use crate::records::quota::Account;
@@ -243,11 +243,19 @@ impl NewCall {
         Self {
             id,
             user: user.into(),
-            route: mode.route().to_owned(),
+            route: Origin::from(mode).route().to_owned(),
             key: None,
             operation: CallOperation::DeleteContext { name: name.into() },
             wait,
         }
+    }
+
+    /// Makes a graceful deletion part of a reset, which the context's history then shows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_reset(self) -> Self {
+        let route = Origin::Reset.route().to_owned();
+        Self { route, ..self }
     }
 }
 
@@ -393,5 +401,8 @@ mod tests {
             |mode| NewCall::delete_context(CallId::new("c"), "u", "n", mode, Duration::ZERO).route;
         assert_eq!(route(DeletionMode::Graceful), "DELETE /contexts");
         assert_eq!(route(DeletionMode::Forced), "DELETE /contexts?force=true");
+        let mode = DeletionMode::Graceful;
+        let call = NewCall::delete_context(CallId::new("c"), "u", "n", mode, Duration::ZERO);
+        assert_eq!(call.for_reset().route, "PUT /contexts");
     }
 }

@@ -136,11 +136,46 @@ pub enum DeletionMode {
     Forced,
 }
 
-impl DeletionMode {
+impl From<DeletionMode> for Origin {
+    fn from(mode: DeletionMode) -> Self {
+        match mode {
+            DeletionMode::Graceful => Self::Deletion,
+            DeletionMode::Forced => Self::ForcedDeletion,
+        }
+    }
+}
+
+/// Why a call was made, where that matters to the holder. Its stored form is the call's route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Deletion,
+    ForcedDeletion,
+    /// A deletion that is part of a reset.
+    Reset,
+    LivyBatch,
+    LivySession,
+    /// The end of the batch or session that the context was created for.
+    LivyStop,
+}
+
+impl Origin {
+    const ALL: [Self; 6] = [
+        Self::Deletion,
+        Self::ForcedDeletion,
+        Self::Reset,
+        Self::LivyBatch,
+        Self::LivySession,
+        Self::LivyStop,
+    ];
+
     pub(crate) const fn route(self) -> &'static str {
         match self {
-            Self::Graceful => "DELETE /contexts",
-            Self::Forced => CallRecord::FORCED_DELETE,
+            Self::Deletion => "DELETE /contexts",
+            Self::ForcedDeletion => "DELETE /contexts?force=true",
+            Self::Reset => "PUT /contexts",
+            Self::LivyBatch => "POST /batches",
+            Self::LivySession => "POST /sessions",
+            Self::LivyStop => "DELETE /sessions",
         }
     }
 }
@@ -170,14 +205,17 @@ pub struct CallRecord {
 impl CallRecord {
     /// The route of a deletion that does not wait for the driver (E13). A holder of an older release
     /// takes it for an ordinary one.
-    pub const FORCED_DELETE: &str = "DELETE /contexts?force=true";
-    pub(crate) const LIVY_BATCH: &str = "POST /batches";
-    pub(crate) const LIVY_SESSION: &str = "POST /sessions";
+    pub const FORCED_DELETE: &str = Origin::ForcedDeletion.route();
+
+    /// `None` for any other route.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        (Origin::ALL.into_iter()).find(|origin| origin.route() == self.route)
+    }
 
     /// Whether it is a deletion that does not wait for the driver.
     #[must_use]
     pub fn is_forced(&self) -> bool {
-        self.route == DeletionMode::Forced.route()
+        self.origin() == Some(Origin::ForcedDeletion)
     }
 
     /// The only context that it may delete (C7). A holder before release 0.3.0 ignores this.
@@ -198,7 +236,7 @@ impl CallRecord {
                     | CallOutcome::Expired
             }
         );
-        is_refused && ![Self::LIVY_BATCH, Self::LIVY_SESSION].contains(&self.route.as_str())
+        is_refused && !matches!(self.origin(), Some(Origin::LivyBatch | Origin::LivySession))
     }
 
     pub(crate) fn set_pin(&mut self, context: &ContextId) {

@@ -3,7 +3,7 @@
 //!
 //! No decision depends on any of it. Releases up to 0.3 keep these fields and write none of them.
 
-use super::call::CallRecord;
+use super::call::{CallRecord, Origin};
 use super::context::ContextRecord;
 use super::extension::Extension;
 use super::job::{JobRecord, JobState};
@@ -56,19 +56,20 @@ pub struct Stop {
 
 impl Stop {
     /// The route of a deletion that is part of a reset.
-    pub const RESET_ROUTE: &str = "PUT /contexts";
-    pub(crate) const LIVY_ROUTE: &str = "DELETE /sessions";
+    pub const RESET_ROUTE: &str = Origin::Reset.route();
     pub(crate) const BY_DRIVER: Self = Self {
         cause: StopCause::Driver,
         user: None,
     };
 
     pub(crate) fn requested_by(call: &CallRecord) -> Self {
-        let cause = match call.route.as_str() {
-            CallRecord::FORCED_DELETE => StopCause::Forced,
-            Self::RESET_ROUTE => StopCause::Reset,
-            Self::LIVY_ROUTE => StopCause::Livy,
-            _ => StopCause::Deleted,
+        let cause = match call.origin() {
+            Some(Origin::ForcedDeletion) => StopCause::Forced,
+            Some(Origin::Reset) => StopCause::Reset,
+            Some(Origin::LivyStop) => StopCause::Livy,
+            Some(Origin::Deletion | Origin::LivyBatch | Origin::LivySession) | None => {
+                StopCause::Deleted
+            }
         };
         let user = match cause {
             StopCause::Livy => STOPPED_BY.get(&call.rest),

@@ -123,7 +123,7 @@ fn c9_a_refusal_keeps_out_a_late_write_for_15_minutes_and_then_goes_in_a_batch()
     assert_eq!(world.answer_to(2), Some(&refusal));
     let (write, _) = world.commits[0].clone();
     leave(&mut world, 3..4, |call| {
-        call.route = CallRecord::LIVY_BATCH.into();
+        call.route = "POST /batches".into();
     });
     leave(&mut world, 10..510, |call| call.deadline_ms = 30_000);
     world.pass(secs(15 * 60));

@@ -5,8 +5,7 @@ use super::Policy;
 use super::scene::{Attempt, Scene};
 use crate::identity::{CallId, JobId, derived_id};
 use crate::records::Rest;
-use crate::records::call::{CallOperation, CallRecord, CallState};
-use crate::records::history::Stop;
+use crate::records::call::{CallOperation, CallRecord, CallState, Origin};
 use crate::records::job::{JobContextRecord, JobRecord};
 use crate::records::layout::Layout;
 use crate::records::livy::{CounterRecord, Kind, ObjectRecord, PlannedJob};
@@ -100,9 +99,9 @@ impl Writer {
         record: &ObjectRecord,
         settings: String,
     ) -> Transaction {
-        let (route, adhoc) = match record.id.kind {
-            Kind::Batch => (CallRecord::LIVY_BATCH, true),
-            Kind::Session => (CallRecord::LIVY_SESSION, false),
+        let (origin, adhoc) = match record.id.kind {
+            Kind::Batch => (Origin::LivyBatch, true),
+            Kind::Session => (Origin::LivySession, false),
         };
         let operation = CallOperation::CreateContext {
             name: record.context_name.clone(),
@@ -110,7 +109,7 @@ impl Writer {
             adhoc,
         };
         let id = CallId::new(record.context.as_str());
-        self.open(transaction, &self.call(id, record, route, operation))
+        self.open(transaction, &self.call(id, record, origin, operation))
     }
 
     /// Adds the operation that stops the object's context, and no later context of that name (C7).
@@ -122,7 +121,7 @@ impl Writer {
     ) -> Transaction {
         let name = record.context_name.clone();
         let operation = CallOperation::DeleteContext { name };
-        let mut call = self.call(id, record, Stop::LIVY_ROUTE, operation);
+        let mut call = self.call(id, record, Origin::LivyStop, operation);
         call.set_pin(&record.context);
         if let Some(user) = record.stopped_by() {
             call.set_stopped_by(user);
@@ -185,13 +184,13 @@ impl Writer {
         &self,
         id: CallId,
         record: &ObjectRecord,
-        route: &str,
+        origin: Origin,
         operation: CallOperation,
     ) -> CallRecord {
         CallRecord {
             id,
             user: record.owner.clone(),
-            route: route.to_owned(),
+            route: origin.route().to_owned(),
             key: None,
             deadline_ms: u64::try_from(self.policy.call_timeout.as_millis()).unwrap_or(u64::MAX),
             operation,

@@ -9,7 +9,6 @@ use doyen_core::output::Answer;
 use doyen_core::records::call::{CallOutcome, DeletionMode};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::Grantee;
-use doyen_core::records::history::Stop;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,9 +79,8 @@ async fn stop_all(service: Arc<Service>, live: Vec<ContextRecord>, user: String)
 async fn stop(service: &Service, context: &ContextRecord, user: String) -> Result<bool, Error> {
     let deadline = Instant::now() + service.settings.context_creation_timeout;
     let pin = Some(context.id.clone());
-    let mut call = super::deletion(service, &user, &context.name, DeletionMode::Graceful);
-    Stop::RESET_ROUTE.clone_into(&mut call.route);
-    let answer = service.gateway.call_pinned(call, pin);
+    let call = super::deletion(service, &user, &context.name, DeletionMode::Graceful);
+    let answer = service.gateway.call_pinned(call.for_reset(), pin);
     match service.unless_full(answer).await {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
             return Ok(true);
