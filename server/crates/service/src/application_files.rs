@@ -28,13 +28,13 @@ pub async fn delete(service: &Service, caller: &Caller, sha256: &str) -> Result<
         return Ok(());
     };
     Err(match failed.error {
-        ChangeError::NotFound => Error::NotFound(
-            "you have no file with this sha256: GET /applications/files lists yours".to_owned(),
+        ChangeError::NotFound => Error::not_found(
+            "you have no file with this sha256: GET /applications/files lists yours",
         ),
         ChangeError::Damaged(why) => Error::Internal(why),
         _ if failed.is_in_doubt => {
             let reason = failed.reason();
-            Error::unavailable(format!("unknown: it may have been deleted: {reason}"))
+            Error::outcome_unknown(format!("unknown: it may have been deleted: {reason}"), 1)
         }
         _ => Error::StoreUnavailable(failed.reason()),
     })

@@ -91,10 +91,11 @@ pub(super) enum Absent {
 }
 
 impl Absent {
-    pub(super) fn error(&self, text: String) -> Error {
+    pub(super) fn error(&self, name: &str, message: String) -> Error {
+        let missing = Error::unknown_binary(name, message);
         match self {
-            Self::Missing => Error::NotFound(text),
-            Self::Hidden => Error::NotTheOwner(text),
+            Self::Missing => missing,
+            Self::Hidden => missing.of_other_user(),
         }
     }
 }
@@ -115,7 +116,7 @@ pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Binar
     caller.require(Permission::BinariesRead)?;
     let record = visible(service, caller, name).await?;
     Binary::of(&record, service.extras.upload_policy, caller)
-        .ok_or_else(|| Error::NotFound(not_found(name)))
+        .ok_or_else(|| Error::unknown_binary(name, not_found(name)))
 }
 
 fn not_found(name: &str) -> String {
@@ -128,7 +129,7 @@ pub(super) async fn visible(
     name: &str,
 ) -> Result<BinaryRecord, Error> {
     let found = find(service, caller, name).await?;
-    let (record, _) = found.map_err(|absent| absent.error(not_found(name)))?;
+    let (record, _) = found.map_err(|absent| absent.error(name, not_found(name)))?;
     Ok(record)
 }
 
@@ -270,7 +271,7 @@ pub async fn upload<E: From<Error>>(
 pub async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<(), Error> {
     caller.require(Permission::BinariesDelete)?;
     service.check_ready()?;
-    let missing = || Error::NotFound(format!("can't find binary with name {name}"));
+    let missing = || Error::unknown_binary(name, format!("can't find binary with name {name}"));
     check_may_change(service, caller, name, missing().of_other_user()).await?;
     let edit = match requester(service, caller) {
         Some(requester) => Edit::delete_binary_as(name.to_owned(), requester),
@@ -292,7 +293,10 @@ pub async fn delete(service: &Service, caller: &Caller, name: &str) -> Result<()
         }
         ChangeError::Unreadable(reason) | ChangeError::Uncommitted(reason) => {
             match failed.is_in_doubt {
-                true => Error::unavailable(format!("unknown: it may have been deleted: {reason}")),
+                true => Error::outcome_unknown(
+                    format!("unknown: it may have been deleted: {reason}"),
+                    1,
+                ),
                 false => Error::StoreUnavailable(reason),
             }
         }

@@ -87,7 +87,9 @@ pub(super) async fn resolve(
                 continue;
             }
             (Err(_), Some(scheme)) => return Err(unknown_protocol(scheme)),
-            (Err(absent), None) => return Err(absent.error(format!("appName {entry} not found"))),
+            (Err(absent), None) => {
+                return Err(absent.error(entry, format!("appName {entry} not found")));
+            }
         };
         resolved.push(ClassPathEntry {
             name: entry.clone(),

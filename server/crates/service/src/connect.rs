@@ -44,7 +44,7 @@ pub async fn open(
 ) -> Result<Opened, Error> {
     caller.require(Permission::SparkConnect)?;
     if name.len() > NAME_BYTES_MAX {
-        return Err(Usage::Write.not_found("of this name"));
+        return Err(Error::not_found("context of this name not found"));
     }
     service.wait_until_joined(false).await;
     let policy = RetryPolicy::every(POLL_INTERVAL).within(service.settings.request_timeout);

@@ -17,10 +17,10 @@ pub enum Error {
     #[error("{0}")]
     NotAllowed(String),
     #[error("{0}")]
-    NotFound(String),
+    NotFound(Missing),
     /// It belongs to another user. Only the audit log may tell this from [`Self::NotFound`].
     #[error("{0}")]
-    NotTheOwner(String),
+    NotTheOwner(Missing),
     /// The request is wrong, and a repeat would be too.
     #[error("{0}")]
     Invalid(String),
@@ -62,10 +62,16 @@ pub enum Error {
     /// The wait has ended, and the operation goes on.
     #[error("{0}")]
     TimedOut(String),
-    /// A context is still starting or stopping. A repeat with the same key waits on.
-    #[error("in progress: {0}")]
+    /// A context, batch or session is still starting or stopping. A repeat with the same key waits on.
+    #[error("{0}")]
     InProgress(String),
-    /// Try again after so many seconds, at any server. A write may have been carried out.
+    /// The context is restarting, or its driver does not respond. The job was not stored.
+    #[error("{0}")]
+    ContextUnavailable(String),
+    /// A write was sent, and may have been carried out. Ask again after so many seconds.
+    #[error("{reason}")]
+    OutcomeUnknown { reason: String, retry_after: u32 },
+    /// Try again after so many seconds, at any server.
     #[error("{reason}")]
     Unavailable { reason: String, retry_after: u32 },
     /// Nothing was written, so the request is safe to repeat, after so many seconds.
@@ -85,7 +91,41 @@ pub enum Error {
     Internal(String),
 }
 
+/// What was not found.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Missing {
+    pub message: String,
+    /// `None` for any other kind of object.
+    pub name: Option<Name>,
+}
+
+/// The name of a binary or context.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Name {
+    Binary(String),
+    Context(String),
+}
+
 impl Error {
+    pub fn not_found(message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::NotFound(Missing {
+            message,
+            name: None,
+        })
+    }
+
+    pub(super) fn unknown_binary(name: &str, message: String) -> Self {
+        let name = Some(Name::Binary(name.to_owned()));
+        Self::NotFound(Missing { message, name })
+    }
+
+    pub(super) fn unknown_context(name: &str, message: String) -> Self {
+        let name = Some(Name::Context(name.to_owned()));
+        Self::NotFound(Missing { message, name })
+    }
+
     pub fn unavailable(reason: impl Into<String>) -> Self {
         let (reason, retry_after) = (reason.into(), 1);
         Self::Unavailable {
@@ -94,9 +134,8 @@ impl Error {
         }
     }
 
-    pub(super) const fn in_progress(reason: String) -> Self {
-        let retry_after = IN_PROGRESS_RETRY;
-        Self::Unavailable {
+    pub(super) const fn outcome_unknown(reason: String, retry_after: u32) -> Self {
+        Self::OutcomeUnknown {
             reason,
             retry_after,
         }
@@ -108,7 +147,18 @@ impl Error {
 
     /// The error for another user's object, from that for a missing one.
     pub(super) fn of_other_user(self) -> Self {
-        Self::NotTheOwner(self.to_string())
+        match self {
+            Self::NotFound(missing) => Self::NotTheOwner(missing),
+            other => other,
+        }
+    }
+
+    /// What is missing, or looks so because it belongs to another user.
+    pub const fn missing(&self) -> Option<&Missing> {
+        match self {
+            Self::NotFound(missing) | Self::NotTheOwner(missing) => Some(missing),
+            _ => None,
+        }
     }
 
     /// Whether the same request may succeed in a moment.
@@ -116,6 +166,8 @@ impl Error {
         matches!(
             self,
             Self::InProgress(_)
+                | Self::ContextUnavailable(_)
+                | Self::OutcomeUnknown { .. }
                 | Self::Overloaded { .. }
                 | Self::Unavailable { .. }
                 | Self::StoreUnavailable(_)

@@ -1,6 +1,7 @@
 //! The interface to core, which decides about contexts and jobs.
 
 use super::{Error, Overload, Service, quotas};
+use crate::IN_PROGRESS_RETRY;
 use async_trait::async_trait;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::{NewCall, NewJob};
@@ -83,7 +84,7 @@ impl Service {
                     text.push_str("; the store: ");
                     text.push_str(&trouble);
                 }
-                Error::in_progress(text)
+                Error::outcome_unknown(text, IN_PROGRESS_RETRY)
             }
             Answer::TooMany { limit } => Error::Overloaded {
                 cause: Overload::Held,

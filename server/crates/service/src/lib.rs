@@ -46,7 +46,7 @@ mod turns;
 mod upload;
 pub mod workload;
 
-pub use error::{Error, IN_PROGRESS_RETRY};
+pub use error::{Error, IN_PROGRESS_RETRY, Missing, Name};
 pub use followers::Followers;
 pub use gateway::Gateway;
 pub use overload::Overload;

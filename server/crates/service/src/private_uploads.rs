@@ -65,7 +65,7 @@ async fn check_data_files(
         let found = found.await?;
         for (key, end) in named {
             let missing = || {
-                Error::NotFound(format!(
+                Error::not_found(format!(
                     "the request names a data file that ends with {end}, and you have no such \
                      file: GET /data lists yours"
                 ))
@@ -111,8 +111,9 @@ pub(super) async fn check_owner(
     let own = record::<UploadsRecord>(&found, &key, "a user's uploads");
     match own.is_some_and(|own| own.value.current(found.stamp).any(|file| file.hash == hash)) {
         true => Ok(()),
-        false => Err(Error::NotTheOwner(format!(
+        false => Err(Error::not_found(format!(
             "{name} is not among the files that you uploaded in the last day: upload it again"
-        ))),
+        ))
+        .of_other_user()),
     }
 }

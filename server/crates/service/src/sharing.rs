@@ -156,7 +156,7 @@ async fn check_lasting(
 
 async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Result<Found, Error> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(Error::NotFound(format!(
+        return Err(Error::not_found(format!(
             "no {} has such a long name",
             kind.noun()
         )));
@@ -176,7 +176,7 @@ async fn find(service: &Service, caller: &Caller, kind: Kind, name: &str) -> Res
             let (context, _) = names::find(service, caller, name, Usage::Read).await?;
             if context.state.is_final() {
                 let text = format!("context {name} has ended, and its grants with it");
-                return Err(Error::NotFound(text));
+                return Err(Error::unknown_context(name, text));
             }
             let key = service.layout()?.context_grants(&context.id);
             let found = service.read(Query::keys([key.clone()])).await?;
@@ -229,9 +229,9 @@ async fn check_known(service: &Service, grantee: &Grantee) -> Result<(), Error> 
 fn failure(object: &str, grantee: &Grantee, failed: FailedChange) -> Error {
     match &failed.error {
         ChangeError::NotFound | ChangeError::NotOwner => {
-            Error::NotFound(format!("{object} was deleted or handed over just now"))
+            Error::not_found(format!("{object} was deleted or handed over just now"))
         }
-        ChangeError::Grant(GrantError::Missing) => Error::NotFound(format!(
+        ChangeError::Grant(GrantError::Missing) => Error::not_found(format!(
             "{object} has no grant to {grantee}; the case of a name matters"
         )),
         ChangeError::Grant(GrantError::TooMany) => Error::Invalid(format!(
@@ -241,10 +241,12 @@ fn failure(object: &str, grantee: &Grantee, failed: FailedChange) -> Error {
             "{object} has a grant to user {known}: use that spelling, or revoke it first"
         )),
         ChangeError::Damaged(why) => Error::Internal(why.clone()),
-        _ if failed.is_in_doubt => Error::unavailable(format!(
-            "unknown: the store failed after the write ({}); repeat the request",
-            failed.reason()
-        )),
+        _ if failed.is_in_doubt => {
+            let reason = failed.reason();
+            let text =
+                format!("unknown: the store failed after the write ({reason}); repeat the request");
+            Error::outcome_unknown(text, 1)
+        }
         _ => Error::StoreUnavailable(failed.reason()),
     }
 }

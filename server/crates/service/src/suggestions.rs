@@ -2,9 +2,8 @@
 //!
 //! Only names that the caller could list are compared, so a suggestion reveals nothing.
 
-use super::contexts::names::{self, Usage};
 use super::grants::SharedContexts;
-use super::{Error, Service, binaries, contexts};
+use super::{Error, Name, Service, binaries, contexts};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::context::ContextRecord;
@@ -26,48 +25,31 @@ const MISSES_MAX: usize = 64;
 pub(super) struct RecentContexts {
     /// The live contexts, and when they were read.
     list: Mutex<Option<(Instant, Arc<[ContextRecord]>)>>,
-    /// When a context was found to be missing, by user and message.
+    /// When a context was found to be missing, by user and name.
     misses: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
-/// The names in a request.
-#[derive(Default)]
-pub struct Names {
-    pub binaries: Vec<String>,
-    pub context: Option<String>,
-}
-
-/// A name that does not exist, with the nearest one that does.
-pub enum Unknown {
-    Binary(Option<String>),
-    Context(Option<String>),
-}
-
-/// The name that the message of a "not found" is about. `None` if it is about something else, or
-/// the names cannot be listed.
-pub async fn unknown(
-    service: &Service,
-    caller: &Caller,
-    names: &Names,
-    message: &str,
-) -> Option<Unknown> {
-    let is_named = |name: &&String| {
-        let is_followed = |end: char| message.contains(&format!(" {name}{end}"));
-        message.ends_with(&format!(" {name}")) || " ;:".chars().any(is_followed)
-    };
-    if names.binaries.iter().any(|name| is_named(&name))
-        && let Ok(known) = binaries::list(service, caller).await
-    {
-        let mut named = names.binaries.iter().filter(is_named);
-        if let Some(name) = named.find(|name| !known.contains_key(*name)) {
-            return Some(Unknown::Binary(nearest(name, known.into_keys())));
+/// The nearest name that exists. `None` also if the names cannot be listed.
+pub async fn suggest(service: &Service, caller: &Caller, missing: &Name) -> Option<String> {
+    match missing {
+        Name::Binary(name) => {
+            let known = binaries::list(service, caller).await.ok()?;
+            nearest(name, known.into_keys().filter(|known| known != name))
         }
+        Name::Context(name) => nearest_context(service, caller, name).await,
     }
-    let name = names.context.as_ref().filter(is_named)?;
+}
+
+async fn nearest_context(service: &Service, caller: &Caller, name: &str) -> Option<String> {
+    caller.require(Permission::ContextsRead).ok()?;
     let misses = &service.recent_contexts.misses;
-    let miss = (caller.owner().to_owned(), message.to_owned());
+    let miss = (caller.owner().to_owned(), name.to_owned());
     let is_repeat = (lock(misses).get(&miss)).is_some_and(|at| at.elapsed() < MISS_REUSED_FOR);
-    let unknown = unknown_context(service, caller, name, is_repeat).await?;
+    let read = tokio::try_join!(
+        candidates(service, is_repeat),
+        SharedContexts::of(service, caller)
+    );
+    let (all, shared) = read.ok()?;
     if !is_repeat {
         let mut misses = lock(misses);
         misses.retain(|_, at| at.elapsed() < MISS_REUSED_FOR);
@@ -75,54 +57,24 @@ pub async fn unknown(
             misses.insert(miss, Instant::now());
         }
     }
-    Some(unknown)
+    let others = (all.iter().filter(|live| live.name != name))
+        .filter_map(|live| contexts::listed_name(live, caller, &shared))
+        .filter(|listed| *listed != name);
+    nearest(name, others.map(str::to_owned))
 }
 
-async fn unknown_context(
-    service: &Service,
-    caller: &Caller,
-    name: &str,
-    is_repeat: bool,
-) -> Option<Unknown> {
-    caller.require(Permission::ContextsRead).ok()?;
-    let read = tokio::try_join!(
-        candidates(service, is_repeat),
-        SharedContexts::of(service, caller)
-    );
-    let ((all, is_current), shared) = read.ok()?;
-    let known = all
-        .iter()
-        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)));
-    let (same, others): (Vec<_>, Vec<_>) =
-        known.partition(|(listed, stored)| *listed == name || *stored == name);
-    let exists = match is_current {
-        true => !same.is_empty(),
-        false if is_repeat => false,
-        false => match names::find(service, caller, name, Usage::Read).await {
-            Ok((last, _)) => !last.state.is_final(),
-            Err(Error::NotFound(_) | Error::NotTheOwner(_)) => false,
-            Err(_) => return None,
-        },
-    };
-    let others = others.into_iter().map(|(listed, _)| listed.to_owned());
-    (!exists).then(|| Unknown::Context(nearest(name, others)))
-}
-
-/// The live contexts, and whether they were read just now.
-async fn candidates(
-    service: &Service,
-    is_repeat: bool,
-) -> Result<(Arc<[ContextRecord]>, bool), Error> {
+/// The live contexts.
+async fn candidates(service: &Service, is_repeat: bool) -> Result<Arc<[ContextRecord]>, Error> {
     let recent = &service.recent_contexts.list;
     if let Some((at, all)) = &*lock(recent)
         && at.elapsed() < REUSED_FOR
         && (is_repeat || all.len() > CONTEXTS_READ_EACH_TIME_MAX)
     {
-        return Ok((Arc::clone(all), false));
+        return Ok(Arc::clone(all));
     }
     let all: Arc<[ContextRecord]> = contexts::all_live(service).await?.into();
     *lock(recent) = Some((Instant::now(), Arc::clone(&all)));
-    Ok((all, true))
+    Ok(all)
 }
 
 /// The name that differs least, by case, a slip or two, or the extension of its file.

@@ -184,7 +184,7 @@ function appendLog(piece) {
 async function readLog(signal) {
   const from = log.offset ?? -LOG_TAIL_BYTES;
   const response = await fetchLog(`${log.element.dataset.source}?follow=true&from=${from}`, { signal });
-  if (!response.ok) throw new Error(explain(response.status, await response.text()));
+  if (!response.ok) throw new Error(explain(response.status, response.headers.get("doyen-error"), await response.text()));
   const header = (name) => response.headers.get(`doyen-log-${name}`);
   const skipped = Number(header("offset")) - (log.offset ?? 0);
   if (skipped > 0) appendLog(`[${skipped} bytes are not shown]\n`);
@@ -225,8 +225,8 @@ connect();
 
 // Actions
 
-function explain(status, text) {
-  if (status === 403 && text.includes("Origin")) {
+function explain(status, code, text) {
+  if (code === "origin-refused") {
     return `Add ${location.origin} to doyen.allowed-origins to use actions under this name.`;
   }
   try {
@@ -247,8 +247,9 @@ function call(method, path, { body, headers = {}, progress } = {}) {
     request.onerror = () => reject(new Error("The connection failed; the action may or may not have happened."));
     request.onload = () => {
       const { status, responseText } = request;
+      const code = request.getResponseHeader("doyen-error");
       if (status < 300) resolve(responseText);
-      else reject(Object.assign(new Error(explain(status, responseText)), { status }));
+      else reject(Object.assign(new Error(explain(status, code, responseText)), { status }));
     };
     request.send(body);
   });

@@ -123,12 +123,9 @@ impl Description {
         let known = known.and_then(|response| response["description"].as_str());
         let text = known.map_or_else(|| text.to_owned(), |known| format!("{known} {text}"));
         let errors = self.errors.clone();
-        self.json(status, &errors, &text).detail(
-            status,
-            "content",
-            TEXT,
-            json!({"schema": string()}),
-        )
+        self.json(status, &errors, &text)
+            .detail(status, "content", TEXT, json!({"schema": string()}))
+            .header(status, "Doyen-Error", &string(), "The error code.")
     }
 
     /// A header of a response that was described before.

@@ -3,25 +3,46 @@
 
 use axum::http::HeaderValue;
 use axum::response::Response;
-use doyen_service::Error;
+use doyen_service::{Error, Name};
 
-#[derive(Clone, Copy)]
-pub(crate) enum ErrorCode {
-    /// A context is still starting or stopping.
-    InProgress,
-    /// The wait for a job or its kill has ended, and that goes on.
-    WaitTimeout,
-    RequestTimeout,
-    Overloaded,
-    InUse,
-    QuotaExceeded,
-    SettingLocked,
-    MissingPermission,
-    TokenExpired,
-    NotFound,
-    UnknownBinary,
-    UnknownContext,
-    Other,
+macro_rules! codes {
+    ($($code:ident $name:literal $meaning:literal,)*) => {
+        /// A name is never changed or removed.
+        #[derive(Clone, Copy)]
+        pub(crate) enum ErrorCode {
+            $(#[doc = $meaning] $code,)*
+        }
+
+        impl ErrorCode {
+            /// All codes with their meanings, as a list in Markdown.
+            pub(crate) const LIST: &str = concat!($("- `", $name, "`: ", $meaning, "\n",)*);
+
+            const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$code => $name,)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    InProgress "in-progress" "a context, batch or session is still starting or stopping",
+    OutcomeUnknown "outcome-unknown" "a write was sent, and may have been carried out",
+    ContextUnavailable "context-unavailable" "the context is restarting; no job was stored",
+    Overloaded "overloaded" "a limit is reached, and nothing was written",
+    WaitTimeout "wait-timeout" "the wait has ended, and the job or its kill goes on",
+    RequestTimeout "request-timeout" "the server's timeout for a request has expired",
+    TokenExpired "token-expired" "the token has expired",
+    MissingPermission "missing-permission" "the user lacks a permission",
+    OriginRefused "origin-refused" "the `Origin` is not allowed",
+    InUse "in-use" "a job uses the binary",
+    SettingLocked "setting-locked" "a setting breaks a rule of the operator",
+    QuotaExceeded "quota-exceeded" "a quota has no room",
+    NotFound "not-found" "there is no such object, or it belongs to another user",
+    UnknownBinary "unknown-binary" "the same for a binary",
+    UnknownContext "unknown-context" "the same for a context",
+    Other "other" "any other error",
 }
 
 impl ErrorCode {
@@ -29,13 +50,19 @@ impl ErrorCode {
     pub(super) const fn of(error: &Error) -> Self {
         match error {
             Error::InProgress(_) => Self::InProgress,
+            Error::OutcomeUnknown { .. } => Self::OutcomeUnknown,
+            Error::ContextUnavailable(_) => Self::ContextUnavailable,
             Error::TimedOut(_) => Self::WaitTimeout,
             Error::Overloaded { .. } => Self::Overloaded,
             Error::InUse(_) => Self::InUse,
             Error::QuotaExceeded(_) => Self::QuotaExceeded,
             Error::SettingLocked(_) => Self::SettingLocked,
             Error::Forbidden(_) => Self::MissingPermission,
-            Error::NotFound(_) | Error::NotTheOwner(_) => Self::NotFound,
+            Error::NotFound(missing) | Error::NotTheOwner(missing) => match missing.name {
+                Some(Name::Binary(_)) => Self::UnknownBinary,
+                Some(Name::Context(_)) => Self::UnknownContext,
+                None => Self::NotFound,
+            },
             _ => Self::Other,
         }
     }
@@ -45,22 +72,18 @@ impl ErrorCode {
         response.headers_mut().insert("doyen-error", value);
         response
     }
+}
 
-    const fn name(self) -> &'static str {
-        match self {
-            Self::InProgress => "in-progress",
-            Self::WaitTimeout => "wait-timeout",
-            Self::RequestTimeout => "request-timeout",
-            Self::Overloaded => "overloaded",
-            Self::InUse => "in-use",
-            Self::QuotaExceeded => "quota-exceeded",
-            Self::SettingLocked => "setting-locked",
-            Self::MissingPermission => "missing-permission",
-            Self::TokenExpired => "token-expired",
-            Self::NotFound => "not-found",
-            Self::UnknownBinary => "unknown-binary",
-            Self::UnknownContext => "unknown-context",
-            Self::Other => "other",
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_book_has_every_code() {
+        let book = include_str!("../../../../../docs/src/reference/rest.md");
+        for line in ErrorCode::LIST.lines() {
+            let (name, _) = line["- ".len()..].split_once(':').unwrap();
+            assert!(book.contains(name), "{name}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Checks of the `Host` and `Origin` headers.
 
+use super::error_code::ErrorCode;
 use super::reply;
 use super::server::Peer;
 use crate::App;
@@ -41,7 +42,7 @@ pub(crate) fn refusal<B>(app: &App, request: &Request<B>) -> Option<Response> {
         return None;
     }
     let text = "Requests of web pages of this origin are not allowed: send no Origin header.";
-    Some(reply::text(StatusCode::FORBIDDEN, text))
+    Some(ErrorCode::OriginRefused.mark(reply::text(StatusCode::FORBIDDEN, text)))
 }
 
 /// Whether the request comes from this host and names it so, through no proxy, and from this server's own

@@ -57,17 +57,14 @@ impl Failure {
 }
 
 pub(crate) fn of_error(failure: Error) -> Response {
-    let (code, text) = (ErrorCode::of(&failure), failure.to_string());
-    let mut response = code.mark(without_code(failure));
-    if matches!(code, ErrorCode::NotFound) {
-        response.extensions_mut().insert(NotFound(text));
+    let missing = failure.missing().cloned();
+    let mut response = ErrorCode::of(&failure).mark(without_code(failure));
+    if let Some(missing) = missing {
+        // A suggestion is added later.
+        response.extensions_mut().insert(missing);
     }
     response
 }
-
-/// The message of a 404, kept beside it so that a suggestion can be added.
-#[derive(Clone)]
-pub(crate) struct NotFound(pub(crate) String);
 
 /// The statuses, labels and classes are spark-jobserver's.
 fn without_code(failure: Error) -> Response {
@@ -102,8 +99,12 @@ fn without_code(failure: Error) -> Response {
         Error::LoadingFailed(cause) => exception(bad, "JOB LOADING FAILED", cause),
         Error::ContextFailed(cause) => exception(internal, "ERROR", cause),
         Error::TimedOut(_) => thrown("ERROR", "akka.pattern.AskTimeoutException"),
-        Error::InProgress(_) => unavailable("ERROR", &text, IN_PROGRESS_RETRY),
-        Error::Unavailable { retry_after, .. } => unavailable("ERROR", &text, retry_after),
+        Error::InProgress(_) | Error::ContextUnavailable(_) => {
+            unavailable("ERROR", &text, IN_PROGRESS_RETRY)
+        }
+        Error::Unavailable { retry_after, .. } | Error::OutcomeUnknown { retry_after, .. } => {
+            unavailable("ERROR", &text, retry_after)
+        }
         Error::Overloaded {
             cause, retry_after, ..
         } => {

@@ -89,8 +89,8 @@ pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
     };
     let batch = match batches::create(&app.service, &client(app, request)?, batch).await {
         // A hidden upload gets the response to a missing one.
-        Err(Error::NotTheOwner(text)) => {
-            let missing = reply::of_error(Error::Invalid(text));
+        Err(Error::NotTheOwner(hidden)) => {
+            let missing = reply::of_error(Error::Invalid(hidden.message));
             return Ok(Refusal::of_other_user(missing));
         }
         created => created?,

@@ -6,6 +6,7 @@ use super::{
     applications, binaries, cluster, contexts, data, events, grants, jobs, metrics, spares,
 };
 use crate::description::{Description, common};
+use crate::http::error_code::ErrorCode;
 use crate::http::operation::{OPERATIONS, Operation};
 use crate::http::reply::{self, ErrorResponse, Success};
 use crate::livy;
@@ -23,7 +24,9 @@ The REST API of Doyen, a highly available Spark job server. It is a superset of 
 
 Every server serves every operation. After a lost connection or a 503, repeat the request at any \
 server; with an `Idempotency-Key`, a repeat creates nothing twice. A login is needed only if the \
-server is configured for one.";
+server is configured for one.
+
+The header `Doyen-Error` tells errors of one status apart. Treat an unknown or absent code as `other`.";
 
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
@@ -79,7 +82,7 @@ fn document() -> Value {
         "info": {
             "title": "Doyen",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": INTRODUCTION,
+            "description": format!("{INTRODUCTION}\n\n{}", ErrorCode::LIST),
             "license": {"name": "Apache License 2.0", "identifier": env!("CARGO_PKG_LICENSE")},
         },
         "security": common::security(),

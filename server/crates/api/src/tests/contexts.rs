@@ -453,3 +453,28 @@ async fn a_repeated_miss_reads_the_contexts_once_a_second() {
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
     assert!(suggests().await);
 }
+
+#[tokio::test]
+async fn the_code_of_an_error_names_its_cause() {
+    for (answer, code) in [
+        (Answer::Unknown, "outcome-unknown"),
+        (Answer::CallInProgress { context: id() }, "in-progress"),
+        (Answer::Call(CallOutcome::Expired), "other"),
+    ] {
+        let world = World::new();
+        let seen = world
+            .will_answer(answer)
+            .send("POST /contexts/etl", &[], "")
+            .await;
+        assert_eq!(seen.header("doyen-error"), Some(code));
+        assert_eq!(seen.status, 503);
+    }
+    for (path, code) in [
+        ("/contexts/etl", "unknown-context"),
+        ("/binaries/etl", "unknown-binary"),
+        ("/jobs/etl", "not-found"),
+    ] {
+        let world = World::new();
+        assert_eq!(world.get(path).await.header("doyen-error"), Some(code));
+    }
+}

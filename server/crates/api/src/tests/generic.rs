@@ -183,6 +183,8 @@ async fn foreign_origins_are_refused_unless_listed() {
         assert_eq!(seen.status.as_u16(), status, "{origin}");
         let allowed = (status == 200).then_some(origin);
         assert_eq!(seen.header("access-control-allow-origin"), allowed);
+        let code = (status == 403).then_some("origin-refused");
+        assert_eq!(seen.header("doyen-error"), code);
     }
     let asks = [
         "origin: https://ui.example",

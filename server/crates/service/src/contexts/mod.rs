@@ -235,7 +235,7 @@ pub async fn create(
         && let Some(what) = service.gateway.waiting_for(&context).await
     {
         return Err(Error::InProgress(format!(
-            "context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
+            "in progress: context {name} ({id}) waits for {what}; ask GET /contexts/<name>"
         )));
     }
     match answer {
@@ -321,7 +321,7 @@ pub(super) fn failure(service: &Service, name: &str, answer: Answer) -> Error {
             Error::unavailable("no singleton holder decided the request in time; try again")
         }
         Answer::CallInProgress { context } => Error::InProgress(format!(
-            "context {name} ({context}); ask GET /contexts/<name>"
+            "in progress: context {name} ({context}); ask GET /contexts/<name>"
         )),
         other => service.undecided(other),
     }

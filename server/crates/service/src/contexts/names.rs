@@ -3,7 +3,7 @@
 
 use super::history::describe_end;
 use crate::grants::Kind;
-use crate::{Error, Service, idempotency};
+use crate::{Error, Name, Service, idempotency};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
@@ -61,10 +61,11 @@ pub(crate) enum Usage {
 impl Usage {
     /// Both messages are spark-jobserver's.
     pub(crate) fn not_found(self, name: &str) -> Error {
-        Error::NotFound(match self {
+        let message = match self {
             Self::Read => format!("can't find context with name {name}"),
             Self::Write | Self::Stop => format!("context {name} not found"),
-        })
+        };
+        Error::unknown_context(name, message)
     }
 
     const fn needs(self) -> Right {
@@ -164,14 +165,9 @@ pub async fn explain_missing(
     name: &str,
     error: Error,
 ) -> Error {
-    let is_about_context = |text: &str| {
-        let names = [name.to_owned(), caller.stored_name(name)];
-        names
-            .iter()
-            .any(|name| text == Usage::Write.not_found(name).to_string())
-    };
-    let text = match error {
-        Error::NotFound(text) if is_about_context(&text) => text,
+    let names = [name.to_owned(), caller.stored_name(name)].map(|name| Some(Name::Context(name)));
+    let mut missing = match error {
+        Error::NotFound(missing) if names.contains(&missing.name) => missing,
         other => return other,
     };
     let last = match caller.has(Permission::ContextsRead) {
@@ -179,10 +175,8 @@ pub async fn explain_missing(
         false => None,
     };
     let end = last.and_then(|(last, _)| Some((instant(last.ended?), describe_end(&last)?)));
-    Error::NotFound(match end {
-        Some((at, cause)) => format!("{text}: it ended at {at}. {cause}"),
-        None => text,
-    })
+    (missing.message).extend(end.map(|(at, cause)| format!(": it ended at {at}. {cause}")));
+    Error::NotFound(missing)
 }
 
 /// With proxy users, the caller's own namespace comes first. The stored name works too, because

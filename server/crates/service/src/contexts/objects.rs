@@ -54,7 +54,7 @@ pub async fn delete(
 ) -> Result<Dropped, Error> {
     caller.require(Permission::ObjectsDelete)?;
     let key = request_drop(service, caller, context, object).await?;
-    let missing = || Error::NotFound(format!("context {context} has no named object {object}"));
+    let missing = || Error::not_found(format!("context {context} has no named object {object}"));
     let key = key.ok_or_else(missing)?;
     let confirmed = async {
         loop {

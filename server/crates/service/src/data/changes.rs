@@ -64,7 +64,7 @@ pub(super) async fn remove_one(
     let edit = Edit::delete_data_file(key, file.object).of_own_files(Box::new(caller.clone()));
     let changed = change(service, edit, service.settings.gateway_hold).await?;
     let changed = changed.map_err(|failed| match failed.error {
-        ChangeError::NotFound => Error::NotFound(format!("No such data file {}", file.name)),
+        ChangeError::NotFound => Error::not_found(format!("No such data file {}", file.name)),
         _ => failure(failed),
     })?;
     release(service, changed).await;
@@ -97,7 +97,7 @@ fn failure(failed: FailedChange) -> Error {
             let reason = failed.reason();
             let text =
                 format!("unknown: the store failed after the write ({reason}); see GET /data");
-            Error::unavailable(text)
+            Error::outcome_unknown(text, 1)
         }
         _ => Error::StoreUnavailable(failed.reason()),
     }

@@ -148,7 +148,7 @@ pub(super) async fn find(
     name: &str,
     needed: Right,
 ) -> Result<(Key, DataRecord), Error> {
-    let missing = || Error::NotFound(format!("No such data file {name}"));
+    let missing = || Error::not_found(format!("No such data file {name}"));
     let key = service.layout()?.data_file(name).ok_or_else(missing)?;
     let query = Query::keys([key.clone()]);
     let found = service

@@ -433,11 +433,12 @@ impl<'a> Files<'a> {
 
     /// The newest version of a binary. Its name gets the ending of its type.
     async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
-        let missing = |absent: Absent| {
-            absent.error(format!(
+        let missing =
+            |absent: Absent| {
+                absent.error(binary, format!(
                 "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
             ))
-        };
+            };
         let newest = binaries::newest(self.service, self.caller, binary).await;
         let newest = newest.and_then(|found| found.map_err(missing)).map(Some);
         let newest = idempotency::unless_known(self.service, self.key, newest).await?;

@@ -339,7 +339,7 @@ pub(super) fn executable(job: &JobRecord) -> Option<&ClassPathEntry> {
 }
 
 pub fn not_found(id: &str) -> Error {
-    Error::NotFound(format!("No such job ID {id}"))
+    Error::not_found(format!("No such job ID {id}"))
 }
 
 #[cfg(test)]

@@ -303,7 +303,7 @@ async fn check_entry(
 }
 
 fn gone(job: &JobRecord, reason: &str) -> Error {
-    Error::NotFound(format!("job {} cannot be run again: {reason}", job.id))
+    Error::not_found(format!("job {} cannot be run again: {reason}", job.id))
 }
 
 #[cfg(test)]

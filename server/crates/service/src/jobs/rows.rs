@@ -104,7 +104,7 @@ pub async fn open(
 fn result_of(job: &JobRecord) -> Result<QueryResult, Error> {
     let (id, status) = (&job.id, job.status());
     match (&job.state, &job.result) {
-        _ if job.main_class != QUERY_CLASS => Err(Error::NotFound(format!(
+        _ if job.main_class != QUERY_CLASS => Err(Error::not_found(format!(
             "job {id} is no query, so it has no rows; GET /jobs/{id} has its result"
         ))),
         (JobState::Finished, Some(Payload::Inline(text))) => {

@@ -306,14 +306,16 @@ impl Request<'_> {
             (Answer::JobNotFound, _) => Error::unavailable(
                 "the job was refused; another request of its Idempotency-Key got the reason",
             ),
-            (Answer::CallInProgress { .. }, None) => Error::in_progress(format!(
+            (Answer::CallInProgress { .. }, None) => Error::ContextUnavailable(format!(
                 "context {name} is restarting, or its driver does not respond; submit the job again"
             )),
             (Answer::CallInProgress { context }, Some(own)) => {
                 // The context of an earlier request with this key has another name.
                 let is_ours = own.as_str() == context.as_str();
                 let name = if is_ours { name } else { context.as_str() };
-                Error::InProgress(format!("ad-hoc context {name} is still starting"))
+                Error::InProgress(format!(
+                    "in progress: ad-hoc context {name} is still starting"
+                ))
             }
             (Answer::Call(CallOutcome::ContextFailed { error, .. }), Some(_)) => {
                 // spark-jobserver wraps the cause.
@@ -338,7 +340,7 @@ impl Request<'_> {
             }
             JobRefusal::ValidationFailed { error } => Error::ValidationFailed(error),
             JobRefusal::ClassNotFound => {
-                Error::NotFound(format!("classPath {} not found", self.main_class))
+                Error::not_found(format!("classPath {} not found", self.main_class))
             }
             JobRefusal::LoadingFailed { error } => Error::LoadingFailed(error),
             JobRefusal::WrongType => Error::Invalid("Invalid job type for this context".to_owned()),

@@ -81,7 +81,7 @@ pub async fn create(
         .await
         .map_err(|error| match error {
             // To Livy's clients, 404 means that a batch is missing.
-            Error::NotFound(text) => Error::Invalid(text),
+            Error::NotFound(missing) => Error::Invalid(missing.message),
             other => other,
         })?;
     let Place::Own { prefix, settings } = prepared.place else {

@@ -20,7 +20,7 @@ pub(super) use reconciler::start;
 use super::catalog::transaction_id;
 use super::limits::deadline;
 use super::turns::Turns;
-use super::{Error, NAME_BYTES_MAX, Service, quotas};
+use super::{Error, IN_PROGRESS_RETRY, NAME_BYTES_MAX, Service, quotas};
 use doyen_auth::caller::Caller;
 use doyen_config::features::livy::RETENTION;
 use doyen_core::identity::ContextId;
@@ -383,7 +383,7 @@ pub(crate) async fn list(
 
 /// Livy has these words for batches too, and some clients look for them.
 fn not_found(kind: Kind, id: &str) -> Error {
-    Error::NotFound(match kind {
+    Error::not_found(match kind {
         Kind::Batch => format!("Session '{id}' not found: there is no such batch."),
         Kind::Session => format!("Session '{id}' not found."),
     })
@@ -402,14 +402,15 @@ pub(crate) fn failure(kind: Kind, id: &str, error: OperationError) -> Error {
             Error::Invalid(format!("{what} {id} is still starting"))
         }
         OperationError::NotReady(_) => Error::Invalid(format!("{what} {id} has ended")),
-        OperationError::InProgress => Error::in_progress(format!(
+        OperationError::InProgress => Error::InProgress(format!(
             "{what} {id} is still stopping; the request goes on"
         )),
         OperationError::Unavailable(reason) => Error::StoreUnavailable(reason),
-        OperationError::Unknown => Error::in_progress(
+        OperationError::Unknown => Error::outcome_unknown(
             "the store is unavailable, and the request may have been carried out: look before you \
              repeat it"
                 .to_owned(),
+            IN_PROGRESS_RETRY,
         ),
         other => {
             tracing::error!(error = ?other, "a request of Livy's API has failed");

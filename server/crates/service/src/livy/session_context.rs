@@ -51,7 +51,7 @@ pub(super) async fn resolve(
     };
     found.map_err(|error| match error {
         // To Livy's clients, 404 means that a session is missing.
-        Error::NotFound(text) | Error::NotTheOwner(text) => Error::Invalid(text),
+        Error::NotFound(missing) | Error::NotTheOwner(missing) => Error::Invalid(missing.message),
         other => other,
     })
 }

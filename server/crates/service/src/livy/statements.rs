@@ -132,7 +132,7 @@ pub async fn get(
     let wanted = number.parse().map_or(0..0, |n: u32| n..n.saturating_add(1));
     let report = sessions::act(service, client, id, Action::Get(wanted)).await?;
     let found = report.statements.first().ok_or_else(|| {
-        Error::NotFound(format!(
+        Error::not_found(format!(
             "Statement {number} not found: a session keeps its last 100"
         ))
     })?;
@@ -347,7 +347,9 @@ async fn checked_config(
     client.patiently(attached).await?;
     match private_uploads::check_config(service, caller, &config).await {
         // To Livy's clients, 404 means that a session is missing.
-        Err(Error::NotFound(text) | Error::NotTheOwner(text)) => Err(Error::Invalid(text)),
+        Err(Error::NotFound(missing) | Error::NotTheOwner(missing)) => {
+            Err(Error::Invalid(missing.message))
+        }
         checked => checked.map(|()| (config, code)),
     }
 }

@@ -4,7 +4,7 @@
 pub mod usage;
 
 use super::turns::Turns;
-use super::{Error, Service};
+use super::{Error, IN_PROGRESS_RETRY, Service};
 use doyen_auth::ANONYMOUS;
 use doyen_auth::caller::Caller;
 use doyen_config::features::quotas::QuotaSettings;
@@ -121,10 +121,13 @@ pub(super) fn is_brief(refusal: &Refusal) -> bool {
 
 pub(super) fn error_of(service: &Service, refusal: &Refusal) -> Error {
     match refusal.is_in_doubt {
-        true => Error::in_progress(format!(
-            "unknown: the store failed after the write, which may have been carried out; {}",
-            describe(&refusal.exceeded)
-        )),
+        true => Error::outcome_unknown(
+            format!(
+                "unknown: the store failed after the write, which may have been carried out; {}",
+                describe(&refusal.exceeded)
+            ),
+            IN_PROGRESS_RETRY,
+        ),
         false => refuse(service, &refusal.exceeded),
     }
 }

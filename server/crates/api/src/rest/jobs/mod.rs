@@ -68,7 +68,7 @@ pub(super) async fn kill(app: &App, request: &ApiRequest) -> Outcome {
         Killed::TooLate(job) => match (job.state, job.error) {
             (JobState::Error, Some(error)) => ("ERROR", Some(error.into())),
             (JobState::Finished | JobState::Killed, _) => {
-                return Err(Error::NotFound(format!("No running job with ID {id}")).into());
+                return Err(Error::not_found(format!("No running job with ID {id}")).into());
             }
             (JobState::Refused { .. }, _) => return Err(jobs::not_found(id).into()),
             (JobState::Error | JobState::Submitted | JobState::Running, _) => {

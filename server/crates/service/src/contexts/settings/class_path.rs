@@ -93,7 +93,7 @@ async fn jar(
     let newest = match binaries::newest(service, caller, name).await? {
         Ok(newest) => newest,
         Err(absent) => {
-            return Ok(Err(absent.error(format!(
+            return Ok(Err(absent.error(name, format!(
                 "binary {name} of the context's class path not found: upload it as a JAR, or give \
                  a URI, as file:///path/to/it.jar"
             ))));
