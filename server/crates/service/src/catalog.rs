@@ -65,9 +65,12 @@ pub(super) fn transaction_id(service: &Service) -> TransactionId {
 #[async_trait]
 impl TaskStore for Service {
     async fn read_for_task(&self, query: Query) -> ReadOutcome {
-        match self.try_read(query).await {
+        match self.read(query).await {
             Ok(found) => ReadOutcome::Snapshot(Arc::unwrap_or_clone(found)),
-            Err(reason) => ReadOutcome::Failed { reason },
+            Err(Error::StoreUnavailable(reason)) => ReadOutcome::Failed { reason },
+            Err(error) => ReadOutcome::Failed {
+                reason: error.to_string(),
+            },
         }
     }
 

@@ -13,28 +13,28 @@ const TEXT_BYTES_MAX: usize = 1024;
 const CLASS_PATH_BYTES_MAX: usize = 16 * 1024;
 
 /// Checks the limits of a job's class and class path.
-pub fn check(main_class: &str, entries: &[String]) -> Result<(), String> {
+pub fn check(main_class: &str, entries: &[String]) -> Result<(), Error> {
     check_entries(entries)?;
     let length = main_class.len();
     match length > TEXT_BYTES_MAX {
-        true => Err(format!(
+        true => Err(Error::Invalid(format!(
             "a class's name of {length} bytes: at most {TEXT_BYTES_MAX}"
-        )),
+        ))),
         false => Ok(()),
     }
 }
 
 /// Checks the limits of a class path.
-pub(super) fn check_entries(entries: &[String]) -> Result<(), String> {
+pub(super) fn check_entries(entries: &[String]) -> Result<(), Error> {
     let bytes: usize = entries.iter().map(String::len).sum();
     if entries.len() > ENTRIES_MAX
         || bytes > CLASS_PATH_BYTES_MAX
         || entries.iter().any(|entry| entry.len() > TEXT_BYTES_MAX)
     {
-        return Err(format!(
+        return Err(Error::Invalid(format!(
             "a class path has at most {ENTRIES_MAX} entries and {CLASS_PATH_BYTES_MAX} bytes, an \
              entry at most {TEXT_BYTES_MAX}"
-        ));
+        )));
     }
     Ok(())
 }

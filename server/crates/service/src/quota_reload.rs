@@ -50,8 +50,7 @@ async fn until_invalidated(service: &Service) {
 async fn invalidate_all(service: &Service) -> Result<(), Error> {
     let mut next = Some(quota_records(&service.layout()?));
     while let Some(query) = next {
-        let found = service.try_read(query.clone()).await;
-        let found = found.map_err(Error::StoreUnavailable)?;
+        let found = service.read(query.clone()).await?;
         for key in found.records.keys() {
             invalidate(service, key).await?;
         }
@@ -62,8 +61,7 @@ async fn invalidate_all(service: &Service) -> Result<(), Error> {
 
 async fn invalidate(service: &Service, key: &Key) -> Result<(), Error> {
     for _ in 0..ATTEMPTS_MAX {
-        let found = service.try_read(Query::keys([key.clone()])).await;
-        let found = found.map_err(Error::StoreUnavailable)?;
+        let found = service.read(Query::keys([key.clone()])).await?;
         let Some(transaction) = invalidate_bound(&found, key, transaction_id(service)) else {
             return Ok(());
         };

@@ -68,16 +68,13 @@ impl Service {
 
     /// One read; its barrier begins now.
     pub(super) async fn read(&self, query: Query) -> Result<Arc<Snapshot>, Error> {
-        self.try_read(query).await.map_err(Error::StoreUnavailable)
-    }
-
-    /// The same, with the reason of a failure.
-    pub(super) async fn try_read(&self, query: Query) -> Result<Arc<Snapshot>, String> {
         let deadline = self.settings.read_deadline;
-        match tokio::time::timeout(deadline, self.rounds.read(query)).await {
-            Ok(found) => found.map_err(|reason| reason.to_string()),
-            Err(_) => Err(format!("no response within {} ms", deadline.as_millis())),
-        }
+        let reason = match tokio::time::timeout(deadline, self.rounds.read(query)).await {
+            Ok(Ok(found)) => return Ok(found),
+            Ok(Err(reason)) => reason.to_string(),
+            Err(_) => format!("no response within {} ms", deadline.as_millis()),
+        };
+        Err(Error::StoreUnavailable(reason))
     }
 
     /// Repeats an operation until `timeout` has passed, while the store is unavailable.

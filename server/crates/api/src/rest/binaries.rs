@@ -4,7 +4,7 @@ use crate::App;
 use crate::description::common::name;
 use crate::description::{Description, binary, schema};
 use crate::http::body::{Bounded, announced};
-use crate::http::reply::{self, Outcome};
+use crate::http::reply::{self, Failure, Outcome};
 use crate::http::request::ApiRequest;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
@@ -151,17 +151,8 @@ pub(super) async fn versions(app: &App, request: &ApiRequest) -> Outcome {
 pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outcome {
     let content = Bounded::upload(app, &request.headers, body)?.into_stream();
     let length = announced(&request.headers);
-    let (binary_type, is_archive) = binary_type(&request.headers).map_err(|content_type| {
-        let text = format!("Unsupported binary type {content_type}: {ACCEPTED_TYPES}");
-        reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text)
-    })?;
-    let (name, format) = (
-        request.segment(1),
-        Format {
-            binary_type,
-            is_archive,
-        },
-    );
+    let name = request.segment(1);
+    let format = format_of(&request.headers)?;
     let Uploaded { sha256, warning } =
         binaries::upload(&app.service, &request.caller, name, format, length, content).await?;
     let mut response = reply::success_with(StatusCode::CREATED, None, Vec::from_iter(warning));
@@ -169,9 +160,9 @@ pub(super) async fn upload(app: &App, request: &ApiRequest, body: Body) -> Outco
     Ok(response)
 }
 
-/// The type that the content type names, and whether it is a ZIP archive; else the content type as
-/// it is refused. Python that is no wheel is stored as `Egg`, which every release can read.
-fn binary_type(headers: &HeaderMap) -> Result<(job::BinaryType, bool), String> {
+/// The format that the content type names. Python that is no wheel is stored as `Egg`, which every
+/// release can read.
+fn format_of(headers: &HeaderMap) -> Result<Format, Failure> {
     let given = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let mut parts = given.unwrap_or("application/octet-stream").split(';');
     let media = parts.next().unwrap_or("").trim().to_ascii_lowercase();
@@ -183,19 +174,25 @@ fn binary_type(headers: &HeaderMap) -> Result<(job::BinaryType, bool), String> {
     let shown = [&[media.as_str()], parameters.as_slice()]
         .concat()
         .join("; ");
-    match media.as_str() {
-        _ if !only_charset => Err(shown),
-        "application/java-archive" | "application/x-java-archive" => {
-            Ok((job::BinaryType::Jar, true))
-        }
+    let unsupported = || {
+        let text = format!("Unsupported binary type {shown}: {ACCEPTED_TYPES}");
+        reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text).into()
+    };
+    let (binary_type, is_archive) = match media.as_str() {
+        _ if !only_charset => return Err(unsupported()),
+        "application/java-archive" | "application/x-java-archive" => (job::BinaryType::Jar, true),
         "application/python-egg" | "application/python-archive" | "application/zip" => {
-            Ok((job::BinaryType::Egg, true))
+            (job::BinaryType::Egg, true)
         }
-        "text/x-python" | "application/x-python" => Ok((job::BinaryType::Egg, false)),
-        "application/python-wheel" => Ok((job::BinaryType::Wheel, true)),
-        "application/x-executable" => Ok((job::BinaryType::Executable, false)),
-        _ => Err(shown),
-    }
+        "text/x-python" | "application/x-python" => (job::BinaryType::Egg, false),
+        "application/python-wheel" => (job::BinaryType::Wheel, true),
+        "application/x-executable" => (job::BinaryType::Executable, false),
+        _ => return Err(unsupported()),
+    };
+    Ok(Format {
+        binary_type,
+        is_archive,
+    })
 }
 
 pub(super) async fn delete(app: &App, request: &ApiRequest) -> Outcome {

@@ -142,14 +142,14 @@ async fn resolve(service: &Service) -> Option<Vec<Pool>> {
         {
             Ok(resolved) => Template::new(service, pool, &resolved.text),
             Err(error) if error.is_transient() => return None,
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         };
-        if let Err(reason) = &template
+        if let Err(error) = &template
             && !matches!(lock(&service.templates).get(&pool.name), Some(Err(_)))
         {
             tracing::error!(
                 pool = pool.name,
-                reason,
+                reason = error.to_string(),
                 "a pool of doyen.spares stays empty"
             );
         }
@@ -189,7 +189,7 @@ pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<PoolStatus>,
     let mut pools = of_contexts(service, &contexts).await?;
     for pool in &mut pools {
         let refused = match lock(&service.templates).get(&pool.name) {
-            Some(Err(reason)) => Some(JobError::new("doyen.InvalidTemplate", reason.clone())),
+            Some(Err(error)) => Some(JobError::new("doyen.InvalidTemplate", error.to_string())),
             Some(Ok(_)) | None => None,
         };
         pool.failure = match refused {

@@ -52,10 +52,7 @@ pub async fn upload<E: From<Error>>(
         .require(Permission::DataUpload)
         .map_err(Error::from)?;
     service.check_ready()?;
-    check_prefix(prefix).map_err(|why| {
-        let shown = &prefix[..prefix.floor_char_boundary(PREFIX_BYTES_MAX)];
-        Error::Invalid(format!("Failed to store data file '{shown}'. {why}"))
-    })?;
+    check_prefix(prefix)?;
     changes::check_room(service).await?;
     let account = quotas::account(service, caller).await?;
     let expected = upload::Expected {
@@ -75,15 +72,19 @@ pub async fn upload<E: From<Error>>(
 }
 
 /// Clients may use a name as that of a local file, so it must not read as a path.
-fn check_prefix(prefix: &str) -> Result<(), String> {
+fn check_prefix(prefix: &str) -> Result<(), Error> {
     let is_forbidden = |c: char| c == '/' || c == '\\' || c.is_control();
-    if prefix.is_empty() || prefix.len() > PREFIX_BYTES_MAX {
-        Err(format!("A name has 1 to {PREFIX_BYTES_MAX} bytes."))
+    let why = if prefix.is_empty() || prefix.len() > PREFIX_BYTES_MAX {
+        format!("A name has 1 to {PREFIX_BYTES_MAX} bytes.")
     } else if prefix.contains("..") || prefix.contains(is_forbidden) {
-        Err("A name must not contain `..`, slashes or control characters.".to_owned())
+        "A name must not contain `..`, slashes or control characters.".to_owned()
     } else {
-        Ok(())
-    }
+        return Ok(());
+    };
+    let shown = &prefix[..prefix.floor_char_boundary(PREFIX_BYTES_MAX)];
+    Err(Error::Invalid(format!(
+        "Failed to store data file '{shown}'. {why}"
+    )))
 }
 
 /// The length of a file, and its content.

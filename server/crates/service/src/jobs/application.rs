@@ -163,7 +163,7 @@ pub async fn prepare(
     spec.check().map_err(Error::Invalid)?;
     let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
-    class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
+    class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
     let config = spec.to_config();
     let data_files = private_uploads::check_config(service, caller, &config).await;
     idempotency::unless_known(service, key, data_files).await?;

@@ -93,7 +93,7 @@ pub async fn submit(
     job: Submission<'_>,
 ) -> Result<Submitted, Error> {
     caller.require(Permission::JobsStart)?;
-    class_path::check(job.main_class, job.class_path).map_err(Error::Invalid)?;
+    class_path::check(job.main_class, job.class_path)?;
     service.check_ready()?;
     let key = job.key.as_ref();
     let named = match job.context {

@@ -5,6 +5,7 @@ use crate::App;
 use crate::http::body::{self, Limit};
 use crate::http::reply::{Failure, Outcome};
 use crate::http::request::ApiRequest;
+use anyhow::{Context, bail};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
@@ -76,7 +77,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
             // Each parameter becomes an object.
             allowance::spend_on_json(&text.replace(':', "{")).map_err(Error::from)?;
         }
-        let config = config(&text).map_err(Error::Invalid)?;
+        let config = config(&text).map_err(|error| Error::Invalid(format!("{error:#}")))?;
         Ok((config, request.key("POST /contexts/sql", &bytes)?))
     });
     let posted = posted.await?;
@@ -111,45 +112,45 @@ fn text_of(headers: &HeaderMap, bytes: &[u8]) -> Result<String, Failure> {
 }
 
 /// The job's configuration, for a body of JSON or of SQL. No SQL begins with a brace.
-fn config(body: &str) -> Result<String, String> {
+fn config(body: &str) -> anyhow::Result<String> {
     let posted = match body.trim_start().starts_with('{') {
-        true => serde_json::from_str(body).map_err(|error| format!("invalid query: {error}"))?,
+        true => serde_json::from_str(body).context("invalid query")?,
         false => Posted {
             sql: body.to_owned(),
             parameters: BTreeMap::new(),
         },
     };
     if posted.sql.trim().is_empty() {
-        return Err("the query is empty: send SQL, or JSON with the field `sql`".to_owned());
+        bail!("the query is empty: send SQL, or JSON with the field `sql`");
     }
     let mut parameters = BTreeMap::new();
     for (name, value) in &posted.parameters {
         let parameter = parameter(value.get());
-        let parameter = parameter.map_err(|why| format!("invalid parameter {name}: {why}"))?;
+        let parameter = parameter.with_context(|| format!("invalid parameter {name}"))?;
         parameters.insert(name, parameter);
     }
     // The keys of the server's file that jobs get are merged into every configuration.
     Ok(json!({"doyen": {"sql": posted.sql, "parameters": parameters}}).to_string())
 }
 
-fn parameter(json: &str) -> Result<Parameter, String> {
+fn parameter(json: &str) -> anyhow::Result<Parameter> {
     if !json.starts_with('{') {
         return scalar(json);
     }
-    let Typed { r#type, value } = serde_json::from_str(json).map_err(|error| error.to_string())?;
+    let Typed { r#type, value } = serde_json::from_str(json)?;
     let value = scalar(value.get())?.value;
     Ok(Parameter { r#type, value })
 }
 
 /// A number gets the type that it would have as a literal in SQL.
-fn scalar(json: &str) -> Result<Parameter, String> {
+fn scalar(json: &str) -> anyhow::Result<Parameter> {
     let as_it_is = || Some(json.to_owned());
     let (kind, value) = match json {
         _ if json.starts_with(['{', '[']) => {
-            return Err("expected a string, a number, a boolean or null".to_owned());
+            bail!("expected a string, a number, a boolean or null")
         }
         _ if json.starts_with('"') || json == "null" => {
-            let text = serde_json::from_str(json).map_err(|error| error.to_string())?;
+            let text = serde_json::from_str(json)?;
             ("string", text)
         }
         "true" | "false" => ("boolean", as_it_is()),

@@ -163,7 +163,8 @@ fn wanted(query: &Params, body: &Map<String, Value>) -> Result<Wanted, Failure> 
             entries,
         }
     };
-    class_path::check(&wanted.main_class, &wanted.entries).map_err(|text| cannot_parse(&text))?;
+    class_path::check(&wanted.main_class, &wanted.entries)
+        .map_err(|error| cannot_parse(&error.to_string()))?;
     Ok(wanted)
 }
 

@@ -37,10 +37,11 @@ pub(super) async fn resolve(
         };
         // Each name is a read.
         let names: Vec<String> = entries.iter().filter(|e| is_name(e)).cloned().collect();
-        if let Err(text) = check_entries(&names) {
+        if let Err(error) = check_entries(&names) {
             if is_asked {
-                return Err(Error::Invalid(text));
+                return Err(error);
             }
+            let text = error.to_string();
             tracing::warn!(key, text, "ignoring a class path of the configuration");
             continue;
         }

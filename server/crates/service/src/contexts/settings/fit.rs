@@ -4,8 +4,8 @@
 //! fits, so servers with different templates never hand out a wrong spare (rule P2).
 
 use super::{Layer, PROXY_USER, bounded, class_path};
-use crate::Service;
 use crate::class_path::texts;
+use crate::{Error, Service};
 use doyen_config::context_settings::spare::{MISS_SETTING, OWN_PREFIX, is_applied_at_hand_out};
 use doyen_config::features::spares::PoolSettings;
 use doyen_config::spark_settings::{DEFAULTED, SUPPLIED, spark_key};
@@ -24,7 +24,7 @@ const NAMED_MAX: usize = 5;
 const AS_PROXY_USER: &str = "a context that runs as a proxy user never takes one";
 
 /// The resolved templates of this server's pools, or why one has none, by name.
-pub(crate) type Templates = Mutex<BTreeMap<String, Result<Template, String>>>;
+pub(crate) type Templates = Mutex<BTreeMap<String, Result<Template, Error>>>;
 
 /// No `Debug`: it may hold secrets.
 pub(crate) struct Template {
@@ -47,14 +47,17 @@ impl Template {
         service: &Service,
         pool: &PoolSettings,
         resolved: &str,
-    ) -> Result<Self, String> {
-        let resolved: Value = serde_json::from_str(resolved).map_err(|e| e.to_string())?;
+    ) -> Result<Self, Error> {
+        let resolved: Value =
+            serde_json::from_str(resolved).map_err(|error| Error::Internal(error.to_string()))?;
         let mut settings = Layer::default();
         settings.add_all(&resolved, &mut Vec::new());
         (settings.values).retain(|path, _| !is_applied_at_hand_out(path));
         let fixed = Fixed::of(&settings);
         if fixed.has_proxy_user() {
-            return Err(format!("{PROXY_USER} is set, and {AS_PROXY_USER}"));
+            return Err(Error::Invalid(format!(
+                "{PROXY_USER} is set, and {AS_PROXY_USER}"
+            )));
         }
         let pool = Pool {
             name: pool.name.clone(),

@@ -1,24 +1,25 @@
 //! With `doyen.engine-user`: refuses the context settings that would run a client's code as root.
 
 use super::Layer;
+use crate::Error;
 use doyen_core::jobs::application::is_cluster_mode;
 
 /// The driver itself runs programs from these places, or writes there.
 const SERVERS_OWN: [&str; 3] = ["python.executable", "spark.home", "doyen.jvm-dir"];
 
 /// `asked` is what a client gave; `settings` is all of the context's, as JSON.
-pub(super) fn check(asked: &Layer, settings: &str) -> Result<(), String> {
+pub(super) fn check(asked: &Layer, settings: &str) -> Result<(), Error> {
     if let Some(name) = SERVERS_OWN.iter().find(|name| asked.get(name).is_some()) {
-        return Err(format!(
+        return Err(Error::Invalid(format!(
             "this server runs jobs as doyen.engine-user, so only its configuration may set {name}"
-        ));
+        )));
     }
     if is_cluster_mode(settings) {
-        return Err(
+        return Err(Error::Invalid(
             "this server runs jobs as doyen.engine-user, which cluster mode cannot do; \
                     use spark.submit.deployMode=client"
                 .to_owned(),
-        );
+        ));
     }
     Ok(())
 }

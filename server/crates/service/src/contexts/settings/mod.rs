@@ -77,7 +77,7 @@ impl Layer {
     pub fn of_block(body: &Map<String, Value>) -> Result<Self, Error> {
         let mut layer = Self::default();
         for block in blocks(body) {
-            bounded(block).map_err(Error::Invalid)?;
+            bounded(block)?;
             if names_bytes(block, 0) > NAMES_BYTES_MAX {
                 return Err(Error::Invalid(format!(
                     "context settings are too large: their dotted names have more than {NAMES_BYTES_MAX} bytes"
@@ -325,7 +325,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     context_settings::check(&settings.flat()).map_err(Error::Invalid)?;
     let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(Error::Invalid)?;
     if asked.is_for_application {
-        application::adapt(&asked, &mut settings).map_err(Error::Invalid)?;
+        application::adapt(&asked, &mut settings)?;
     } else if let Some(policy) = policy {
         let key = RestartPolicy::SETTING.to_owned();
         let value = (vec![key.clone()], serde_json::json!(policy));
@@ -339,7 +339,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     }
     let misfit = fit::mark(service, &asked, &mut settings);
     let proxy_user = settings.get(PROXY_USER).and_then(Value::as_str);
-    let text = bounded(&settings.to_json()).map_err(Error::Invalid)?;
+    let text = bounded(&settings.to_json())?;
     private_uploads::check_settings(service, &asked.caller, &text).await?;
     if service.extras.has_engine_user {
         let of_client = if asked.is_configured {
@@ -347,7 +347,7 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
         } else {
             &asked
         };
-        isolation::check(of_client, &text).map_err(Error::Invalid)?;
+        isolation::check(of_client, &text)?;
     }
     Ok(Resolved {
         text,
@@ -433,14 +433,14 @@ fn names_bytes(value: &Value, above: usize) -> usize {
 }
 
 /// The settings as text, if they fit into a record.
-fn bounded(settings: &Value) -> Result<String, String> {
+fn bounded(settings: &Value) -> Result<String, Error> {
     let text = settings.to_string();
     let length = Value::from(text.as_str()).to_string().len();
     if length > SETTINGS_BYTES_MAX {
-        return Err(format!(
+        return Err(Error::Invalid(format!(
             "context settings are too large: {length} bytes with quotes escaped, of at most \
              {SETTINGS_BYTES_MAX}"
-        ));
+        )));
     }
     Ok(text)
 }

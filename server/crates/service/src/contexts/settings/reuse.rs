@@ -57,10 +57,10 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
     } else {
         // The spares that fitted the old settings do not fit these.
         (locked.values).retain(|path, _| !path.starts_with(OWN_PREFIX));
-        bounded(&locked.to_json()).map_err(Error::Invalid)?
+        bounded(&locked.to_json())?
     };
     if service.extras.has_engine_user {
-        isolation::check(&asked, &text).map_err(Error::Invalid)?;
+        isolation::check(&asked, &text)?;
     }
     Ok(Reused {
         text,

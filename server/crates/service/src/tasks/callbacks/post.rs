@@ -1,6 +1,7 @@
 //! One request to the receiver of a callback.
 
 use super::not_allowed;
+use anyhow::anyhow;
 use bytes::Bytes;
 use doyen_auth::signature::Signer;
 use doyen_config::features::callbacks::AllowedHosts;
@@ -47,7 +48,8 @@ impl Poster {
         let message = Message::of(job, subject);
         match tokio::time::timeout(self.timeout, self.send(url, job, &message)).await {
             Ok(Ok(status)) => Attempt::of_status(status),
-            Ok(Err(mut why)) => {
+            Ok(Err(error)) => {
+                let mut why = format!("{error:#}");
                 why.truncate(why.floor_char_boundary(REASON_BYTES_MAX));
                 Attempt::Failed(why)
             }
@@ -56,8 +58,8 @@ impl Poster {
     }
 
     /// Returns the response's status. Its body is never read, so it may have any length.
-    async fn send(&self, url: Url, job: &JobId, message: &Message) -> Result<u16, String> {
-        let unreadable = |error: BinaryError| format!("the job's result cannot be read: {error}");
+    async fn send(&self, url: Url, job: &JobId, message: &Message) -> anyhow::Result<u16> {
+        let unreadable = |error: BinaryError| anyhow!("the job's result cannot be read: {error}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let timestamp = now.unwrap_or_default().as_secs();
         // Length and signature precede the body, so it is read twice and never held in memory.
@@ -69,16 +71,25 @@ impl Poster {
             length += piece.len();
         }
         let content = message.open(&*self.binaries).await.map_err(unreadable)?;
-        let mut request = (self.client.get().await?.post(url))
-            .header(CONTENT_TYPE, "application/json")
-            .header(CONTENT_LENGTH, length)
-            .header("webhook-id", job.as_str())
-            .header("webhook-timestamp", timestamp)
-            .body(reqwest::Body::wrap_stream(content));
+        let mut request = (self
+            .client
+            .get()
+            .await
+            .map_err(|error| anyhow!(error))?
+            .post(url))
+        .header(CONTENT_TYPE, "application/json")
+        .header(CONTENT_LENGTH, length)
+        .header("webhook-id", job.as_str())
+        .header("webhook-timestamp", timestamp)
+        .body(reqwest::Body::wrap_stream(content));
         if let Some(signature) = signer.finish() {
             request = request.header("webhook-signature", signature);
         }
-        Ok(request.send().await.map_err(describe)?.status().as_u16())
+        let response = request
+            .send()
+            .await
+            .map_err(|error| anyhow!(describe(error)))?;
+        Ok(response.status().as_u16())
     }
 }
 
