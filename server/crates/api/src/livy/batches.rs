@@ -1,7 +1,7 @@
 //! `/batches`.
 
 use super::fields::{self, Fields};
-use super::{LivyAppInfo, LivyState, client};
+use super::{LivyAppInfo, client};
 use crate::App;
 use crate::description::{Description, JSON, schema, string};
 use crate::http::access::Submitted;
@@ -13,7 +13,8 @@ use axum::http::StatusCode;
 use doyen_core::identity::JobId;
 use doyen_core::records::livy::Kind;
 use doyen_service::Error;
-use doyen_service::livy::batches::{self, Batch, BatchState, NewBatch};
+use doyen_service::livy::batches::{self, NewBatch};
+use doyen_service::livy::objects::{self, Object};
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
@@ -46,28 +47,18 @@ pub(crate) struct LivyBatches {
     sessions: Vec<LivyBatch>,
 }
 
-const fn word(state: BatchState) -> &'static str {
-    match state {
-        BatchState::Starting => "starting",
-        BatchState::Running => "running",
-        BatchState::Success => "success",
-        BatchState::Dead => "dead",
-        BatchState::Killed => "killed",
-    }
-}
-
-impl From<Batch> for LivyBatch {
-    fn from(batch: Batch) -> Self {
-        let (record, application) = (batch.record, batch.application);
+impl From<Object> for LivyBatch {
+    fn from(batch: Object) -> Self {
+        let record = batch.record;
         Self {
             id: record.id.number,
             name: doyen_service::livy::names::shown(&record.owner, record.name.as_deref()),
             owner: super::owner(record.owner),
             proxy_user: record.proxy_user,
-            state: word(batch.state),
-            app_id: application.application_id,
+            state: batch.state,
+            app_id: batch.application.application_id,
             app_info: LivyAppInfo {
-                spark_ui_url: application.url,
+                spark_ui_url: batch.application.url,
                 ..LivyAppInfo::default()
             },
             log: batch.log,
@@ -107,7 +98,14 @@ pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let (from, size) = super::page(request)?;
-    let page = batches::list(&app.service, &client(app, request)?, from, size).await?;
+    let page = objects::list(
+        &app.service,
+        &client(app, request)?,
+        Kind::Batch,
+        from,
+        size,
+    )
+    .await?;
     let batches = LivyBatches {
         from,
         total: page.total,
@@ -117,24 +115,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
-    let batch = batches::get(&app.service, &client(app, request)?, request.segment(1)).await?;
-    Ok(reply::json(StatusCode::OK, &LivyBatch::from(batch)))
-}
-
-pub(crate) async fn state(app: &App, request: &ApiRequest) -> Outcome {
     let client = client(app, request)?;
-    let (id, state) = batches::state(&app.service, &client, request.segment(1)).await?;
-    let state = word(state);
-    Ok(reply::json(StatusCode::OK, &LivyState { id, state }))
-}
-
-pub(crate) async fn log(app: &App, request: &ApiRequest) -> Outcome {
-    super::log::get(app, request, Kind::Batch).await
-}
-
-pub(crate) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
-    batches::delete(&app.service, &client(app, request)?, request.segment(1)).await?;
-    Ok(super::message("deleted"))
+    let batch = objects::get(&app.service, &client, Kind::Batch, request.segment(1)).await?;
+    Ok(reply::json(StatusCode::OK, &LivyBatch::from(batch)))
 }
 
 pub(crate) fn describe_create() -> Description {

@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use doyen_core::records::livy::Kind;
 use doyen_service::Error;
 use doyen_service::livy::log::{LineRange, LogPage};
-use doyen_service::livy::{batches, sessions};
+use doyen_service::livy::objects;
 use futures_util::{StreamExt, stream};
 
-pub(super) async fn get(app: &App, request: &ApiRequest, kind: Kind) -> Outcome {
+pub(crate) async fn get(app: &App, request: &ApiRequest, kind: Kind) -> Outcome {
     let reader = Reader::of(app, request);
     let range = super::line_range(request)?;
     let (id, LogPage { from, total, lines }) =
@@ -62,9 +62,5 @@ async fn read(
     id: &str,
     range: LineRange,
 ) -> Result<(u32, LogPage), Error> {
-    let client = reader.client()?;
-    match kind {
-        Kind::Batch => batches::log(&reader.service, &client, id, range).await,
-        Kind::Session => sessions::log(&reader.service, &client, id, range).await,
-    }
+    objects::log(&reader.service, &reader.client()?, kind, id, range).await
 }

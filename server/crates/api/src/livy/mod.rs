@@ -4,14 +4,14 @@
 
 pub(super) mod batches;
 mod fields;
-mod log;
+pub(super) mod log;
 pub(super) mod sessions;
 pub(super) mod statements;
 pub(super) mod version;
 
 use super::App;
 use super::description::{Description, common, schema};
-use super::http::reply::{self, Failure, Remembered};
+use super::http::reply::{self, Failure, Outcome, Remembered};
 use super::http::request::ApiRequest;
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
@@ -19,8 +19,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use doyen_auth::ANONYMOUS;
 use doyen_auth::caller::Caller;
-use doyen_service::livy::Client;
+use doyen_core::records::livy::Kind;
 use doyen_service::livy::log::LineRange;
+use doyen_service::livy::{Client, objects};
 use doyen_service::{Error, Service};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -65,6 +66,18 @@ struct LivyAppInfo {
     spark_ui_url: Option<String>,
     /// Always null.
     executor_log_urls: Option<String>,
+}
+
+pub(super) async fn state(app: &App, request: &ApiRequest, kind: Kind) -> Outcome {
+    let client = client(app, request)?;
+    let (id, state) = objects::state(&app.service, &client, kind, request.segment(1)).await?;
+    Ok(reply::json(StatusCode::OK, &LivyState { id, state }))
+}
+
+pub(super) async fn delete(app: &App, request: &ApiRequest, kind: Kind) -> Outcome {
+    let client = client(app, request)?;
+    objects::delete(&app.service, &client, kind, request.segment(1)).await?;
+    Ok(message("deleted"))
 }
 
 fn client<'a>(app: &App, request: &'a ApiRequest) -> Result<Client<'a>, Failure> {

@@ -1,7 +1,7 @@
 //! `/sessions`.
 
 use super::fields::{self, Fields};
-use super::{LivyAppInfo, LivyMessage, LivyState, client};
+use super::{LivyAppInfo, LivyMessage, client};
 use crate::App;
 use crate::description::{Description, JSON, schema, string};
 use crate::http::access::Submitted;
@@ -12,7 +12,8 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use doyen_core::records::livy::Kind;
-use doyen_service::livy::sessions::{self, Details, LivySessionRequest, NewSession, Session};
+use doyen_service::livy::objects::{self, Object};
+use doyen_service::livy::sessions::{self, Details, LivySessionRequest, NewSession};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -60,20 +61,20 @@ pub(crate) struct LivySessions {
     sessions: Vec<LivySession>,
 }
 
-impl From<Session> for LivySession {
-    fn from(session: Session) -> Self {
-        let (record, application) = (session.record, session.application);
+impl From<Object> for LivySession {
+    fn from(session: Object) -> Self {
+        let record = session.record;
         let details = Details::of(&record);
         Self {
             id: record.id.number,
             name: doyen_service::livy::names::shown(&record.owner, record.name.as_deref()),
             owner: super::owner(record.owner),
             proxy_user: record.proxy_user,
-            state: session.state.name(),
+            state: session.state,
             kind: details.kind(),
-            app_id: application.application_id,
+            app_id: session.application.application_id,
             app_info: LivyAppInfo {
-                spark_ui_url: application.url,
+                spark_ui_url: session.application.url,
                 ..LivyAppInfo::default()
             },
             log: session.log,
@@ -105,7 +106,14 @@ pub(crate) async fn create(app: &App, request: &ApiRequest, body: Body) -> Outco
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
     let (from, size) = super::page(request)?;
-    let page = sessions::list(&app.service, &client(app, request)?, from, size).await?;
+    let page = objects::list(
+        &app.service,
+        &client(app, request)?,
+        Kind::Session,
+        from,
+        size,
+    )
+    .await?;
     let sessions = LivySessions {
         from,
         total: page.total,
@@ -115,19 +123,9 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> Outcome {
-    let session = sessions::get(&app.service, &client(app, request)?, request.segment(1)).await?;
-    Ok(reply::json(StatusCode::OK, &LivySession::from(session)))
-}
-
-pub(crate) async fn state(app: &App, request: &ApiRequest) -> Outcome {
     let client = client(app, request)?;
-    let (id, state) = sessions::state(&app.service, &client, request.segment(1)).await?;
-    let state = state.name();
-    Ok(reply::json(StatusCode::OK, &LivyState { id, state }))
-}
-
-pub(crate) async fn log(app: &App, request: &ApiRequest) -> Outcome {
-    super::log::get(app, request, Kind::Session).await
+    let session = objects::get(&app.service, &client, Kind::Session, request.segment(1)).await?;
+    Ok(reply::json(StatusCode::OK, &LivySession::from(session)))
 }
 
 pub(crate) async fn stop(app: &App, request: &ApiRequest) -> Outcome {
@@ -138,11 +136,6 @@ pub(crate) async fn stop(app: &App, request: &ApiRequest) -> Outcome {
 pub(crate) async fn interrupt(app: &App, request: &ApiRequest) -> Outcome {
     stop(app, request).await?;
     Ok(super::message("interrupted"))
-}
-
-pub(crate) async fn delete(app: &App, request: &ApiRequest) -> Outcome {
-    sessions::delete(&app.service, &client(app, request)?, request.segment(1)).await?;
-    Ok(super::message("deleted"))
 }
 
 /// The refusal of a request of Livy's own job API. It tells nothing of any session.

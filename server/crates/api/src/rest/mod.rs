@@ -24,6 +24,7 @@ use super::http::stale;
 use super::livy;
 use axum::body::Body;
 use axum::http::StatusCode;
+use doyen_core::records::livy::Kind as LivyKind;
 
 /// Runs the handler of an operation.
 #[expect(
@@ -102,15 +103,15 @@ pub(super) async fn perform(
         Operation::ListBatches => livy::batches::list(app, request).await,
         Operation::CreateBatch => livy::batches::create(app, request, body).await,
         Operation::GetBatch => livy::batches::get(app, request).await,
-        Operation::DeleteBatch => livy::batches::delete(app, request).await,
-        Operation::GetBatchState => livy::batches::state(app, request).await,
-        Operation::GetBatchLog => livy::batches::log(app, request).await,
+        Operation::DeleteBatch => livy::delete(app, request, LivyKind::Batch).await,
+        Operation::GetBatchState => livy::state(app, request, LivyKind::Batch).await,
+        Operation::GetBatchLog => livy::log::get(app, request, LivyKind::Batch).await,
         Operation::ListSessions => livy::sessions::list(app, request).await,
         Operation::CreateSession => livy::sessions::create(app, request, body).await,
         Operation::GetSession => livy::sessions::get(app, request).await,
-        Operation::DeleteSession => livy::sessions::delete(app, request).await,
-        Operation::GetSessionState => livy::sessions::state(app, request).await,
-        Operation::GetSessionLog => livy::sessions::log(app, request).await,
+        Operation::DeleteSession => livy::delete(app, request, LivyKind::Session).await,
+        Operation::GetSessionState => livy::state(app, request, LivyKind::Session).await,
+        Operation::GetSessionLog => livy::log::get(app, request, LivyKind::Session).await,
         Operation::StopSession => livy::sessions::stop(app, request).await,
         Operation::InterruptSession => livy::sessions::interrupt(app, request).await,
         Operation::ListStatements => livy::statements::list(app, request).await,

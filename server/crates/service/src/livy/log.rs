@@ -8,6 +8,8 @@ use crate::logs::lines::Lines;
 use crate::logs::{LogState, Owner};
 use crate::{Error, Service};
 use doyen_core::jobs::livy::{Report, State};
+use doyen_core::records::livy::Kind;
+use serde::{Deserialize, Serialize};
 
 /// The lines of a response without `size`.
 const SIZE_DEFAULT: u64 = 100;
@@ -45,6 +47,12 @@ pub struct LogPage {
     pub lines: Vec<String>,
 }
 
+/// The head of a log, in the details of its object's record.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Notes {
+    pub(super) notes: Vec<String>,
+}
+
 /// A log at one moment.
 pub(crate) struct Log {
     head: Vec<String>,
@@ -55,16 +63,28 @@ pub(crate) struct Log {
 }
 
 /// [`Log::is_complete`], without a read of the binary store.
-pub(super) async fn is_complete(
-    service: &Service,
-    report: &Report,
-    owner: Option<Owner>,
-) -> Result<bool, Error> {
-    Ok(match (&report.state, owner) {
+pub(super) async fn is_complete(service: &Service, report: &Report) -> Result<bool, Error> {
+    Ok(match (&report.state, owner(report)) {
         (State::Ended(_), Some(owner)) => Lines::state_of(service, &owner).await? != LogState::Open,
         (State::Ended(_), None) => true,
         _ => false,
     })
+}
+
+/// Whose stored log it shows. Once there is one, it stays the same.
+fn owner(report: &Report) -> Option<Owner> {
+    let record = &report.object;
+    let context = || Owner::Context(record.context.clone());
+    match (record.id.kind, &record.job) {
+        (Kind::Batch, Some(job)) => Some(Owner::Job(job.clone())),
+        // Its context did not start.
+        (Kind::Batch, None) => matches!(report.state, State::Ended(_)).then(context),
+        // The log of a shared context is not for everybody who may run a job there.
+        (Kind::Session, _) => {
+            let exists = report.context.is_some() || report.state != State::Starting;
+            (record.owns_context && exists).then(context)
+        }
+    }
 }
 
 /// Counts the last lines of a listed object and their JSON, unless they are as short as usual.
@@ -79,14 +99,9 @@ fn note(text: &str) -> String {
 }
 
 impl Log {
-    /// `notes` must be the same each time. So must `owner`, once there is one.
-    pub(crate) async fn open(
-        service: &Service,
-        report: &Report,
-        notes: &[String],
-        owner: Option<Owner>,
-    ) -> Result<Self, Error> {
-        let stored = match owner {
+    pub(crate) async fn open(service: &Service, report: &Report) -> Result<Self, Error> {
+        let Notes { notes } = Notes::deserialize(&report.object.details).unwrap_or_default();
+        let stored = match owner(report) {
             Some(owner) => Some(Lines::open(service, owner).await?),
             None => None,
         };

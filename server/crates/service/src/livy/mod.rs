@@ -9,6 +9,7 @@ pub mod launch;
 mod local_files;
 pub mod log;
 pub mod names;
+pub mod objects;
 mod reconciler;
 mod session_context;
 pub mod sessions;

@@ -1,10 +1,9 @@
 //! Livy's sessions: interpreters in a context, under a number.
 
 use super::launch::Launch;
-use super::log::{LineRange, Log, LogPage};
-use super::{Client, Page, session_context};
+use super::objects::{Object, describe, manage};
+use super::{Client, session_context};
 use crate::jobs::application::SparkApplication;
-use crate::logs::Owner;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_config::spark_settings::masked;
@@ -15,7 +14,6 @@ use doyen_core::records::job::Payload;
 use doyen_core::records::livy::{Kind, ObjectRecord, PlannedJob, Timeouts};
 use doyen_engine::spark::statement::{self, Kind as Language, MAIN_CLASS, ROWS_MAX, Statement};
 use doyen_support::text::cut;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -26,8 +24,6 @@ use utoipa::ToSchema;
 const ROWS: &str = "livy.rsc.sql.num-rows";
 /// The record is read with every request and written with every statement.
 const ECHO_BYTES_MAX: usize = 8 * 1024;
-/// Sessions of a list whose logs are read at once.
-const READS_MAX: usize = 8;
 
 /// A request for a session. No `Debug`: settings may hold secrets.
 pub struct NewSession {
@@ -66,7 +62,7 @@ pub struct Details {
     pub(crate) language: Option<Language>,
     pub(super) rows: Option<u32>,
     pub request: LivySessionRequest,
-    /// The head of its log.
+    /// Read as [`Notes`](super::log::Notes).
     notes: Vec<String>,
     /// Core ends an attached session when this login may not use the context.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,14 +77,6 @@ pub enum SessionState {
     Busy,
     ShuttingDown,
     Dead,
-}
-
-pub struct Session {
-    pub record: ObjectRecord,
-    pub state: SessionState,
-    pub application: SparkApplication,
-    /// The last lines of its log, if the caller may read logs.
-    pub log: Vec<String>,
 }
 
 impl Details {
@@ -145,7 +133,7 @@ pub async fn create(
     service: &Arc<Service>,
     client: &Client<'_>,
     mut session: NewSession,
-) -> Result<Session, Error> {
+) -> Result<Object, Error> {
     client.caller.require(Permission::JobsStart)?;
     let timeouts = timeouts(service, &session)?;
     let mut details = details(&mut session)?;
@@ -251,67 +239,12 @@ fn details(session: &mut NewSession) -> Result<Details, Error> {
     })
 }
 
-pub async fn list(
-    service: &Service,
-    client: &Client<'_>,
-    from: usize,
-    size: usize,
-) -> Result<Page<Session>, Error> {
-    client.caller.require(Permission::JobsRead)?;
-    let client = &client.as_context_owner(service).await?;
-    let Page { total, items } = super::list(service, client, Kind::Session, from, size).await?;
-    let memory = &service.limits.memory.empty_share(client.caller.name());
-    let described = stream::iter(items).map(|report| async move {
-        let session = (client.patiently(|| describe(service, client, &report))).await?;
-        super::log::charge_tail(memory, &session.log).map(|()| session)
-    });
-    let items = described.buffered(READS_MAX).try_collect().await?;
-    Ok(Page { total, items })
-}
-
-pub async fn get(service: &Service, client: &Client<'_>, id: &str) -> Result<Session, Error> {
-    client.caller.require(Permission::JobsRead)?;
-    let report = manage(service, client, id, Action::Get(0..0)).await?;
-    (client.patiently(|| describe(service, client, &report))).await
-}
-
-/// With the session's number.
-pub async fn state(
-    service: &Service,
-    client: &Client<'_>,
-    id: &str,
-) -> Result<(u32, SessionState), Error> {
-    client.caller.require(Permission::JobsRead)?;
-    let report = manage(service, client, id, Action::Get(0..0)).await?;
-    let read = || super::log::is_complete(service, &report, log_owner(&report));
-    let is_complete = client.patiently(read).await?;
-    let state = SessionState::of(&report.state, is_complete);
-    Ok((report.object.id.number, state))
-}
-
-/// With the session's number.
-pub async fn log(
-    service: &Service,
-    client: &Client<'_>,
-    id: &str,
-    range: LineRange,
-) -> Result<(u32, LogPage), Error> {
-    client.caller.require(Permission::JobsLog)?;
-    let report = act(service, client, id, Action::Get(0..0)).await?;
-    let read = || async { open_log(service, &report).await?.page(service, range).await };
-    Ok((report.object.id.number, client.patiently(read).await?))
-}
-
 /// Ends a session, and waits until nothing of it runs. It can still be read.
 pub async fn stop(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
     client.caller.require(Permission::JobsDelete)?;
-    manage(service, client, id, Action::Stop).await.map(drop)
-}
-
-/// The same, and removes it. The jobs of its statements stay in the history.
-pub async fn delete(service: &Service, client: &Client<'_>, id: &str) -> Result<(), Error> {
-    client.caller.require(Permission::JobsDelete)?;
-    manage(service, client, id, Action::Delete).await.map(drop)
+    manage(service, client, Kind::Session, id, Action::Stop)
+        .await
+        .map(drop)
 }
 
 pub(super) async fn act(
@@ -332,54 +265,12 @@ pub(crate) async fn has_own_context(service: &Service, context: &ContextId) -> R
     Ok(found.contains(&true))
 }
 
-/// As [`act`], and also for the owner of the context that the session is attached to.
-async fn manage(
-    service: &Service,
-    client: &Client<'_>,
-    id: &str,
-    action: Action,
-) -> Result<Report, Error> {
-    let session = match super::find(service, client, Kind::Session, id).await {
-        Err(Error::NotTheOwner(_)) => {
-            let owner = client.as_context_owner(service).await?;
-            super::find(service, &owner, Kind::Session, id).await?
-        }
-        found => found?,
-    };
-    super::act(service, client, session, action).await
-}
-
-/// The log of its own context. That of a shared one is not for everybody who may run a job there.
-fn log_owner(report: &Report) -> Option<Owner> {
-    let record = &report.object;
-    let exists = report.context.is_some() || report.state != State::Starting;
-    (record.owns_context && exists).then(|| Owner::Context(record.context.clone()))
-}
-
-async fn open_log(service: &Service, report: &Report) -> Result<Log, Error> {
-    let notes = Details::of(&report.object).notes;
-    Log::open(service, report, &notes, log_owner(report)).await
-}
-
-async fn describe(
-    service: &Service,
-    client: &Client<'_>,
-    report: &Report,
-) -> Result<Session, Error> {
-    let log = open_log(service, report).await?;
+pub(super) fn spark_application(report: &Report) -> SparkApplication {
     let context = report.context.as_ref();
     let running = context.filter(|context| context.state == ContextState::Running);
     let application_id = context.and_then(|context| context.application_id.clone());
-    Ok(Session {
-        state: SessionState::of(&report.state, log.is_complete),
-        application: SparkApplication {
-            application_id: application_id.or(report.object.application_id.clone()),
-            url: running.and_then(|context| context.url.clone()),
-        },
-        log: match client.caller.has(Permission::JobsLog) {
-            true => log.page(service, LineRange::TAIL).await?.lines,
-            false => Vec::new(),
-        },
-        record: report.object.clone(),
-    })
+    SparkApplication {
+        application_id: application_id.or(report.object.application_id.clone()),
+        url: running.and_then(|context| context.url.clone()),
+    }
 }
