@@ -148,7 +148,7 @@ impl Caller {
         }
         let own = self.own_name(stored);
         // The new owner's context stays in its creator's namespace.
-        let is_handed_over = !matches!(owner, Grantee::User(user) if user == creator);
+        let is_handed_over = other_creator(creator, owner).is_some();
         own.or((is_handed_over || self.has(Permission::AllUsers)).then_some(stored))
     }
 
@@ -189,4 +189,9 @@ impl Principal for Caller {
 
 fn prefix_of(user: &str) -> String {
     user.replace('~', "~~") + "~"
+}
+
+/// The creator, if that is not the owner. The object counts for the creator's quota.
+pub fn other_creator<'a>(creator: &'a str, owner: &Grantee) -> Option<&'a str> {
+    (!matches!(owner, Grantee::User(user) if user == creator)).then_some(creator)
 }

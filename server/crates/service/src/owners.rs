@@ -54,11 +54,6 @@ pub fn owner_name(owner: &Grantee) -> String {
     }
 }
 
-/// The creator, if that is not the owner. The object counts for the creator's quota.
-pub fn other_creator<'a>(creator: &'a str, owner: &Grantee) -> Option<&'a str> {
-    (!matches!(owner, Grantee::User(user) if user == creator)).then_some(creator)
-}
-
 /// Whether this is the owner of what was created without a login.
 pub fn is_site(owner: &Grantee) -> bool {
     matches!(owner, Grantee::User(user) if user == ANONYMOUS)

@@ -4,7 +4,7 @@ use super::widgets::{self, badge, card, code, facts, table, text, time, url};
 use super::{context_history, jobs, sessions, sharing};
 use crate::App;
 use doyen_auth::Permission;
-use doyen_auth::caller::Caller;
+use doyen_auth::caller::{Caller, other_creator};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::{Grantee, Right};
 use doyen_core::time::Stamp;
@@ -14,7 +14,7 @@ use doyen_service::contexts::history::describe_end;
 use doyen_service::contexts::{self, Listed, objects};
 use doyen_service::grants::Kind;
 use doyen_service::jobs::list::{JobQuery, Load, loads};
-use doyen_service::owners::{other_creator, owner_name};
+use doyen_service::owners::owner_name;
 use doyen_service::selection::Search;
 use maud::{Markup, html};
 

@@ -13,7 +13,8 @@ use axum::http::header::{
 };
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
-use doyen_service::owners::{other_creator, owner_name};
+use doyen_auth::caller::other_creator;
+use doyen_service::owners::owner_name;
 use doyen_service::{Error, data};
 use serde::Serialize;
 use serde_json::json;

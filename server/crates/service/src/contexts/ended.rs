@@ -5,9 +5,11 @@ use crate::selection::Search;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
 use doyen_core::records::context::{ContextRecord, NameRecord};
 use doyen_core::store::key::unescape;
 use doyen_core::store::transaction::Query;
+use doyen_core::time::Stamp;
 use doyen_stores::records::record;
 use std::cmp::Reverse;
 
@@ -29,25 +31,9 @@ pub struct Ended {
 pub async fn list(service: &Service, caller: &Caller, search: &Search) -> Result<Ended, Error> {
     caller.require(Permission::ContextsRead)?;
     let layout = service.layout()?;
-    let Some(folder) = layout.last_context("any").folder() else {
-        return Ok(Ended::default());
-    };
-    let (mut names, mut searched) = (Vec::new(), 0);
-    let mut next = Some(Query::default().with_page(folder.clone(), NAMES_PER_READ));
-    while searched < NAMES_MAX
-        && let Some(query) = next.take()
-    {
-        let snapshot = service.read(query.clone()).await?;
-        for (key, stored) in snapshot.in_folder(&folder) {
-            searched += 1;
-            if !search.matches(&unescape(key.name()).unwrap_or_default()) {
-                continue;
-            }
-            let name = record::<NameRecord>(&snapshot, key, "a context's name");
-            names.extend(name.map(|name| (Reverse(stored.modified), name.value.context)));
-        }
-        next = query.next_pages(&snapshot);
-    }
+    let found = last_by_name(service, NAMES_MAX, |name| search.matches(name)).await?;
+    let latest_first = |last: Last| (Reverse(last.ended), last.context);
+    let mut names: Vec<_> = found.contexts.into_iter().map(latest_first).collect();
     names.sort();
     names.truncate(ENDED_READ_MAX);
     let mut contexts = Vec::new();
@@ -64,9 +50,55 @@ pub async fn list(service: &Service, caller: &Caller, search: &Search) -> Result
         }
     }
     contexts.truncate(ENDED_SHOWN);
-    let is_partial = next.is_some();
     Ok(Ended {
         contexts,
-        is_partial,
+        is_partial: found.is_partial,
+    })
+}
+
+/// The last ended context of a name.
+pub(super) struct Last {
+    pub(super) name: String,
+    context: ContextId,
+    ended: Stamp,
+}
+
+pub(super) struct LastByName {
+    pub(super) contexts: Vec<Last>,
+    is_partial: bool,
+}
+
+/// Searches about `names_max` names, page by page, for those that are wanted.
+pub(super) async fn last_by_name(
+    service: &Service,
+    names_max: usize,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<LastByName, Error> {
+    let folder = service.layout()?.last_context("any").folder();
+    let mut next = folder.map(|folder| Query::default().with_page(folder, NAMES_PER_READ));
+    let mut contexts = Vec::new();
+    let mut searched = 0;
+    while searched < names_max
+        && let Some(query) = next.take()
+    {
+        let snapshot = service.read(query.clone()).await?;
+        let page: Vec<_> = (query.pages.keys())
+            .flat_map(|folder| snapshot.in_folder(folder))
+            .collect();
+        searched += page.len();
+        contexts.extend(page.into_iter().filter_map(|(key, stored)| {
+            let name = unescape(key.name()).filter(|name| is_wanted(name))?;
+            let last = record::<NameRecord>(&snapshot, key, "a context's name")?;
+            Some(Last {
+                name,
+                context: last.value.context,
+                ended: stored.modified,
+            })
+        }));
+        next = query.next_pages(&snapshot);
+    }
+    Ok(LastByName {
+        contexts,
+        is_partial: next.is_some(),
     })
 }

@@ -1,16 +1,14 @@
 //! At a server's start, finds the owners of the Hive warehouses on its host that are kept by name
 //! alone. Otherwise the next user of such a name would get its tables.
 
+use super::ended::last_by_name;
 use crate::{Error, Service};
 use doyen_auth::ANONYMOUS;
-use doyen_core::store::key::unescape;
-use doyen_core::store::transaction::Query;
 use doyen_engine::spark::warehouse::{Warehouses, folder_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const NAMES_PER_READ: usize = 500;
 /// How long it waits for the store.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
@@ -47,16 +45,17 @@ async fn last_owners(
     folders: &[String],
 ) -> Result<BTreeMap<String, String>, Error> {
     let mut contexts = super::all_live(service).await?;
-    contexts.retain(|context| folders.contains(&folder_name(&context.name)));
-    let last_contexts = service.layout()?.last_context("any").folder();
-    let mut next = last_contexts.map(|folder| Query::default().with_page(folder, NAMES_PER_READ));
-    while let Some(query) = next {
-        let found = service.read(query.clone()).await?;
-        let names = found.records.keys().filter_map(|key| unescape(key.name()));
-        for name in names.filter(|name| folders.contains(&folder_name(name))) {
-            contexts.extend(super::find(service, &name).await?.map(|(last, _)| last));
-        }
-        next = query.next_pages(&found);
+    let has_folder = |name: &str| folders.contains(&folder_name(name));
+    contexts.retain(|context| has_folder(&context.name));
+    for ended in last_by_name(service, usize::MAX, has_folder)
+        .await?
+        .contexts
+    {
+        contexts.extend(
+            super::find(service, &ended.name)
+                .await?
+                .map(|(last, _)| last),
+        );
     }
     contexts.retain(|context| context.user != ANONYMOUS);
     Ok(contexts
