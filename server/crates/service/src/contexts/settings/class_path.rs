@@ -94,10 +94,11 @@ async fn jar(
     let newest = match binaries::newest(service, caller, name).await? {
         Ok(newest) => newest,
         Err(absent) => {
-            return Ok(Err(absent.error(name, format!(
+            let text = format!(
                 "binary {name} of the context's class path not found: upload it as a JAR, or give \
                  a URI, as file:///path/to/it.jar"
-            ))));
+            );
+            return Ok(Err(absent.error(name, text)));
         }
     };
     Ok(match newest.binary_type {
