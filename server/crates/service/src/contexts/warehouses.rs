@@ -4,7 +4,7 @@
 use super::ended::last_by_name;
 use crate::{Error, Service};
 use doyen_auth::ANONYMOUS;
-use doyen_engine::spark::warehouse::{Warehouses, folder_name};
+use doyen_jobs::warehouse::{Warehouses, folder_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
