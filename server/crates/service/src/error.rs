@@ -62,7 +62,8 @@ pub enum Error {
     /// The wait has ended, and the operation goes on.
     #[error("{0}")]
     TimedOut(String),
-    /// A context, batch or session is still starting or stopping. A repeat with the same key waits on.
+    /// A context, batch or session is still starting or stopping. A repeat with the same key
+    /// waits on.
     #[error("{0}")]
     InProgress(String),
     /// The context is restarting, or its driver does not respond. The job was not stored.

@@ -184,7 +184,8 @@ function appendLog(piece) {
 async function readLog(signal) {
   const from = log.offset ?? -LOG_TAIL_BYTES;
   const response = await fetchLog(`${log.element.dataset.source}?follow=true&from=${from}`, { signal });
-  if (!response.ok) throw new Error(explain(response.status, response.headers.get("doyen-error"), await response.text()));
+  const code = response.headers.get("doyen-error");
+  if (!response.ok) throw new Error(explain(response.status, code, await response.text()));
   const header = (name) => response.headers.get(`doyen-log-${name}`);
   const skipped = Number(header("offset")) - (log.offset ?? 0);
   if (skipped > 0) appendLog(`[${skipped} bytes are not shown]\n`);

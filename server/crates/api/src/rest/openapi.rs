@@ -26,7 +26,8 @@ Every server serves every operation. After a lost connection or a 503, repeat th
 server; with an `Idempotency-Key`, a repeat creates nothing twice. A login is needed only if the \
 server is configured for one.
 
-The header `Doyen-Error` tells errors of one status apart. Treat an unknown or absent code as `other`.";
+The header `Doyen-Error` tells errors of one status apart. Treat an unknown or absent code as \
+`other`.";
 
 /// The types of the responses; those that they refer to come along.
 #[derive(OpenApi)]
