@@ -163,7 +163,7 @@ pub async fn prepare(
     spec.check().map_err(Error::Invalid)?;
     let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
-    class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
+    class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
     let config = spec.to_config();
     let data_files = private_uploads::check_config(service, caller, &config).await;
     idempotency::unless_known(service, key, data_files).await?;
@@ -433,11 +433,12 @@ impl<'a> Files<'a> {
 
     /// The newest version of a binary. Its name gets the ending of its type.
     async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
-        let missing = |absent: Absent| {
-            absent.error(format!(
+        let missing =
+            |absent: Absent| {
+                absent.error(binary, format!(
                 "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
             ))
-        };
+            };
         let newest = binaries::newest(self.service, self.caller, binary).await;
         let newest = newest.and_then(|found| found.map_err(missing)).map(Some);
         let newest = idempotency::unless_known(self.service, self.key, newest).await?;

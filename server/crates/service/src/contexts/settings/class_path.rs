@@ -34,10 +34,11 @@ pub(super) async fn resolve(
         };
         // Each name is a read.
         let names: Vec<String> = entries.iter().filter(|e| is_name(e)).cloned().collect();
-        if let Err(text) = check_entries(&names) {
+        if let Err(error) = check_entries(&names) {
             if is_asked {
-                return Err(Error::Invalid(text));
+                return Err(error);
             }
+            let text = error.to_string();
             tracing::warn!(key, text, "ignoring a class path of the configuration");
             continue;
         }
@@ -90,10 +91,11 @@ async fn jar(
     let newest = match binaries::newest(service, caller, name).await? {
         Ok(newest) => newest,
         Err(absent) => {
-            return Ok(Err(absent.error(format!(
+            let text = format!(
                 "binary {name} of the context's class path not found: upload it as a JAR, or give \
                  a URI, as file:///path/to/it.jar"
-            ))));
+            );
+            return Ok(Err(absent.error(name, text)));
         }
     };
     Ok(match newest.binary_type {
