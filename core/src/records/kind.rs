@@ -1,105 +1,85 @@
-//! The kind of a job. Records and requests have it as a `main_class`, and `classPath` shows that.
+//! The kinds of records. A kind is the first part of a key below the cluster's folder.
 //!
-//! No class has a colon, so a driver refuses a kind that its release does not know.
+//! Every key is built from a kind, so a new kind of record does not compile until quotas say what
+//! its writes demand.
 
-use super::job::JobRecord;
+use super::layout::Layout;
+use crate::store::key::Key;
 
-const APPLICATION_PREFIX: &str = "main:";
-const STATEMENT_CLASS: &str = "doyen:statement";
-/// The `main_class` of a job that is a query.
-pub const QUERY_CLASS: &str = "doyen:sql";
+macro_rules! kinds {
+    ($($kind:ident $name:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum RecordKind {
+            $($kind,)*
+        }
 
-/// What a job runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum JobKind<'a> {
-    /// This job class, or an executable with this first argument.
-    Job(&'a str),
-    /// An application, with its class or else the name of its file.
-    Application(&'a str),
-    /// An SQL query.
-    Query,
-    /// A statement of a Livy session.
-    Statement,
+        impl RecordKind {
+            /// The stored form.
+            pub(crate) const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+
+            fn named(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$kind),)*
+                    _ => None,
+                }
+            }
+        }
+    };
 }
 
-impl<'a> JobKind<'a> {
-    /// The kind that a `main_class` stands for.
-    #[must_use]
-    pub fn decode(main_class: &'a str) -> Self {
-        match main_class {
-            QUERY_CLASS => Self::Query,
-            STATEMENT_CLASS => Self::Statement,
-            _ => match main_class.strip_prefix(APPLICATION_PREFIX) {
-                Some(name) => Self::Application(name),
-                None => Self::Job(main_class),
-            },
-        }
-    }
-
-    /// The `main_class` of a job of this kind.
-    #[must_use]
-    pub fn encode(self) -> String {
-        match self {
-            Self::Job(class) => class.to_owned(),
-            Self::Application(name) => format!("{APPLICATION_PREFIX}{name}"),
-            Self::Query => QUERY_CLASS.to_owned(),
-            Self::Statement => STATEMENT_CLASS.to_owned(),
-        }
-    }
-
-    /// Whether it is an application.
-    #[must_use]
-    pub const fn is_application(self) -> bool {
-        matches!(self, Self::Application(_))
-    }
-
-    /// A short text for people. It has no SQL or code: those may hold secrets, and all who see a job
-    /// get the same title.
-    #[must_use]
-    pub const fn title(self) -> &'a str {
-        match self {
-            Self::Job(name) | Self::Application(name) => name,
-            Self::Query => "SQL query",
-            Self::Statement => "Livy statement",
-        }
-    }
-
-    /// How the name of the job's ad-hoc context ends.
-    #[must_use]
-    pub const fn context_suffix(self) -> &'a str {
-        match self {
-            Self::Job(name) | Self::Application(name) => name,
-            Self::Query => QUERY_CLASS,
-            Self::Statement => STATEMENT_CLASS,
-        }
-    }
+kinds! {
+    Singleton "singleton",
+    Pulse "pulse",
+    Challenge "challenge",
+    Split "split",
+    Call "call",
+    Settled "settled",
+    Key "key",
+    Context "context",
+    Ended "ended",
+    ContextName "context-name",
+    ContextLast "context-last",
+    ContextGrants "context-grants",
+    Owner "owner",
+    Life "life",
+    Job "job",
+    Done "done",
+    JobContext "job-context",
+    LongLived "long-lived",
+    Callback "callback",
+    Binary "binary",
+    BinaryDeletions "binary-deletions",
+    Data "data",
+    DataIndex "data-index",
+    Uploads "uploads",
+    Imported "imported",
+    LivyCounter "livy-counter",
+    LivyBatch "livy-batch",
+    LivySession "livy-session",
+    LivyName "livy-name",
+    LivyStatement "livy-statement",
+    Quota "quota",
+    Observe "observe",
 }
 
-impl JobRecord {
-    /// What it runs.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn kind(&self) -> JobKind<'_> {
-        JobKind::decode(&self.main_class)
+impl Layout {
+    /// The folder of a kind's records, or its only record.
+    pub(crate) fn key_of(&self, kind: RecordKind) -> Key {
+        self.root().child(kind.name())
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// `None` for a key outside this cluster, or of a kind that this release does not know.
+    pub(crate) fn kind_of(&self, key: &Key) -> Option<RecordKind> {
+        RecordKind::named(self.path_of(key)?.split('/').next()?)
+    }
 
-    #[test]
-    fn each_kind_has_its_released_stored_form() {
-        for (stored, kind) in [
-            ("com.acme.Count", JobKind::Job("com.acme.Count")),
-            ("doyen:newer", JobKind::Job("doyen:newer")),
-            ("main:etl.py", JobKind::Application("etl.py")),
-            ("doyen:sql", JobKind::Query),
-            ("doyen:statement", JobKind::Statement),
-        ] {
-            assert_eq!(JobKind::decode(stored), kind);
-            assert_eq!(kind.encode(), stored);
-        }
+    /// A key relative to the folder of its cluster.
+    pub(crate) fn path_of<'a>(&self, key: &'a Key) -> Option<&'a str> {
+        let path = key.as_str().strip_prefix(self.root().as_str())?;
+        path.strip_prefix('/')
     }
 }

@@ -20,7 +20,8 @@ pub mod history;
 pub mod imported;
 pub mod job;
 #[doc(hidden)]
-pub mod kind;
+pub mod job_kind;
+pub(crate) mod kind;
 pub mod layout;
 #[doc(hidden)]
 pub mod livy;
@@ -38,6 +39,8 @@ pub mod restart;
 pub mod restore;
 #[doc(hidden)]
 pub mod rows;
+#[doc(hidden)]
+pub mod server_state;
 pub mod singleton;
 #[doc(hidden)]
 pub mod spare;

@@ -4,10 +4,10 @@
 
 use crate::identity::JobId;
 use crate::records::job::{JobRecord, Payload};
-use crate::records::kind::JobKind;
+use crate::records::job_kind::JobKind;
 use serde::{Deserialize, Serialize};
 
-pub use super::kind::QUERY_CLASS;
+pub use super::job_kind::QUERY_CLASS;
 
 /// The maximum number of pieces in one result.
 pub const PIECES_MAX: u32 = 1 << 17;

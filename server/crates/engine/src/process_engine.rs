@@ -10,7 +10,7 @@ use super::job::{JobChild, JobControl, JobEnd, JobFiles, Step, unless_over};
 use super::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit};
 use super::result::{RESULT_BYTES_MAX, too_large};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use std::io::Read;
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use super::output::{self, cell, time};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use doyen_service::selection::status_named;
 use doyen_stores::records::how_killed;
 use doyen_support::text;

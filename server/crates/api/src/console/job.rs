@@ -8,7 +8,7 @@ use crate::rest::jobs::indented;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, Payload};
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use doyen_service::binaries::{self, Version};
 use doyen_service::jobs::{self, rerun};
 use doyen_service::owners::{is_site, owner_name};

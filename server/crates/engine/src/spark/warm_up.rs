@@ -8,7 +8,7 @@ use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{JobError, JobRecord, Payload};
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use serde_json::json;
 use tokio::sync::watch;
 

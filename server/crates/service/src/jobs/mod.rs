@@ -20,7 +20,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::callback::CallbackReport;
 use doyen_core::records::grants::Right;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobState, Payload};
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::{BinaryError, Content};
@@ -356,7 +356,7 @@ pub(super) fn executable(job: &JobRecord) -> Option<&ClassPathEntry> {
 }
 
 pub fn not_found(id: &str) -> Error {
-    Error::NotFound(format!("No such job ID {id}"))
+    Error::not_found(format!("No such job ID {id}"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::{NewAdhoc, RequestKey};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryRecord, BinaryType, ClassPathEntry, JobRecord, Payload};
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::store::transaction::Query;
 use doyen_jobs::application::Spec;
 use doyen_runtime::store::BinaryError;
@@ -307,7 +307,7 @@ async fn check_entry(
 }
 
 fn gone(job: &JobRecord, reason: &str) -> Error {
-    Error::NotFound(format!("job {} cannot be run again: {reason}", job.id))
+    Error::not_found(format!("job {} cannot be run again: {reason}", job.id))
 }
 
 #[cfg(test)]

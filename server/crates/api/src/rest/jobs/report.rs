@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderValue};
 use axum::response::Response;
 use doyen_core::records::callback::{self, CallbackReport};
 use doyen_core::records::job::{JobRecord, JobState};
-use doyen_core::records::kind;
+use doyen_core::records::job_kind;
 use doyen_service::jobs::application::SparkApplication;
 use doyen_service::jobs::{Job, JobResult, name, shown_kind, title};
 use doyen_stores::logs::status::Progress;
@@ -179,12 +179,12 @@ enum JobKind {
     Statement,
 }
 
-impl From<kind::JobKind<'_>> for JobKind {
-    fn from(kind: kind::JobKind<'_>) -> Self {
+impl From<job_kind::JobKind<'_>> for JobKind {
+    fn from(kind: job_kind::JobKind<'_>) -> Self {
         match kind {
-            kind::JobKind::Application(_) => Self::Application,
-            kind::JobKind::Query => Self::Query,
-            kind::JobKind::Statement => Self::Statement,
+            job_kind::JobKind::Application(_) => Self::Application,
+            job_kind::JobKind::Query => Self::Query,
+            job_kind::JobKind::Statement => Self::Statement,
             _ => Self::Job,
         }
     }

@@ -9,7 +9,7 @@ use crate::selection::{Search, Selection};
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
-use doyen_core::records::kind::JobKind;
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
