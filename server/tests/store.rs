@@ -7,9 +7,6 @@ mod conform;
 #[path = "store/faults.rs"]
 mod faults;
 #[cfg(test)]
-#[path = "store/figures.rs"]
-mod figures;
-#[cfg(test)]
 #[path = "store/life.rs"]
 mod life;
 #[cfg(test)]

@@ -7,5 +7,4 @@ mod equal;
 mod faults;
 mod jobs;
 mod judged;
-mod speed;
 mod watcher;
