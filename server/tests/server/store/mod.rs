@@ -1,0 +1,6 @@
+//! The embedded store as a whole: real `doyen store` processes, killed, stopped and starved.
+
+mod conform;
+mod faults;
+mod life;
+mod support;

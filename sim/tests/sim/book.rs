@@ -1,0 +1,154 @@
+//! The book tells of the simulator as it is: its pages name every fault, setting, oracle and
+//! counter, and the files that it shows can be read.
+
+use doyen_sim::coverage::CoveragePoint;
+use doyen_sim::env::random::PURPOSES;
+use doyen_sim::oracle;
+use doyen_sim::run::suite::{Suite, Work};
+use doyen_sim::schedule::generate::{generate, swarm};
+use doyen_sim::schedule::{format, settings};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn page(name: &str) -> String {
+    let file = root().join("docs/src/simulation").join(name);
+    fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// The fenced blocks of this language.
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    let fence = format!("```{language}\n");
+    let parts = page.split(&fence).skip(1);
+    parts
+        .filter_map(|part| part.split("```").next())
+        .map(ToOwned::to_owned)
+        .collect()
+}
+
+#[track_caller]
+fn has_row(page: &str, file: &str, row: &str) {
+    assert!(
+        page.lines().any(|line| line == row),
+        "docs/src/simulation/{file} lacks this row:\n{row}"
+    );
+}
+
+#[test]
+fn every_fault_and_combination_and_topology_is_on_the_page_of_the_schedule() {
+    let page = page("schedule.md");
+    for name in swarm::names() {
+        let (row, word) = (format!("| `{name}` |"), format!("`{name}`"));
+        let is_topology = doyen_sim::schedule::generate::topology::TOPOLOGIES.contains(&name);
+        let told = page.contains(&row) || (is_topology && page.contains(&word));
+        assert!(
+            told,
+            "docs/src/simulation/schedule.md does not tell `{name}`"
+        );
+    }
+}
+
+#[test]
+fn every_setting_and_purpose_is_on_the_page_of_the_schedule() {
+    let page = page("schedule.md");
+    let purposes = PURPOSES.iter().map(|one| one.name());
+    for name in settings::names().into_iter().chain(purposes) {
+        assert!(
+            page.contains(&format!("`{name}`")),
+            "docs/src/simulation/schedule.md does not name `{name}`"
+        );
+    }
+}
+
+#[test]
+fn every_key_that_a_golden_file_shows_is_on_the_page_of_the_schedule() {
+    let page = page("schedule.md");
+    let file = root().join("sim/tests/golden/format-1-everything.toml");
+    let all: toml::Table = fs::read_to_string(file).unwrap().parse().unwrap();
+    let elements = ["servers", "workload", "faults"].map(|list| all[list].as_array().unwrap());
+    let inner = elements.into_iter().flatten().flat_map(|element| {
+        let table = element.as_table().unwrap();
+        table.keys().chain(enum_words(table))
+    });
+    for key in all.keys().chain(inner) {
+        let told = page.contains(&format!("`{key}`")) || page.contains(&format!("`{key}."));
+        assert!(
+            told,
+            "docs/src/simulation/schedule.md does not tell `{key}`"
+        );
+    }
+}
+
+/// Values of an element that are words of the format.
+fn enum_words(table: &toml::Table) -> impl Iterator<Item = &String> {
+    let words = ["kind", "ask", "act", "what", "how"];
+    words.into_iter().filter_map(|key| match table.get(key) {
+        Some(toml::Value::String(word)) => Some(word),
+        _ => None,
+    })
+}
+
+#[test]
+fn every_oracle_has_its_row() {
+    let page = page("oracles.md");
+    let rows = page.matches("\n| `").count();
+    let all = oracle::Oracles::default();
+    for oracle in all.each() {
+        let row = format!("\n| `{}` |", oracle.name());
+        assert!(page.contains(&row), "oracles.md lacks {}", oracle.name());
+    }
+    assert_eq!(
+        rows,
+        all.each().count(),
+        "oracles.md has a row for each oracle and no other"
+    );
+}
+
+#[test]
+fn every_counter_has_its_row() {
+    let page = page("coverage.md");
+    for thing in CoveragePoint::ALL {
+        let row = format!("| `{}` | {} |", thing.word(), thing.sentence());
+        has_row(&page, "coverage.md", &row);
+    }
+}
+
+#[test]
+fn every_schedule_that_the_book_shows_can_be_read() {
+    let mut seen = 0;
+    for entry in fs::read_dir(root().join("docs/src/simulation")).unwrap() {
+        let path = entry.unwrap().path();
+        let text = fs::read_to_string(&path).unwrap();
+        for block in blocks(&text, "toml") {
+            if block.starts_with("format = ") {
+                format::read(&path.display().to_string(), &block).unwrap();
+                seen += 1;
+            }
+        }
+    }
+    assert!(seen >= 2, "{seen} schedules are shown");
+}
+
+#[test]
+fn every_suite_that_ships_can_be_run_and_the_book_shows_the_example_as_it_is() {
+    let folder = root().join("sim/suites");
+    let mut seen = 0;
+    for entry in fs::read_dir(&folder).unwrap() {
+        let file = entry.unwrap().path();
+        let suite = Suite::read(&file).unwrap();
+        let profile = suite.profile().unwrap();
+        assert_eq!(generate(7, &profile).seed, 7, "{}", file.display());
+        assert!(!Work::new(&suite, 0..1).unwrap().is_empty());
+        seen += 1;
+    }
+    assert_eq!(seen, 16, "suites in {}", folder.display());
+    let own = fs::read_to_string(folder.join("own.toml")).unwrap();
+    let shown = blocks(&page("ci.md"), "toml");
+    assert!(
+        shown.iter().any(|block| own.ends_with(block.as_str())),
+        "docs/src/simulation/ci.md shows another suite than sim/suites/own.toml"
+    );
+}

@@ -1,0 +1,133 @@
+//! The program `doyen-sim`, as its users call it.
+
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+const SMALL: &str = "format = 1\nrules = 1\nseed = 1\nservers = [{ name = \"s1\" }]\n";
+
+/// Calls it in a folder: exit code, standard output, standard error.
+fn call(folder: &Path, line: &str) -> (i32, String, String) {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_doyen-sim"));
+    let output = program.args(line.split(' ')).current_dir(folder).output();
+    let output = output.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let code = output.status.code().unwrap();
+    (code, text(output.stdout), text(output.stderr))
+}
+
+/// A folder with these files.
+fn folder_of(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        fs::write(folder.path().join(name), text).unwrap();
+    }
+    folder
+}
+
+#[test]
+fn every_verb_tells_of_other_rules_and_of_keys_that_do_nothing() {
+    let folder = folder_of(&[
+        ("old.toml", &format!("{SMALL}storry = \"\"\n")),
+        ("suite.toml", "corpus = [\"old.toml\"]\nseeds = \"0..1\"\n"),
+    ]);
+    for line in [
+        "replay old.toml",
+        "shrink old.toml",
+        "explain old.toml",
+        "corpus check old.toml",
+        "run --suite suite.toml",
+    ] {
+        let (code, _, said) = call(folder.path(), line);
+        assert_eq!(code, 0, "{line}: {said}");
+        for words in ["recorded under rules 1, run under", "`storry` is not known"] {
+            assert_eq!(said.matches(words).count(), 1, "{line}: {said}");
+        }
+    }
+}
+
+#[test]
+fn a_suite_may_come_through_a_pipe() {
+    let folder = folder_of(&[]);
+    for verb in ["replay", "shrink", "explain"] {
+        let piped = r#"echo 'engine = "steam"' | "$0" "$1" 1 --suite /dev/stdin"#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", piped, env!("CARGO_BIN_EXE_doyen-sim"), verb]);
+        let output = shell.current_dir(folder.path()).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(said.contains("\"steam\" is none"), "{verb}: {said}");
+    }
+}
+
+#[test]
+fn what_waits_is_counted_by_a_suite_and_named_by_a_replay() {
+    let waits = format!("{SMALL}expect.waiting = \"for leases\"\n");
+    let suite = "corpus = [\"waits.toml\"]\nseeds = \"0..2\"\n";
+    let folder = folder_of(&[("waits.toml", &waits), ("suite.toml", suite)]);
+    let (_, line, said) = call(folder.path(), "run --suite suite.toml");
+    assert!(said.contains("1 named schedules wait"), "{said}");
+    assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["seeds"], 2);
+    let (_, _, said) = call(folder.path(), "replay waits.toml");
+    assert!(said.contains("it waits (for leases)"), "{said}");
+}
+
+#[test]
+fn a_schedule_that_does_not_do_what_it_says_is_told_of() {
+    let folder = folder_of(&[("a.toml", &format!("{SMALL}happens = [\"left-out\"]\n"))]);
+    let (code, line, _) = call(folder.path(), "replay a.toml --json");
+    let line: Value = serde_json::from_str(&line).unwrap();
+    assert_eq!((code, &line["as_expected"]), (1, &Value::Bool(false)));
+    let (_, _, said) = call(folder.path(), "corpus add a.toml --name a --story Alone.");
+    assert!(said.contains("`left-out` never happened"), "{said}");
+}
+
+#[test]
+fn a_seed_of_a_suite_is_replayed_by_the_engine_of_that_suite() {
+    let folder = folder_of(&[("suite.toml", "engine = \"steam\"\n")]);
+    let (code, _, said) = call(folder.path(), "replay 1 --suite suite.toml");
+    assert!(code == 3 && said.contains("\"steam\" is none"), "{said}");
+    let (code, _, said) = call(folder.path(), "replay 1 --suite suite.toml --engine direct");
+    assert_eq!(code, 0, "{said}");
+}
+
+#[test]
+fn runs_that_are_not_decided_are_told_and_kept_within_the_bounds_of_failures() {
+    let short = format!("{SMALL}phases = {{ heal = \"1ms\", end = \"2ms\" }}\n");
+    let suite = format!("corpus = [{}]\n", ["\"short.toml\""; 300].join(", "));
+    let folder = folder_of(&[("short.toml", &short), ("suite.toml", &suite)]);
+    let (code, _, said) = call(folder.path(), "run --suite suite.toml --report out");
+    assert_eq!((code, said.matches("again: ").count()), (2, 10), "{said}");
+    assert!(said.contains("stopped after 100 failures"), "{said}");
+    let kept = fs::read_dir(folder.path().join("out/failures")).unwrap();
+    assert_eq!(kept.count(), 100);
+}
+
+#[test]
+fn a_run_that_is_stopped_tells_what_came_of_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let report = folder.path().join("out");
+    let run = Command::new(env!("CARGO_BIN_EXE_doyen-sim"))
+        .args(["run", "--for", "10m", "--json", "--report"])
+        .arg(&report)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !report.exists() {
+        assert!(Instant::now() < deadline, "no run begins");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    let id = run.id().to_string();
+    let killed = Command::new("kill").args(["-INT", &id]).status().unwrap();
+    assert!(killed.success());
+    let output = run.wait_with_output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(said.contains("stopped by a signal"), "{said}");
+    assert!(output.status.success(), "{said}");
+    let line: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(line["seeds"].as_u64().unwrap() > 0, "{line}");
+    assert!(report.join("summary.json").exists());
+}

@@ -1,0 +1,50 @@
+//! Golden files of every version of the format stay readable, are written back as they are, and go the
+//! way that the version of the rules stands for.
+
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::run::trial::recorded;
+use doyen_sim::schedule::format::{read, write};
+use doyen_sim::schedule::model::RULES;
+use doyen_sim::trace::trail::Tracker;
+use std::fs;
+
+#[test]
+fn golden_files_are_written_back_as_they_are() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden");
+    let mut seen = 0;
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let text = fs::read_to_string(&path).unwrap();
+        let schedule = read(&path.display().to_string(), &text).unwrap();
+        assert_eq!(write(&schedule).unwrap(), text, "{}", path.display());
+        seen += 1;
+    }
+    assert!(seen >= 3, "golden files are missing in {folder}");
+}
+
+/// Whoever replays a schedule is told when it was recorded under other rules. So their version rises
+/// with every change of core or of the simulated world that sends a schedule another way: the golden one,
+/// or those of the weaknesses of the reference.
+#[test]
+fn the_version_of_the_rules_rises_when_a_schedule_goes_another_way() {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+    let mut files: Vec<_> = fs::read_dir(format!("{root}/tests/corpus"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.to_string_lossy().contains("/lifecycle-"))
+        .collect();
+    files.push(format!("{root}/sim/tests/golden/format-1-everything.toml").into());
+    files.sort();
+    let mut tracker = Tracker::default();
+    for file in &files {
+        let text = fs::read_to_string(file).unwrap();
+        recorded(&Direct, &read("golden", &text).unwrap(), &mut tracker).unwrap();
+    }
+    let goes = format!("{:016x}", tracker.trail().hash());
+    assert_eq!(
+        (RULES, files.len(), goes.as_str()),
+        (18, 33, "aeb7b7f77b350ab5"),
+        "core or the simulated world does something else now: raise `RULES` of \
+         core/src/recording/mod.rs, and note its number and the new trace here"
+    );
+}

@@ -1,0 +1,82 @@
+//! `doyen-sim explore`, as its users call it.
+
+use super::compare::{call, command_after, succeed};
+use std::fs;
+
+/// The cells of each row of a Markdown table that is about two servers.
+fn rows_of_two(text: &str) -> Vec<Vec<&str>> {
+    let rows = text
+        .lines()
+        .map(|line| line.split('|').map(str::trim).collect());
+    rows.filter(|cells: &Vec<_>| cells.get(1) == Some(&"2"))
+        .collect()
+}
+
+#[test]
+fn two_servers_end_as_the_book_says_and_the_smallest_graphs_run_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let called = succeed(folder.path(), "explore --servers 2");
+    let page = include_str!("../../../../docs/src/simulation/explore.md");
+    assert_eq!(rows_of_two(&called.out), rows_of_two(page));
+    assert!(
+        called.err.contains("4 graphs, each held for 81s; 16 runs"),
+        "{}",
+        called.err
+    );
+    let csv = fs::read_to_string(folder.path().join("doyen-sim-explore/runs.csv")).unwrap();
+    assert!(
+        csv.contains("graph-2-3,2,s1->s2 s2->s1,keep-oldest,fewest-downed\n"),
+        "{csv}"
+    );
+    assert!(
+        csv.contains("graph-2-3,2,s1->s2 s2->s1,classic,split-brain\n"),
+        "{csv}"
+    );
+
+    let replay = command_after(&called.err, "smallest fewest-downed for keep-oldest");
+    assert!(
+        succeed(folder.path(), replay)
+            .err
+            .contains("graph-2-1: pass")
+    );
+    succeed(folder.path(), &replay.replace("replay", "explain"));
+    let again = command_after(&called.err, "smallest split-brain for classic");
+    let log = succeed(folder.path(), again);
+    let log = log.out + &log.err;
+    assert!(log.contains("s2 starts the singleton"), "{log}");
+}
+
+#[test]
+fn a_hold_shorter_than_stable_after_downs_nobody() {
+    let folder = tempfile::tempdir().unwrap();
+    let called = succeed(
+        folder.path(),
+        "explore --servers 2 --variant doyen --hold 10s",
+    );
+    let outcomes: Vec<_> = rows_of_two(&called.out)
+        .iter()
+        .map(|row| (row[2], row[3]))
+        .collect();
+    assert_eq!(
+        outcomes,
+        [("nobody-downed", "1"), ("unresolved", "3"), ("total", "4")]
+    );
+}
+
+#[test]
+fn bad_input_is_refused_with_the_reason() {
+    let folder = tempfile::tempdir().unwrap();
+    for (arguments, words) in [
+        ("--servers 5", "2..=4"),
+        ("--hold 0s", "above 0s"),
+        ("--variant stable-after=1000s", "up to 2400s"),
+        (
+            "--servers 3 --variant members-max=2",
+            "3 servers have not formed",
+        ),
+    ] {
+        let called = call(folder.path(), &format!("explore {arguments}"));
+        assert_eq!(called.code, 3, "{arguments}");
+        assert!(called.err.contains(words), "{arguments}: {}", called.err);
+    }
+}

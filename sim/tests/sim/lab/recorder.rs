@@ -1,0 +1,330 @@
+//! Flight recordings: of simulated servers under faults, and golden ones of real servers.
+
+use doyen_core::cluster::Founding;
+use doyen_core::config::ValidConfig;
+use doyen_core::identity::{ClusterId, Identity, Role};
+use doyen_core::input::Input;
+use doyen_core::jobs::server::ServerProcess;
+use doyen_core::output::Output;
+use doyen_core::recording::{Encoder, Ending, Replay, Step};
+use doyen_core::records::cluster::{ClusterRecord, Secret};
+use doyen_core::store::transaction::Operation;
+use doyen_core::time::Time;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::run::suite::{Suite, read_schedule};
+use doyen_sim::run::trial::recorded;
+use doyen_sim::schedule::generate::generate;
+use doyen_sim::schedule::model::Schedule;
+use doyen_sim::schedule::settings::config_of;
+use doyen_sim::trace::seen::{NodeId, Seen, Sink};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::path::Path;
+use std::process::Command;
+
+/// Recordings of format 1, from the failover of real servers in `tests/tests/recorder.rs`.
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/recordings");
+/// What `doyen-sim replay` prints of them.
+const DECISIONS: &str = include_str!("../../lab/recordings/decisions.txt");
+/// The secret of every simulated cluster.
+const SECRET: &str = "simulated";
+
+/// What one incarnation of a simulated server was given.
+struct Incarnation {
+    name: String,
+    identity: Identity,
+    began: Time,
+    start: Option<Time>,
+    cluster: Option<ClusterId>,
+    inputs: Vec<(Time, Input)>,
+}
+
+#[derive(Default)]
+struct Incarnations {
+    all: Vec<Incarnation>,
+    current: BTreeMap<NodeId, usize>,
+}
+
+impl Sink for Incarnations {
+    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+        match *seen {
+            Seen::Began {
+                node,
+                name,
+                identity,
+                role: Role::Server,
+            } => {
+                self.current.insert(node, self.all.len());
+                self.all.push(Incarnation {
+                    name: name.to_owned(),
+                    identity: identity.clone(),
+                    began: at,
+                    start: None,
+                    cluster: None,
+                    inputs: Vec::new(),
+                });
+            }
+            Seen::Input { node, clock, input } if self.current.contains_key(&node) => {
+                let server = &mut self.all[self.current[&node]];
+                (server.start).get_or_insert(clock.before(at.since(server.began)));
+                server.inputs.push((clock, input.clone()));
+            }
+            Seen::Output {
+                node,
+                output: Output::Commit { transaction, .. },
+            } if self.current.contains_key(&node) => {
+                for operation in &transaction.operations {
+                    if let Operation::Create { value, .. } = operation
+                        && let Ok(cluster) = value.read::<ClusterRecord>()
+                    {
+                        self.all[self.current[&node]].cluster = Some(cluster.id);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn is_settled(&self) -> bool {
+        true
+    }
+}
+
+/// Gives the inputs to a server as they are, and records it. Returns the number of steps too.
+fn record(server: Incarnation, config: ValidConfig) -> (Vec<u8>, usize) {
+    let start = server.start.unwrap_or_default();
+    let wall = |clock: Time| clock.since(Time::ZERO);
+    let founding = Founding {
+        cluster: server.cluster.unwrap_or_else(|| ClusterId::new("unused")),
+        secret: Secret(SECRET.to_owned()),
+    };
+    let mut encoder = Encoder::new(&config, &server.identity, &founding, start, wall(start));
+    let mut process = ServerProcess::new(config, server.identity, founding, start);
+    let inputs = server.inputs.into_iter();
+    let inputs = inputs.map(|(clock, input)| (clock, Some(input)));
+    let mut steps = 0;
+    for (clock, input) in [(start, None)].into_iter().chain(inputs) {
+        // The start is only estimated, so a first timer may be due a moment later.
+        if input == Some(Input::Timeout) && process.poll_timeout().is_none_or(|due| due > clock) {
+            continue;
+        }
+        let mut step = Step::new(clock, wall(clock), input.clone());
+        if let Some(input) = input {
+            process.handle(clock, input);
+        }
+        step.outputs = std::iter::from_fn(|| process.poll_output()).collect();
+        encoder.step(&step);
+        steps += 1;
+    }
+    let bytes = [encoder.take(), Encoder::end(Ending::Closed)].concat();
+    (bytes, steps)
+}
+
+/// Records and replays every server of a run. Returns the events that were replayed.
+fn check(schedule: &Schedule) -> BTreeSet<&'static str> {
+    let mut servers = Incarnations::default();
+    recorded(&Direct, schedule, &mut servers).unwrap();
+    let mut events = BTreeSet::new();
+    for server in servers.all {
+        let own = schedule.servers.iter().find(|own| own.name == server.name);
+        let (bytes, steps) = record(server, config_of(schedule, own).unwrap());
+        assert!(!String::from_utf8_lossy(&bytes).contains(SECRET));
+        let mut replay = Replay::open(bytes.as_slice()).unwrap();
+        for _ in 0..steps {
+            let step = replay.next_step();
+            let step = step.unwrap_or_else(|error| panic!("{}: {error:?}", schedule.name));
+            for output in step.unwrap().outputs {
+                if let Output::Event(event) = output {
+                    events.insert(event.name());
+                }
+            }
+        }
+    }
+    events
+}
+
+/// Fails when a server decides from a field that `core/src/recording/shapes.rs` does not list.
+#[test]
+fn placeholders_change_no_decision_of_a_simulated_server() {
+    check_placeholders(2, &["rule-e10", "rule-e12", "rule-j6", "quota-"]);
+}
+
+#[test]
+fn placeholders_change_no_decision_in_any_story_of_a_rule() {
+    // needs: Heavy
+    check_placeholders(40, &["rule-"]);
+}
+
+/// Checks so many generated schedules, and the named ones that begin with one of `stories`.
+fn check_placeholders(seeds: u64, stories: &[&str]) {
+    let profile = Suite::default().profile().unwrap();
+    let mut schedules: Vec<_> = (0..seeds).map(|seed| generate(seed, &profile)).collect();
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/corpus");
+    for entry in std::fs::read_dir(corpus).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy();
+        if stories.iter().any(|story| name.starts_with(story)) {
+            schedules.push(read_schedule(&path).unwrap());
+        }
+    }
+    let events: BTreeSet<_> = schedules.iter().flat_map(check).collect();
+    for event in ["founded", "office-taken", "unreachable", "attempt-ended"] {
+        assert!(events.contains(event), "{event} is not in {events:?}");
+    }
+}
+
+/// The exit code, standard output and standard error.
+fn sim(arguments: &[&str]) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_doyen-sim"));
+    let output = command.args(arguments).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let code = output.status.code().unwrap();
+    (code, text(output.stdout), text(output.stderr))
+}
+
+/// Replays these bytes, whichever version wrote them.
+fn replay(bytes: &[u8], arguments: &[&str]) -> (i32, String, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, bytes).unwrap();
+    let file = file.path().to_str().unwrap();
+    sim(&[&["replay", file, "--any-version"], arguments].concat())
+}
+
+/// The recording of the server that took the singleton over.
+fn golden_packed() -> Vec<u8> {
+    std::fs::read(format!("{GOLDEN}/successor.recording.gz")).unwrap()
+}
+
+fn golden_unpacked() -> Vec<u8> {
+    let (packed, mut bytes) = (golden_packed(), Vec::new());
+    let mut file = flate2::read::GzDecoder::new(packed.as_slice());
+    file.read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+/// The golden recording with another header, and a checksum that fits it.
+fn with_header(change: impl FnOnce(&mut Value)) -> Vec<u8> {
+    let bytes = golden_unpacked();
+    let (line, rest) = bytes.split_at("doyen-recording 1\n".len());
+    let length = u32::from_le_bytes(rest[..4].try_into().unwrap());
+    let (header, rest) = rest[12..].split_at(length as usize);
+    let mut header: Value = serde_json::from_slice(header).unwrap();
+    change(&mut header);
+    let header = header.to_string().into_bytes();
+    let fnv = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    let length = u32::try_from(header.len()).unwrap();
+    let head = [length, !length, header.iter().fold(0x811c_9dc5, fnv)].map(u32::to_le_bytes);
+    [line, head.as_flattened(), &header, rest].concat()
+}
+
+/// After a change of the rules they may diverge. Then record new ones, as the book describes.
+#[test]
+fn the_golden_recordings_replay_to_their_decisions() {
+    let (code, out, err) = sim(&["replay", GOLDEN, "--any-version"]);
+    assert_eq!(code, 0, "{err}");
+    assert_eq!(out, DECISIONS);
+}
+
+#[test]
+fn a_recording_of_a_released_server_replays_to_its_end() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/released-recordings");
+    let (code, out, err) = sim(&["replay", folder, "--any-version"]);
+    assert_eq!(code, 0, "{err}");
+    assert!(err.contains("454 steps with 313 decisions match"), "{err}");
+    assert!(out.contains("in epoch 2"), "{out}");
+}
+
+#[test]
+fn the_recordings_of_all_servers_make_one_picture() {
+    let page = tempfile::NamedTempFile::new().unwrap();
+    let file = page.path().to_str().unwrap();
+    let (code, _, err) = sim(&["explain", GOLDEN, "--any-version", "--output", file]);
+    assert_eq!(code, 0, "{err}");
+    let page = std::fs::read_to_string(file).unwrap();
+    let (_, data) = page.split_once("id=\"picture\">").unwrap();
+    let picture: Value = serde_json::from_str(data.split("</script>").next().unwrap()).unwrap();
+    let all = |name: &str| picture[name].as_array().unwrap().iter();
+    let lives = all("lanes").map(|lane| lane["lives"].as_array().unwrap().len());
+    let starts = DECISIONS.matches("starts as incarnation").count();
+    assert_eq!((lives.len(), lives.sum::<usize>()), (3, starts));
+    let holders: Vec<_> = all("tenures").map(|tenure| &tenure["lane"]).collect();
+    assert!(holders[0].is_u64() && holders[1].is_u64() && holders[0] != holders[1]);
+    assert!(all("items").any(|item| item["text"] == "join" && item["until"].is_u64()));
+    for kind in ["call", "answer", "accepted", "deed", "event"] {
+        assert!(all("items").any(|item| item["kind"] == kind), "{kind}");
+    }
+    assert!(picture["origin"].is_u64() && picture["violation"].is_null());
+}
+
+#[test]
+fn a_window_shows_only_its_part() {
+    let taken = DECISIONS.lines().find(|line| line.contains("in epoch 2"));
+    let time = taken.unwrap().split(' ').next().unwrap();
+    let (_, before, _) = sim(&["replay", GOLDEN, "--any-version", "--to", time]);
+    let (_, after, _) = sim(&["replay", GOLDEN, "--any-version", "--from", time]);
+    assert!(before.contains("in epoch 1") && after.contains("in epoch 2"));
+    assert_eq!(before + &after, DECISIONS);
+    for window in [["--to", "2001-01-01T00:00"], ["--from", "2999-01-01T00:00"]] {
+        let (code, _, err) = replay(&golden_unpacked(), &window);
+        assert!(code == 3 && err.contains("nothing is recorded"), "{err}");
+    }
+}
+
+#[test]
+fn a_cut_file_is_replayed_as_far_as_it_is_whole_and_a_damaged_one_is_an_error() {
+    let packed = golden_packed();
+    let (code, out, _) = replay(&packed[..packed.len() / 2], &[]);
+    assert_eq!(code, 0);
+    assert!(out.contains("becomes a member") && out.contains("cut short"));
+    let (code, _, err) = replay(&packed[..30], &[]);
+    assert!(code == 3 && err.contains("nothing to replay"), "{err}");
+    for mut bytes in [packed, golden_unpacked()] {
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 0x55;
+        let (code, out, err) = replay(&bytes, &[]);
+        assert!(code == 3 && err.contains("is damaged"), "{err}");
+        assert!(out.contains("becomes a member"));
+    }
+}
+
+#[test]
+fn another_version_is_refused_with_both_versions_and_a_remedy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, with_header(|h| h["version"] = "0.0.7".into())).unwrap();
+    let (code, _, err) = sim(&["replay", file.path().to_str().unwrap()]);
+    assert_eq!(code, 3);
+    let own = concat!("this is version ", env!("CARGO_PKG_VERSION"));
+    for part in ["use doyen-sim 0.0.7", own, "--any-version"] {
+        assert!(err.contains(part), "{err}");
+    }
+}
+
+#[test]
+fn a_recording_with_another_setting_diverges() {
+    let bytes = with_header(|h| h["config"]["times"]["beat"]["nanos"] = 100_000_000.into());
+    let (code, out, err) = replay(&bytes, &[]);
+    assert_eq!(code, 1, "{err}");
+    assert!(out.contains("DIVERGES in step") && out.contains("heartbeat"));
+    assert!(err.contains("the first divergence is at 20"), "{err}");
+}
+
+#[test]
+fn a_panic_of_the_server_is_reported() {
+    let bytes = golden_unpacked();
+    let mut golden = Replay::open_any_version(bytes.as_slice()).unwrap();
+    let mut start = golden.next_step().unwrap().unwrap();
+    start.outputs.clear();
+    start.is_interrupted = true;
+    let (cluster, secret) = (ClusterId::new("unused"), Secret(SECRET.to_owned()));
+    let (config, identity, founding) = (
+        golden.config(),
+        golden.identity(),
+        Founding { cluster, secret },
+    );
+    let mut encoder = Encoder::new(config, identity, &founding, start.clock, start.wall);
+    encoder.step(&start);
+    let (code, out, _) = replay(&encoder.take(), &[]);
+    assert_eq!(code, 1);
+    assert!(out.contains("panics, but the replay does not"), "{out}");
+}

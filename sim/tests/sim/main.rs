@@ -1,0 +1,17 @@
+//! The tests of the simulator that need no madsim, as one program: each further one is linked anew.
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
+
+mod book;
+mod cli;
+mod common;
+mod contexts;
+mod corpus;
+mod crowd;
+mod direct;
+mod files;
+mod found;
+mod golden;
+mod lab;
+mod ready;
+mod stories;
+mod sweep;
