@@ -241,7 +241,7 @@ async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
             "name": server.name,
             "address": server.address,
             "pid": server.pid,
-            "state": state.unwrap_or_else(|why| why),
+            "state": state.unwrap_or_else(|why| why.to_string()),
         }));
     }
     if options.json {
@@ -267,14 +267,14 @@ async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
 }
 
 /// What a server says of itself, or that it listens.
-async fn state(server: &Kept) -> Result<String, String> {
-    let address = server.listens().await?;
+async fn state(server: &Kept) -> Outcome<String> {
+    let address = server.listens().await.map_err(trouble)?;
     let mode = if server.name == "zookeeper" {
         zookeeper::mode(address).await
     } else {
         Some("listens".to_owned())
     };
-    mode.ok_or_else(|| "does not answer".to_owned())
+    mode.ok_or_else(|| trouble("does not answer"))
 }
 
 #[cfg(test)]

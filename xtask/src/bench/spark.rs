@@ -76,11 +76,11 @@ enum Language {
 /// A job that does nothing: its context, binary and class.
 type Job = (&'static str, &'static str, &'static str);
 
-fn pause(text: &str) -> Result<Duration, String> {
+fn pause(text: &str) -> Outcome<Duration> {
     let number = |unit: &str| text.strip_suffix(unit)?.trim().parse().ok();
     let time = number("ms").map(Duration::from_millis);
     let time = time.or_else(|| number("s").map(Duration::from_secs));
-    time.ok_or_else(|| "expected whole milliseconds or seconds, as 250ms or 1s".to_owned())
+    time.ok_or_else(|| trouble("expected whole milliseconds or seconds, as 250ms or 1s"))
 }
 
 /// # Errors

@@ -103,10 +103,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
 }
 
 /// The pid of the one store of this cluster.
-fn store_pid(cluster: &Cluster) -> Result<u32, String> {
+fn store_pid(cluster: &Cluster) -> Outcome<u32> {
     match leftovers::with_verb(cluster.path(), "store").as_slice() {
         [store] => Ok(store.pid),
-        others => Err(format!("{} stores: {others:?}", others.len())),
+        others => Err(trouble(format!("{} stores: {others:?}", others.len()))),
     }
 }
 
@@ -143,7 +143,7 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Outcome<(f64
     )
     .await?;
     tokio::time::sleep(Duration::from_micros(number * 3_700 % 10_000)).await;
-    let old = store_pid(cluster).map_err(trouble)?;
+    let old = store_pid(cluster)?;
     let start = Instant::now();
     send(
         old,
@@ -159,7 +159,7 @@ async fn round(cluster: &Cluster, fault: FaultKind, number: u64) -> Outcome<(f64
     .await
     .map_err(|e| trouble(format!("{e}\n{}", cluster.logs(30))))?;
     wait::until("another store runs, and one only", AWAY_MAX, async || {
-        let pid = store_pid(cluster)?;
+        let pid = store_pid(cluster).map_err(|error| error.to_string())?;
         if pid == old {
             Err(format!("{old} is still there"))
         } else {

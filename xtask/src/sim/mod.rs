@@ -81,7 +81,7 @@ impl Flavour {
     }
 
     /// Builds `doyen-sim` in this flavour and says where it is.
-    fn build(self) -> Result<PathBuf, String> {
+    fn build(self) -> Outcome<PathBuf> {
         compile(self.features(), self.environment())?;
         Ok(self.program())
     }
@@ -101,15 +101,19 @@ impl Flavour {
 fn compile(
     arguments: &[&str],
     variables: impl IntoIterator<Item = (&'static str, String)>,
-) -> Result<(), String> {
+) -> Outcome<()> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
     build.current_dir(program::root());
     build.args(["build", "--quiet", "--profile", PROFILE]);
     build.args(["--package", "doyen-sim"]);
     let status = build.args(arguments).envs(variables).status();
-    let status = status.map_err(|error| format!("cargo: {error}"))?;
-    let failed = || format!("cargo could not build doyen-sim {arguments:?}: {status}");
+    let status = status.map_err(|error| trouble(format!("cargo: {error}")))?;
+    let failed = || {
+        trouble(format!(
+            "cargo could not build doyen-sim {arguments:?}: {status}"
+        ))
+    };
     status.success().then_some(()).ok_or_else(failed)
 }
 
@@ -144,10 +148,9 @@ pub(crate) fn install(folder: &Path, tuned: bool) -> Outcome<Verdict> {
         let program = folder.join(name);
         say::note(format!("building {} …", program.display()));
         let built = match flavour {
-            Flavour::Direct if tuned => tuned::build(),
-            _ => flavour.build(),
+            Flavour::Direct if tuned => tuned::build()?,
+            _ => flavour.build()?,
         };
-        let built = built.map_err(trouble)?;
         std::fs::copy(built, &program).map_err(|error| named(&program, &error))?;
     }
     Ok(Verdict::of(true))
@@ -158,9 +161,9 @@ fn named(path: &Path, error: &std::io::Error) -> std::io::Error {
 }
 
 /// Builds `doyen` if the simulator will ask it to read a server's configuration.
-fn doyen_for(arguments: &[String]) -> Result<Option<PathBuf>, String> {
+fn doyen_for(arguments: &[String]) -> Outcome<Option<PathBuf>> {
     let doyen = value_of("--config", arguments).map(|_| program::build_doyen(Profile::Debug));
-    doyen.transpose().map_err(|error| error.to_string())
+    doyen.transpose()
 }
 
 /// Builds it and becomes it, so that signals and exit codes are its own; returns only if that fails.
@@ -173,7 +176,7 @@ pub(crate) fn main(options: &Options) -> ExitCode {
             let mut simulator = Command::new(&program);
             simulator.envs(doyen.map(|doyen| ("DOYEN_BIN", doyen)));
             simulator.current_dir(program::root()).args(arguments);
-            format!("{}: {}", program.display(), simulator.exec())
+            named(&program, &simulator.exec())
         }
     };
     say::note(format!("error: {error}"));

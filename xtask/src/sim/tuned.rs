@@ -1,8 +1,8 @@
 //! Profile-guided optimisation of the direct simulator: an instrumented build runs some hundred
 //! schedules, and the final build is optimised with their profile.
 
-use super::{PROFILE, compile};
-use doyen_tests::program;
+use super::{PROFILE, compile, named};
+use doyen_tests::{Outcome, program, trouble};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -11,14 +11,14 @@ use std::process::{Command, ExitStatus, Stdio};
 const TRAINING: [&str; 3] = ["run", "--seeds", "0..600"];
 
 /// Builds it and says where it is.
-pub(super) fn build() -> Result<PathBuf, String> {
+pub(super) fn build() -> Outcome<PathBuf> {
     let tools = Tools::find()?;
     let folder = std::path::absolute(program::target().join("tuned"));
-    let folder = folder.map_err(|error| format!("the target folder: {error}"))?;
+    let folder = folder.map_err(|error| trouble(format!("the target folder: {error}")))?;
     let (profiles, merged) = (folder.join("profiles"), folder.join("merged.profdata"));
     match std::fs::remove_dir_all(&profiles) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(format!("{}: {error}", profiles.display()));
+            return Err(named(&profiles, &error));
         }
         _ => {}
     }
@@ -32,20 +32,19 @@ pub(super) fn build() -> Result<PathBuf, String> {
         .arg(&profiles)
         .status();
     if !status.as_ref().is_ok_and(ExitStatus::success) {
-        return Err(format!("{}: {status:?}", tools.profdata.display()));
+        return Err(trouble(format!("{}: {status:?}", tools.profdata.display())));
     }
     tools.compile(&folder, &format!("-Cprofile-use={}", merged.display()))
 }
 
 /// Runs the instrumented simulator in this folder. A violation is reported and kept there, and does
 /// not spoil the profile.
-fn train(program: &Path, folder: &Path) -> Result<(), String> {
+fn train(program: &Path, folder: &Path) -> Outcome<()> {
     let mut schedules = Command::new(program);
     // Its JSON summary is of no use here.
     schedules.args(TRAINING).stdout(Stdio::null());
     let status = schedules.current_dir(folder).status();
-    let told = status.map_err(|error| format!("{}: {error}", program.display()));
-    told.map(drop)
+    status.map(drop).map_err(|error| named(program, &error))
 }
 
 struct Tools {
@@ -56,24 +55,25 @@ struct Tools {
 }
 
 impl Tools {
-    fn find() -> Result<Self, String> {
+    fn find() -> Outcome<Self> {
         let about = asked(&["-vV"])?;
         let mut lines = about.lines();
         let host = lines.find_map(|line| line.strip_prefix("host: "));
-        let host = host.ok_or("`rustc -vV` names no host")?.to_owned();
+        let host = host.ok_or_else(|| trouble("`rustc -vV` names no host"))?;
+        let host = host.to_owned();
         let root = asked(&["--print", "sysroot"])?;
         let programs = Path::new(root.trim()).join("lib/rustlib").join(&host);
         let profdata = programs.join("bin/llvm-profdata");
         if !profdata.is_file() {
             let missing = profdata.display();
-            return Err(format!(
+            return Err(trouble(format!(
                 "--tuned needs {missing}: run `rustup component add llvm-tools`"
-            ));
+            )));
         }
         Ok(Self { host, profdata })
     }
 
-    fn compile(&self, folder: &Path, option: &str) -> Result<PathBuf, String> {
+    fn compile(&self, folder: &Path, option: &str) -> Outcome<PathBuf> {
         let variables = [
             ("CARGO_TARGET_DIR", folder.display().to_string()),
             ("CARGO_ENCODED_RUSTFLAGS", option.to_owned()),
@@ -84,8 +84,8 @@ impl Tools {
     }
 }
 
-fn asked(arguments: &[&str]) -> Result<String, String> {
+fn asked(arguments: &[&str]) -> Outcome<String> {
     let output = Command::new("rustc").args(arguments).output();
-    let output = output.map_err(|error| format!("rustc: {error}"))?;
-    String::from_utf8(output.stdout).map_err(|error| format!("rustc: {error}"))
+    let output = output.map_err(|error| trouble(format!("rustc: {error}")))?;
+    String::from_utf8(output.stdout).map_err(|error| trouble(format!("rustc: {error}")))
 }
