@@ -1,34 +1,24 @@
 //! Rules about one source file: module docs, and what deterministic code may not use.
+//!
+//! Clippy bans single types, functions and macros: see `core/clippy.toml` and `sim/clippy.toml`. It
+//! cannot ban a module or a crate, nor exempt a folder; those rules are here.
 
 use super::{Complaint, Source};
 
-/// What core may not name, and what to use instead.
-const NOT_IN_CORE: [(&str, &str); 16] = [
+/// Crates and modules that core may not name, and why.
+const NOT_IN_CORE: [(&str, &str); 7] = [
     ("tokio", "core has no runtime"),
-    ("Instant", "time is `crate::time::Time`, given by the host"),
-    ("SystemTime", "the store's stamps are the only wall clock"),
-    ("HashMap", "use BTreeMap: order is part of behaviour"),
-    ("HashSet", "use BTreeSet: order is part of behaviour"),
-    ("f32", "decide with integers"),
-    ("f64", "decide with integers"),
-    ("TcpStream", "core has no sockets"),
-    ("TcpListener", "core has no sockets"),
-    ("UdpSocket", "core has no sockets"),
-    ("tracing", "core says things by `Output::Event`"),
-    ("println", "core says things by `Output::Event`"),
-    ("eprintln", "core says things by `Output::Event`"),
+    ("tracing", "core reports through `Output::Event`"),
+    ("std::f32", "decide with integers"),
+    ("std::f64", "decide with integers"),
     ("std::net", "core has no sockets"),
     ("std::thread", "core has no threads"),
     ("std::fs", "core has no files"),
 ];
 
 /// What makes two runs of one seed differ.
-const NOT_SIMULATED: [(&str, &str); 6] = [
-    ("HashMap", "use BTreeMap: its order is that of every run"),
-    ("HashSet", "use BTreeSet: its order is that of every run"),
-    ("SystemTime", "time is that of the simulated world"),
+const NOT_SIMULATED: [(&str, &str); 2] = [
     ("Instant", "time is that of the simulated world"),
-    ("thread::spawn", "a run is led by one thread"),
     ("getrandom", "draw from the schedule's streams"),
 ];
 
@@ -104,11 +94,11 @@ mod tests {
         for (path, text) in [
             (
                 "core/src/a.rs",
-                "//! About a.\nuse std::collections::BTreeMap; // no HashMap\n",
+                "//! About a.\nuse std::collections::BTreeMap; // no std::fs\n",
             ),
             (
                 "core/src/b.rs",
-                "//! About b.\nlet x = value.as_f64_like(); let t: TimeInstant;\n",
+                "//! About b.\nlet x = value.is_tracing(); let t = tokio_like;\n",
             ),
             (
                 "runtime/src/c.rs",
@@ -129,6 +119,23 @@ mod tests {
     }
 
     #[test]
+    fn clippy_has_the_workspaces_settings_and_its_bans_in_core_and_sim() {
+        let settings = |folder: &str| -> toml::Table {
+            let file = doyen_tests::program::root()
+                .join(folder)
+                .join("clippy.toml");
+            std::fs::read_to_string(file).unwrap().parse().unwrap()
+        };
+        for folder in ["core", "sim"] {
+            let mut own = settings(folder);
+            let types = own["disallowed-types"].to_string();
+            assert!(types.contains("std::collections::HashMap"), "{folder}");
+            own.retain(|key, _| !key.starts_with("disallowed-"));
+            assert_eq!(own, settings("."), "{folder}");
+        }
+    }
+
+    #[test]
     fn each_rule_has_a_bad_sample() {
         for (path, text, part) in [
             (
@@ -137,19 +144,14 @@ mod tests {
                 "core/src/a.rs:1: begin with `//!`",
             ),
             (
-                "core/src/a.rs",
+                "sim/src/a.rs",
                 "//! A.\nuse std::time::{Duration, Instant};\n",
                 "a.rs:2: `Instant`",
             ),
             (
                 "core/src/a.rs",
-                "//! A.\nuse std::collections::HashMap;\n",
-                "BTreeMap",
-            ),
-            (
-                "core/src/a.rs",
-                "//! A.\nfn f(x: f64) {}\n",
-                "`f64` in core: decide with integers",
+                "//! A.\nuse std::f64::consts::PI;\n",
+                "`std::f64` in core: decide with integers",
             ),
             (
                 "core/src/a.rs",
@@ -164,8 +166,8 @@ mod tests {
             ("core/src/a.rs", "//! A.\nuse tokio::time;\n", "`tokio`"),
             (
                 "sim/src/world/a.rs",
-                "//! A.\nuse std::collections::HashMap;\n",
-                "`HashMap` in what is simulated",
+                "//! A.\ngetrandom::u64();\n",
+                "`getrandom` in what is simulated",
             ),
             (
                 "runtime/src/a.rs",
