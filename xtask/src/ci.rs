@@ -17,7 +17,7 @@ mod tables;
 
 use crate::say;
 use crate::sim::Flavour;
-use crate::{Verdict, api, book, python, tidy};
+use crate::{Verdict, book, python, tidy};
 use beside::Beside;
 use call::{Call, cargo};
 use catalog::Test;
@@ -147,8 +147,7 @@ pub(crate) fn test(options: &TestOptions) -> Outcome<Verdict> {
         let tests = tests.ok_or_else(|| trouble("no test is selected"))?;
         steps.step("tests", || tests.run())?;
         if options.arguments.is_empty() {
-            let (name, documents) = documents();
-            steps.step(&name, || documents.run())?;
+            steps.calls(&[documents()])?;
         }
         Ok(())
     })
@@ -182,10 +181,9 @@ fn run_parts(options: &Options, tools: &Tools, scope: Scope) -> Outcome<Verdict>
 /// The parts up to [`Part::Madsim`], overlapped to save time.
 fn run_quick(steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
     // Much of its build runs on one processor, and should not be what is left at the end.
-    let madsim = Beside::begin(vec![madsim_tests(&tools.nextest)])?;
+    let madsim = Beside::begin(madsim(&tools.nextest))?;
     check(steps, &tools.deny)?;
     let runner = steps.step("lint and build", || Runner::build(&tools.nextest, &[]))?;
-    released_items(steps)?;
     let provide = || Provided::for_tests(&runner.tests, scope);
     let provided = steps.step("prerequisites", provide)?;
     let computing = runner.select(Test::computes, "default", &provided, steps)?;
@@ -197,7 +195,7 @@ fn run_quick(steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
         .zip(waiting)
         .ok_or_else(|| trouble("no test is selected"))?;
     let computing = ("tests that compute".to_owned(), computing);
-    let computing = Beside::begin(vec![computing, documents()])?;
+    let computing = Beside::begin(vec![released_items(), computing, documents()])?;
     steps.step("tests", || waiting.run())?;
     demo(steps, scope)?;
     computing.end(steps)?;
@@ -232,13 +230,9 @@ fn check(steps: &mut Steps, deny: &Path) -> Outcome<()> {
     first_failure(outcomes)
 }
 
-fn released_items(steps: &mut Steps) -> Outcome<()> {
-    steps.step("released Rust items", || {
-        match api::run(&api::Options::default())? {
-            Verdict::Good => Ok(()),
-            Verdict::Bad => Err(trouble("see the items above")),
-        }
-    })
+fn released_items() -> (String, Call) {
+    let xtask = program::target().join("debug/xtask");
+    ("released Rust items".to_owned(), Call::new(&xtask, "api"))
 }
 
 fn documents() -> (String, Call) {
@@ -271,11 +265,14 @@ fn demo(steps: &mut Steps, scope: Scope) -> Outcome<()> {
     steps.step("demo", || demo.run())
 }
 
-/// The tests of the simulated flavour. They build the `doyen-sim` that has both backends.
-fn madsim_tests(nextest: &Path) -> (String, Call) {
+/// The tests of the simulated flavour, which build the `doyen-sim` that has both backends, and then
+/// that program's checks of itself.
+fn madsim(nextest: &Path) -> Vec<(String, Call)> {
     let tests = Call::new(nextest, SIMULATED).envs(LINTED);
     // Runtime's tests, those of the backend, and its store: the others need no madsim.
     let tests = tests.argument("-Epackage(doyen-runtime)+binary(madsim)+test(backend::madsim)");
     let tests = tests.envs(Flavour::Madsim.environment());
-    ("tests with madsim".to_owned(), tests)
+    let mut calls = vec![("tests with madsim".to_owned(), tests)];
+    calls.extend(simulations::self_checks());
+    calls
 }

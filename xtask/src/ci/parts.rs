@@ -92,9 +92,7 @@ impl Part {
             Self::Checks => super::check(steps, &tools.deny),
             Self::Crates => {
                 let tests = self.run_tests(steps, tools, scope);
-                let (name, documents) = super::documents();
-                let documents = steps.step(&name, || documents.run());
-                tests.and(documents).and(super::released_items(steps))
+                tests.and(steps.calls(&[super::documents(), super::released_items()]))
             }
             Self::Spark => {
                 let tests = self.run_tests(steps, tools, scope);
@@ -110,8 +108,7 @@ impl Part {
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0 => self.run_tests(steps, tools, scope),
             Self::Madsim => {
-                let (name, tests) = super::madsim_tests(&tools.nextest);
-                let tests = steps.step(&name, || tests.run());
+                let tests = steps.calls(&super::madsim(&tools.nextest));
                 tests.and(simulations::short(steps))
             }
             Self::Features => features(steps),

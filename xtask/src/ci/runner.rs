@@ -80,7 +80,7 @@ impl Runner {
         }
         steps.selected += selected.len();
         let mut call = filtered("run").envs(provided.environment.clone());
-        if profile == "waiting" {
+        if profile == "waiting" && std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
             let threads = 2 * std::thread::available_parallelism()?.get() + 1;
             call = call.env("NEXTEST_TEST_THREADS", threads.to_string());
         }

@@ -6,19 +6,14 @@ use crate::sim::Flavour;
 use doyen_tests::Outcome;
 use std::path::Path;
 
-/// What `ci` simulates, in a quick build with core's assertions: a name and the arguments of
-/// `doyen-sim`. All of it takes less than two minutes; a slow machine runs fewer seeds.
-const SHORT: [(&str, &str); 7] = [
+/// The simulator's checks of itself in `ci`, in a quick build with core's assertions: a name and the
+/// arguments of `doyen-sim`.
+const SELF_CHECKS: [(&str, &str); 5] = [
     // It must fail, or nothing here is worth anything.
     ("canary", "selfcheck --planted --bug canary"),
     (
         "what named schedules catch",
         "selfcheck --planted --corpus tests/corpus",
-    ),
-    ("simulate: direct", "run --seeds 0..1000 --for 40s"),
-    (
-        "simulate: madsim",
-        "run --engine madsim --seeds 0..100 --for 20s",
     ),
     ("determinism", "selfcheck --determinism --seeds 0..20"),
     (
@@ -26,6 +21,15 @@ const SHORT: [(&str, &str); 7] = [
         "selfcheck --determinism --engine madsim --seeds 0..5",
     ),
     ("conformance", "selfcheck --conformance --seeds 0..10"),
+];
+
+/// What `ci` simulates in that build. A slow machine runs fewer seeds.
+const SHORT: [(&str, &str); 2] = [
+    ("simulate: direct", "run --seeds 0..1000 --for 40s"),
+    (
+        "simulate: madsim",
+        "run --engine madsim --seeds 0..100 --for 20s",
+    ),
 ];
 
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
@@ -64,7 +68,14 @@ pub(super) const SEEDS: [(&str, &str); 4] = [
     ("long: direct", "run --seeds 0..100000 --for 6m"),
 ];
 
-/// Uses the `doyen-sim` that the tests with madsim have built.
+/// Uses the `doyen-sim` that the tests with madsim have built. None is limited by the wall clock, so
+/// they can run beside other work.
+pub(super) fn self_checks() -> [(String, Call); 5] {
+    let program = Flavour::Madsim.program_in("debug");
+    SELF_CHECKS.map(|(name, line)| (name.to_owned(), Call::new(&program, line)))
+}
+
+/// Uses the same program.
 pub(super) fn short(steps: &mut Steps) -> Outcome<()> {
     simulate(steps, &Flavour::Madsim.program_in("debug"), &SHORT)
 }

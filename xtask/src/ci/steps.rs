@@ -1,5 +1,6 @@
 //! The record of a run: its steps with their times, and what was skipped.
 
+use super::call::Call;
 use crate::say;
 use doyen_tests::{Outcome, trouble};
 use std::collections::BTreeMap;
@@ -26,6 +27,12 @@ impl Steps {
         let start = Instant::now();
         let outcome = work();
         self.over(name, start.elapsed(), outcome)
+    }
+
+    /// Makes each call as a step of that name, also after a failure.
+    pub(super) fn calls(&mut self, calls: &[(String, Call)]) -> Outcome<()> {
+        let run = |(name, call): &(String, Call)| self.step(name, || call.run());
+        first_failure(calls.iter().map(run))
     }
 
     /// Records a step that is over.
