@@ -1,8 +1,11 @@
 //! Finds the test functions of a source file, and the needs that their first lines state.
 //!
-//! It relies on rustfmt's layout. `ci` checks the result against the tests that were compiled.
+//! `ci` checks the result against the tests that were compiled.
 
 use doyen_tests::needs::Need;
+use doyen_tests::{Outcome, trouble};
+use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
+use syn::{Attribute, File, Item, Macro};
 
 /// A function with `#[test]` or `#[tokio::test]`.
 pub(crate) struct TestFunction<'a> {
@@ -19,13 +22,15 @@ impl TestFunction<'_> {
     ///
     /// # Errors
     /// A word that names no need.
-    pub(crate) fn needs(&self) -> Result<Vec<Need>, String> {
+    pub(crate) fn needs(&self) -> Outcome<Vec<Need>> {
         let Some(list) = self.body.first().and_then(|line| declaration(line)) else {
             return Ok(Vec::new());
         };
         let need = |name: &str| {
             Need::named(name.trim()).ok_or_else(|| {
-                format!("`{name}` is no need: use one line, and names from tests/src/needs.rs")
+                trouble(format!(
+                    "`{name}` is no need: use one line, and names from tests/src/needs.rs"
+                ))
             })
         };
         list.split(',').map(need).collect()
@@ -41,46 +46,57 @@ pub(crate) fn declaration(line: &str) -> Option<&str> {
     Some(list.trim_end_matches(");"))
 }
 
-/// The tests in the text of a Rust file.
+/// The tests in the text of a Rust file. One that does not parse has none; the compiler reports it.
 pub(crate) fn test_functions(text: &str) -> Vec<TestFunction<'_>> {
     let mut found = Vec::new();
-    let mut modules: Vec<(&str, &str)> = Vec::new();
-    let mut is_test = false;
-    let mut lines = text.lines().enumerate();
-    while let Some((index, line)) = lines.next() {
-        let code = line.trim_start();
-        let indent = &line[..line.len() - code.len()];
-        let function = code.trim_start_matches("async ").strip_prefix("fn ");
-        if code == "#[test]" || code.starts_with("#[tokio::test") {
-            is_test = true;
-        } else if let Some(name) = code.strip_prefix("mod ").and_then(|m| m.strip_suffix(" {")) {
-            modules.push((indent, name));
-        } else if code == "}" && modules.last().is_some_and(|(own, _)| *own == indent) {
-            modules.pop();
-        } else if is_test && let Some(signature) = function {
-            is_test = false;
-            let mut opening = (index, line);
-            while !opening.1.ends_with(['{', '}'])
-                && let Some(next) = lines.next()
-            {
-                opening = next;
-            }
-            let end = format!("{indent}}}");
-            let body = lines.by_ref().map(|(_, line)| line);
-            let body = match opening.1.ends_with('{') {
-                true => body.take_while(|line| *line != end).collect(),
-                false => Vec::new(),
-            };
-            let path = modules.iter().map(|(_, name)| *name);
-            let path: Vec<&str> = path.chain(signature.split('(').next()).collect();
-            found.push(TestFunction {
-                name: path.join("::"),
-                line: opening.0 + 2,
-                body,
-            });
-        }
+    // Parsing is slow without optimisation, and many files have no test.
+    let has_tests = text.contains("#[test") || text.contains("::test");
+    if has_tests && let Ok(file) = syn::parse_file(text) {
+        let lines: Vec<&str> = text.lines().collect();
+        collect(&file.items, "", &lines, &mut found);
     }
     found
+}
+
+/// `module` is the path of the items, empty or ending with `::`.
+fn collect<'a>(items: &[Item], module: &str, lines: &[&'a str], found: &mut Vec<TestFunction<'a>>) {
+    for item in items {
+        match item {
+            Item::Fn(function) if function.attrs.iter().any(marks_a_test) => {
+                let braces = function.block.brace_token.span;
+                let opening = braces.open().start().line;
+                let body = lines.get(opening..braces.close().start().line - 1);
+                found.push(TestFunction {
+                    name: format!("{module}{}", function.sig.ident),
+                    line: opening + 1,
+                    body: body.unwrap_or_default().to_vec(),
+                });
+            }
+            Item::Mod(inner) => {
+                if let Some((_, items)) = &inner.content {
+                    collect(items, &format!("{module}{}::", inner.ident), lines, found);
+                }
+            }
+            Item::Macro(call) => collect(&items_of(&call.mac), module, lines, found),
+            _ => {}
+        }
+    }
+}
+
+fn marks_a_test(attribute: &Attribute) -> bool {
+    let last = attribute.path().segments.last();
+    last.is_some_and(|segment| segment.ident == "test")
+}
+
+/// The items in a macro such as `proptest!`, without their parameters: `x in strategy` is not Rust.
+fn items_of(call: &Macro) -> Vec<Item> {
+    let tokens = call.tokens.clone().into_iter().map(|token| match token {
+        TokenTree::Group(group) if group.delimiter() == Delimiter::Parenthesis => {
+            Group::new(Delimiter::Parenthesis, TokenStream::new()).into()
+        }
+        token => token,
+    });
+    syn::parse2::<File>(tokens.collect()).map_or(Vec::new(), |file| file.items)
 }
 
 #[cfg(test)]
@@ -101,6 +117,22 @@ mod tests {
         assert_eq!(found[0].needs().unwrap(), [Need::Heavy, Need::Spark]);
         assert_eq!(found[1].needs().unwrap(), [Need::Root]);
         assert_eq!(found[2].needs().unwrap(), []);
-        assert!(found[3].needs().unwrap_err().contains("`Sprak`"));
+        assert!(
+            found[3]
+                .needs()
+                .unwrap_err()
+                .to_string()
+                .contains("`Sprak`")
+        );
+    }
+
+    #[test]
+    fn a_test_in_a_macro_is_found_and_one_in_a_string_is_not() {
+        let text = "const SAMPLE: &str = \"\n#[test]\nfn quoted() {\n}\n\";\n\
+            proptest! {\n#![proptest_config(few())]\n#[test]\nfn law(x in 0..9) {\nholds(x);\n}\n}\n";
+        let found = test_functions(text);
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].name, "law");
+        assert_eq!(found[0].body, ["holds(x);"]);
     }
 }
