@@ -53,7 +53,7 @@ const PYTHON_CHECKS: python::Environment = python::Environment {
 };
 
 /// Makes Clippy the compiler of the workspace's crates, as `cargo clippy` does, and its warnings
-/// errors. So they are linted and built at once.
+/// errors. So they are linted and built at once. `.ci/run` repeats this.
 const LINTED: [(&str, &str); 2] = [
     ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"),
     ("CLIPPY_ARGS", "-Dwarnings"),
