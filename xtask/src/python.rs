@@ -85,8 +85,14 @@ pub(crate) fn scala_examples(doyen: &Path, python: &Path) -> Outcome<Vec<u8>> {
     Ok(jar)
 }
 
+/// # Errors
+/// Java is missing, or Spark does not run on its version.
+pub(crate) fn require_java() -> Outcome<()> {
+    check_java(&java_program())
+}
+
 fn pyspark(folder: &'static str, requirements: &'static str) -> Outcome<PathBuf> {
-    check_java(&java_program())?;
+    require_java()?;
     let environment = Environment {
         title: "PySpark",
         folder,

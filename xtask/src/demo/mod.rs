@@ -16,6 +16,8 @@ use doyen_tests::{Outcome, leftovers, procfs, trouble, wait};
 use jobs::Work;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long the long job lasts: it must outlive the failover and the killed server's return.
@@ -91,15 +93,29 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::of(good))
 }
 
+/// Builds `doyen`, and installs PySpark meanwhile if the engine needs it. Returns the program and the
+/// Python.
+fn prepare(engine: Engine) -> Outcome<(PathBuf, Option<PathBuf>)> {
+    let needs_spark = engine == Engine::Spark;
+    if needs_spark {
+        // Said before anything takes time.
+        python::require_java()?;
+    }
+    thread::scope(|scope| {
+        let build = scope.spawn(|| build_doyen(Profile::Debug));
+        let python = needs_spark.then(python::spark_python).transpose();
+        if let Err(error) = &python {
+            say::note(format!("{error}\nThe demo stops when doyen is built."));
+        }
+        let building = Step::begin("build doyen");
+        let program = build.join().map_err(|_| trouble("the build panicked"))??;
+        building.done("");
+        Ok((program, python?))
+    })
+}
+
 async fn set_up(options: &Options) -> Outcome<(Cluster, Work)> {
-    // What is missing is said before anything takes time.
-    let python = match options.engine {
-        Engine::Spark => Some(python::spark_python()?),
-        Engine::Process => None,
-    };
-    let building = Step::begin("build doyen");
-    let program = build_doyen(Profile::Debug)?;
-    building.done("");
+    let (program, python) = prepare(options.engine)?;
     let mut cluster = ClusterOptions::new(&program, 3);
     cluster.extra = format!(
         "spark.context-settings.context-init-timeout = {}s\n",
