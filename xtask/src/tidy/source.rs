@@ -1,16 +1,17 @@
 //! Rules about one source file: module docs, and what deterministic code may not use.
 //!
 //! Clippy bans single types, functions and macros: see `core/clippy.toml` and `sim/clippy.toml`. It
-//! cannot ban a module or a crate, nor exempt a folder; those rules are here.
+//! cannot ban a module or a crate, nor exempt a folder, and it reports the floats in the code that
+//! serde derives; those rules are here.
 
 use super::{Complaint, Source};
 
-/// Crates and modules that core may not name, and why.
+/// What core may not name, and why.
 const NOT_IN_CORE: [(&str, &str); 7] = [
     ("tokio", "core has no runtime"),
     ("tracing", "core reports through `Output::Event`"),
-    ("std::f32", "decide with integers"),
-    ("std::f64", "decide with integers"),
+    ("f32", "decide with integers"),
+    ("f64", "decide with integers"),
     ("std::net", "core has no sockets"),
     ("std::thread", "core has no threads"),
     ("std::fs", "core has no files"),
@@ -98,7 +99,7 @@ mod tests {
             ),
             (
                 "core/src/b.rs",
-                "//! About b.\nlet x = value.is_tracing(); let t = tokio_like;\n",
+                "//! About b.\nlet x = value.as_f64_like(); let t = tokio_like;\n",
             ),
             (
                 "runtime/src/c.rs",
@@ -150,8 +151,8 @@ mod tests {
             ),
             (
                 "core/src/a.rs",
-                "//! A.\nuse std::f64::consts::PI;\n",
-                "`std::f64` in core: decide with integers",
+                "//! A.\nfn f(x: f64) {}\n",
+                "`f64` in core: decide with integers",
             ),
             (
                 "core/src/a.rs",
