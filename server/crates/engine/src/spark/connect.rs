@@ -1,9 +1,10 @@
 //! Spark Connect's service in a context's JVM, and the jar that Spark 3.5 needs for it.
 
+use super::command::ConnectSetup;
 use super::installation::Installation;
 use doyen_support::net::tunnel::Offer;
 use serde::Deserialize;
-use serde_json::{Value, json};
+
 use std::path::Path;
 
 const JAR_PREFIX: &str = "spark-connect_2.12-";
@@ -41,21 +42,20 @@ pub(crate) struct ConnectService {
     pub(crate) offer: Offer,
 }
 
-/// The command for `doyen.host.ConnectService`. `python` runs the UDFs of clients.
-pub(super) fn command(spark: &Installation, jar: Option<&Path>, python: &str) -> Value {
+/// `python` runs the UDFs of clients.
+pub(super) fn setup(spark: &Installation, jar: Option<&Path>, python: String) -> ConnectSetup {
     let remedy = match pinned_jar(spark) {
         Some(_) => "run `doyen jvm install --connect` on every server",
         None => "put the jar spark-connect of this Spark on the context's class path",
     };
     let version = &spark.version;
-    json!({
-        "command": "connect",
-        "jar": jar,
-        "python": python,
-        "remedy": format!(
+    ConnectSetup {
+        jar: jar.map(Path::to_owned),
+        python,
+        remedy: format!(
             "Spark {version} lacks the service's jar: {remedy}, then create the context again"
         ),
-    })
+    }
 }
 
 /// The name of the jar for exactly this version of Spark.

@@ -1,5 +1,6 @@
 //! The driver's connection to the JVM of its context (`doyen.host.Main`): JSON lines over loopback.
 
+use super::command::{Command, ConnectSetup, Start, line};
 use super::connect::ConnectService;
 use crate::keeper::log::{LAST_BYTES, newest_of};
 use crate::keeper::protocol::{Exit, LINE_BYTES_MAX};
@@ -13,7 +14,7 @@ use doyen_stores::logs::status::Inspection;
 use doyen_support::hex::random_secret;
 use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
-use serde_json::{Value, json};
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ type Lines = FramedRead<OwnedReadHalf, LinesCodec>;
 /// A running JVM with its Spark context.
 pub(super) struct Host {
     /// Bounded by the jobs that run: each has few commands, and `Drop` cannot wait.
-    commands: mpsc::UnboundedSender<Value>,
+    commands: mpsc::UnboundedSender<String>,
     waiting: Arc<Mutex<Option<Waiting>>>,
     ended: watch::Receiver<Option<JobError>>,
 }
@@ -187,7 +188,7 @@ impl Host {
     pub(super) async fn connect(
         rendezvous: Rendezvous,
         mut jvm: ChildHandle,
-        start: Value,
+        start: &Start,
         folder: &DriverFolder,
     ) -> Result<(Self, Ready), JobError> {
         let (mut lines, write) = tokio::select! {
@@ -197,7 +198,7 @@ impl Host {
                 .map_err(|error| super::failed(format!("the JVM cannot connect: {error}")))?,
         };
         let (commands, queue) = mpsc::unbounded_channel();
-        let _ = commands.send(start);
+        let _ = commands.send(line(start));
         tokio::spawn(write_commands(write, queue));
         let ready = match next_event(&mut lines).await {
             Some(HostEvent::Ready(ready)) => ready,
@@ -228,7 +229,7 @@ impl Host {
     }
 
     /// Starts a JVM job. The channel ends early if the host does.
-    pub(super) fn run(&self, job: &JobId, command: Value) -> mpsc::Receiver<JobEvent> {
+    pub(super) fn run(&self, job: &JobId, command: &Command<'_>) -> mpsc::Receiver<JobEvent> {
         let (route, events) = mpsc::channel(EVENTS_MAX);
         self.ask(command, |waiting| {
             waiting.jobs.retain(|_, route| !route.is_closed());
@@ -240,7 +241,7 @@ impl Host {
     /// Opens the gateway of a Python process, however long the JVM takes.
     pub(super) async fn open(&self, process: u64) -> Result<Gateway, JobError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(json!({"command": "open", "process": process}), |waiting| {
+        self.ask(&Command::Open { process }, |waiting| {
             waiting.opened.insert(process, answer);
         });
         match answered.await {
@@ -252,7 +253,7 @@ impl Host {
     /// Cancels what a job runs in Spark; whether there was anything.
     pub(super) async fn cancel(&self, job: &JobId) -> bool {
         let (answer, answered) = oneshot::channel();
-        self.ask(json!({"command": "cancel", "job": job}), |waiting| {
+        self.ask(&Command::Cancel { job }, |waiting| {
             waiting.cancelled.push((job.clone(), answer));
         });
         matches!(timeout(ANSWER_WITHIN, answered).await, Ok(Ok(true)))
@@ -261,7 +262,7 @@ impl Host {
     /// Drops these named objects, and asks for the others and for the progress of jobs.
     pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
         let (answer, answered) = oneshot::channel();
-        self.ask(json!({"command": "inspect", "drop": drop}), |waiting| {
+        self.ask(&Command::Inspect { drop }, |waiting| {
             waiting.inspected.push_back(answer);
         });
         answered.await.ok()
@@ -270,7 +271,7 @@ impl Host {
     /// Lets a query write its next piece, and waits for it. `None` if the host ends.
     pub(super) async fn next_piece(&self, job: &JobId) -> Option<WrittenPiece> {
         let (answer, answered) = oneshot::channel();
-        self.ask(json!({"command": "piece", "job": job}), |waiting| {
+        self.ask(&Command::Piece { job }, |waiting| {
             waiting.pieces.retain(|_, answer| !answer.is_closed());
             waiting.pieces.insert(job.clone(), answer);
         });
@@ -280,22 +281,25 @@ impl Host {
     /// Starts Spark Connect's service, unless it runs.
     pub(super) async fn start_connect(
         &self,
-        command: Value,
+        setup: &ConnectSetup,
     ) -> Option<Result<ConnectService, String>> {
         let (answer, answered) = oneshot::channel();
-        self.ask(command, |waiting| waiting.connect.push(answer));
+        self.ask(&Command::Connect(setup), |waiting| {
+            waiting.connect.push(answer)
+        });
         answered.await.ok()
     }
 
     /// A command without an answer. A host that is gone needs none.
-    pub(super) fn send(&self, command: Value) {
-        let _ = self.commands.send(command);
+    pub(super) fn send(&self, command: &Command<'_>) {
+        let _ = self.commands.send(line(command));
     }
 
-    fn ask(&self, command: Value, wait: impl FnOnce(&mut Waiting)) {
+    fn ask(&self, command: &Command<'_>, wait: impl FnOnce(&mut Waiting)) {
+        let line = line(command);
         if let Some(waiting) = held(&self.waiting).as_mut() {
             wait(waiting);
-            self.send(command);
+            let _ = self.commands.send(line);
         }
     }
 }
@@ -357,9 +361,8 @@ impl Follower {
     }
 }
 
-async fn write_commands(mut write: OwnedWriteHalf, mut queue: mpsc::UnboundedReceiver<Value>) {
-    while let Some(command) = queue.recv().await {
-        let line = format!("{command}\n");
+async fn write_commands(mut write: OwnedWriteHalf, mut queue: mpsc::UnboundedReceiver<String>) {
+    while let Some(line) = queue.recv().await {
         if write.write_all(line.as_bytes()).await.is_err() {
             return;
         }

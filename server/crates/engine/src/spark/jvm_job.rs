@@ -1,17 +1,17 @@
 //! A Scala or Java job, as the driver follows it.
 
+use super::command::Command;
 use super::host::{Host, JobEvent};
 use crate::job::{JobControl, JobEnd, JobFiles, raised, why_gone};
 use crate::keeper::log::BoundedLog;
 use doyen_core::identity::JobId;
-use serde_json::{Value, json};
 
 /// Returns when the job's thread has ended, or its JVM. A thread cannot be forced to end, so after
 /// a kill that it ignores the job is still running, and keeps its slot.
 pub(super) async fn run(
     host: &Host,
     job: &JobId,
-    task: Value,
+    task: &Command<'_>,
     files: &JobFiles,
     mut control: JobControl,
     running: impl AsyncFnOnce(),
@@ -28,7 +28,7 @@ pub(super) async fn run(
             biased;
             () = raised(&mut control.kill), if !is_killed => {
                 is_killed = true;
-                host.send(json!({"command": "kill", "job": job}));
+                host.send(&Command::Kill { job });
                 continue;
             }
             event = events.recv() => event,

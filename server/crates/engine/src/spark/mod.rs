@@ -9,6 +9,7 @@
 
 mod application;
 pub mod class_archive;
+mod command;
 mod conf;
 mod connect;
 mod context_config;
@@ -40,6 +41,7 @@ use super::driver_setup::ResultStore;
 use super::job::{JobControl, JobEnd, JobFiles, unless_over};
 use super::settings::Settings;
 use application::OwnContext;
+use command::{Attempt, CodeFile, Command, ConnectSetup, JobTask};
 use conf::SparkConf;
 use doyen_config::spark_settings::{DEFAULTED, masked};
 use doyen_core::records::context::ContextRecord;
@@ -92,8 +94,7 @@ pub(super) struct SparkEngine {
     is_placed: bool,
     /// `Some` if the JVM was placed for one application, which starts Spark itself.
     own: Option<OwnContext>,
-    /// The command that starts Spark Connect's service.
-    connect: Value,
+    connect: ConnectSetup,
     /// The `contextConfig` of jobs, if the context began as a spare.
     adopted: OnceLock<String>,
 }
@@ -144,10 +145,10 @@ impl SparkEngine {
             ..error
         })?;
         let host = Arc::new(host);
-        let connect = connect::command(
+        let connect = connect::setup(
             &spark,
             part.connect_jar.as_deref(),
-            &python.of_workers(&ready),
+            python.of_workers(&ready),
         );
         let python = PythonJobs::new(base, python, &spark, &ready, Arc::clone(&host));
         let factory = settings.text("context-factory");
@@ -180,7 +181,9 @@ impl SparkEngine {
     /// Gives later jobs the name and the settings of the spare's owner.
     pub(super) fn adopt(&self, context: &ContextRecord, settings: &Settings) {
         let config = context_config::of(context, settings);
-        (self.host).send(json!({"command": "adopt", "context_config": config}));
+        self.host.send(&Command::Adopt {
+            context_config: &config,
+        });
         let _ = self.adopted.set(config);
     }
 
@@ -199,7 +202,7 @@ impl SparkEngine {
 
     /// Starts Spark Connect's service, unless it runs. `None` if the JVM ends before it answers.
     pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
-        self.host.start_connect(self.connect.clone()).await
+        self.host.start_connect(&self.connect).await
     }
 
     /// Frees the room of a copy that no job will use again.
@@ -208,14 +211,13 @@ impl SparkEngine {
             // The JVM has a link of its own.
             let _ = std::fs::remove_file(copy);
         } else {
-            self.host
-                .send(json!({"command": "retire", "package": copy}));
+            self.host.send(&Command::Retire { package: copy });
         }
     }
 
     /// Stops the SparkContext and the JVM, within a limit; the keeper kills what is left.
     pub(super) async fn stop(&self) {
-        self.host.send(json!({"command": "stop"}));
+        self.host.send(&Command::Stop);
         if timeout(STOP_WITHIN, self.ended()).await.is_err() {
             tracing::warn!("Spark did not stop within {STOP_WITHIN:?}; killing it");
         }
@@ -243,24 +245,26 @@ impl SparkEngine {
             Ok(class_path) => class_path,
             Err(end) => return end,
         };
-        let task = json!({
-            "command": "run",
-            "job": job.id,
-            "attempt": job.attempt().unwrap_or(1).to_string(),
-            "main_class": job.main_class,
-            "jars": entries(&class_path.jars),
-            "packages": entries(&class_path.packages),
-            "config": files.config,
-            "result": files.result,
-            "result_bytes_max": super::result::RESULT_BYTES_MAX,
-            // The processes of Python jobs are started before the hand-out.
-            "context_config": self.adopted.get().filter(|_| !class_path.packages.is_empty()),
+        // The processes of Python jobs are started before the hand-out.
+        let adopted = self
+            .adopted
+            .get()
+            .filter(|_| !class_path.packages.is_empty());
+        let task = Command::RunJob(JobTask {
+            attempt: Attempt::of(job),
+            main_class: &job.main_class,
+            jars: code_files(&class_path.jars),
+            packages: code_files(&class_path.packages),
+            config: &files.config,
+            result: &files.result,
+            result_bytes_max: super::result::RESULT_BYTES_MAX,
+            context_config: adopted.map(String::as_str),
         });
         match &self.python {
             _ if class_path.packages.is_empty() => {
-                jvm_job::run(&self.host, &job.id, task, files, control, running).await
+                jvm_job::run(&self.host, &job.id, &task, files, control, running).await
             }
-            Some(python) => python.run(&job.id, task, files, control, running).await,
+            Some(python) => python.run(&job.id, &task, files, control, running).await,
             None => JobEnd::Refused(JobRefusal::WrongType),
         }
     }
@@ -311,9 +315,12 @@ pub(crate) fn admits_python(settings: &Settings) -> bool {
             .any(|key| key == "context-factory")
 }
 
-fn entries(copies: &[(String, UsedCopy)]) -> Value {
-    let entry = |(name, copy): &(String, UsedCopy)| json!({"name": name, "path": copy.path()});
-    copies.iter().map(entry).collect()
+fn code_files(copies: &[(String, UsedCopy)]) -> Vec<CodeFile> {
+    let file = |(name, copy): &(String, UsedCopy)| CodeFile {
+        name: name.clone(),
+        path: copy.path().to_owned(),
+    };
+    copies.iter().map(file).collect()
 }
 
 /// This host's Spark, and the JVM part built for it.
@@ -358,7 +365,7 @@ async fn connect(
         }
     };
     let jvm = base.keeper.child(child).await;
-    Host::connect(rendezvous, jvm, start, &base.folder).await
+    Host::connect(rendezvous, jvm, &start, &base.folder).await
 }
 
 /// Stores what Spark really got, for `GET /contexts/<name>/config` at any server.

@@ -1,6 +1,7 @@
 //! The engine `spark` in cluster mode, where a cluster manager has placed the JVM: the settings
 //! that it is submitted with, and how its driver attaches to it.
 
+use super::command::Start;
 use super::conf::SparkConf;
 use super::connect::is_connect_jar;
 use super::installation::Installation;
@@ -13,7 +14,7 @@ use crate::keeper::protocol::ChildSpec;
 use crate::settings::Settings;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -88,16 +89,14 @@ impl Placed {
     }
 
     /// Adapts the first message to a JVM that has its master already.
-    pub(super) fn complete(&self, start: &mut Value) {
-        start["default_master"] = Value::Null;
-        if let Some(late) = start["late_conf"].as_object_mut() {
-            for name in &self.executor_variables {
-                late.remove(&format!("{EXECUTOR_VARIABLE}{name}"));
-            }
+    pub(super) fn complete(&self, start: &mut Start) {
+        start.default_master = None;
+        for name in &self.executor_variables {
+            start
+                .late_conf
+                .remove(&format!("{EXECUTOR_VARIABLE}{name}"));
         }
-        for (key, value) in &self.withheld {
-            start["late_conf"][key] = value.as_str().into();
-        }
+        start.late_conf.extend(self.withheld.clone());
     }
 }
 
@@ -151,8 +150,14 @@ mod tests {
             variables: Properties::new(),
             warnings: Vec::new(),
         };
-        let mut start = serde_json::json!({"late_conf": {"spark.executorEnv.PASSWORD": "p"}});
+        let mut start = Start {
+            late_conf: [("spark.executorEnv.PASSWORD".to_owned(), "p".to_owned())].into(),
+            ..Start::default()
+        };
         placed.complete(&mut start);
-        assert_eq!(start["late_conf"], serde_json::json!({"spark.token": "t"}));
+        assert_eq!(
+            serde_json::json!(start.late_conf),
+            serde_json::json!({"spark.token": "t"})
+        );
     }
 }

@@ -3,6 +3,7 @@
 //! The JVM writes one piece to a file when it is asked for one, so a slow store holds the query
 //! back. The driver makes that file, in a folder in which the engine's account can replace nothing.
 
+use super::command::{Attempt, Command, QueryTask};
 use super::host::Host;
 use super::jvm_job;
 use crate::base::EngineBase;
@@ -20,7 +21,7 @@ use doyen_stores::rows::{IndexEntry, PIECE_BYTES_MAX, QueryResult, Storage};
 use doyen_support::text::cut;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -64,20 +65,18 @@ pub(super) async fn run(
         Ok(run) => run,
         Err(error) => return JobEnd::io("the query cannot be prepared", &error),
     };
-    let task = json!({
-        "command": "run",
-        "job": job.id,
-        "attempt": job.attempt().unwrap_or(1).to_string(),
-        "main_class": job.main_class,
-        "config": files.config,
-        "result": files.result,
-        "piece": run.file,
-        "piece_bytes_max": PIECE_BYTES_MAX,
-        "bytes_max": run.bytes_max,
-        "too_large": result_limit::exceeded(run.bytes_max),
+    let task = Command::RunQuery(QueryTask {
+        attempt: Attempt::of(job),
+        main_class: &job.main_class,
+        config: &files.config,
+        result: &files.result,
+        piece: &run.file,
+        piece_bytes_max: PIECE_BYTES_MAX,
+        bytes_max: run.bytes_max,
+        too_large: result_limit::exceeded(run.bytes_max),
     });
     let kept = run
-        .follow(task, files, control, running)
+        .follow(&task, files, control, running)
         .await
         .and_then(|result| {
             let written = fs::write(&files.result, json!(result).to_string());
@@ -121,7 +120,7 @@ impl<'a> Run<'a> {
     /// Returns when the job's thread has ended and its rows are stored.
     async fn follow(
         &self,
-        task: Value,
+        task: &Command<'_>,
         files: &JobFiles,
         mut control: JobControl,
         running: impl AsyncFnOnce(),
@@ -141,7 +140,7 @@ impl<'a> Run<'a> {
             },
             result = &mut stored => {
                 if result.is_err() {
-                    self.host.send(json!({"command": "kill", "job": self.job}));
+                    self.host.send(&Command::Kill { job: self.job });
                 }
                 match (result, ended.await) {
                     (Ok(result), JobEnd::Returned) => Ok(result),

@@ -3,6 +3,7 @@
 //! A session begins with its first statement. Its result is Livy's `output`, so code that fails is
 //! a job that finishes. A job fails only if the session is lost, and so does every later one.
 
+use super::command::{CodeAction, Command, StatementTask};
 use super::host::Host;
 use super::jvm_job;
 use super::python::{PythonJobs, PythonSession};
@@ -14,7 +15,7 @@ use doyen_core::identity::Incarnation;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
 use doyen_core::records::livy::SESSION_LOST;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
@@ -166,18 +167,17 @@ impl Sessions {
             ));
         };
         running().await;
-        let Some((kind, task)) = task_of(job, files, &statement, session.number) else {
+        let Some(task) = task_of(job, files, &statement, session.number) else {
             self.end(&session, JobError::new("", "it was closed"));
             return JobEnd::Returned;
         };
-        self.run_in(&session, kind, task, job, files, control).await
+        self.run_in(&session, task, job, files, control).await
     }
 
     async fn run_in(
         &self,
         session: &Arc<Session>,
-        kind: Kind,
-        task: Value,
+        task: StatementTask<'_>,
         job: &JobRecord,
         files: &JobFiles,
         mut control: JobControl,
@@ -191,8 +191,10 @@ impl Sessions {
         if let Some(why) = &*ended.borrow() {
             return lost(why);
         }
-        if kind != Kind::PySpark {
-            return jvm_job::run(&self.host, &job.id, task, files, control, async || ()).await;
+        let is_python = task.kind == Kind::PySpark;
+        let task = Command::Statement(task);
+        if !is_python {
+            return jvm_job::run(&self.host, &job.id, &task, files, control, async || ()).await;
         }
         let interpreter = match python.take() {
             Some(interpreter) => interpreter,
@@ -207,8 +209,7 @@ impl Sessions {
             why = why_gone(&mut ended) => Err(why),
             outcome = interpreter.run(&job.id, &task, files, control.kill) => outcome,
         };
-        let command = json!({"command": "end-statement", "job": job.id});
-        self.host.send(command);
+        self.host.send(&Command::EndStatement { job: &job.id });
         match outcome {
             Ok((interpreter, end)) => {
                 *python = Some(interpreter);
@@ -238,12 +239,14 @@ impl Sessions {
         }
         session.ended.send_replace(Some(why));
         let (session, host) = (Arc::clone(session), Arc::clone(&self.host));
-        let close = json!({"command": "close-session", "session": session.number});
-        host.send(close.clone());
+        let close = Command::CloseSession {
+            session: session.number,
+        };
+        host.send(&close);
         tokio::spawn(async move {
             session.python.lock().await.take();
             // For a statement that was just about to begin.
-            host.send(close);
+            host.send(&close);
         });
     }
 }
@@ -292,34 +295,32 @@ fn read(files: &JobFiles) -> Result<Statement, String> {
 }
 
 /// The command for an interpreter; `None` if the statement needs none.
-fn task_of(
-    job: &JobRecord,
-    files: &JobFiles,
-    statement: &Statement,
+fn task_of<'a>(
+    job: &'a JobRecord,
+    files: &'a JobFiles,
+    statement: &'a Statement,
     session: u64,
-) -> Option<(Kind, Value)> {
+) -> Option<StatementTask<'a>> {
     let (action, kind, code, rows) = match &statement.action {
         Action::Run {
             kind, code, rows, ..
-        } => ("run", *kind, code, *rows),
-        Action::Complete { kind, code } => ("complete", *kind, code, None),
+        } => (CodeAction::Run, *kind, code, *rows),
+        Action::Complete { kind, code } => (CodeAction::Complete, *kind, code, None),
         Action::Close => return None,
     };
-    let task = json!({
-        "command": "statement",
-        "job": job.id,
-        "session": session,
-        "attached": statement.attached,
-        "action": action,
-        "kind": kind,
-        "code": code,
-        "rows_max": rows.unwrap_or(ROWS_DEFAULT),
-        "exact": matches!(statement.action, Action::Run { exact: true, .. }),
-        "printed_max": PRINTED_MAX,
-        "result": files.result,
-        "result_bytes_max": RESULT_BYTES_MAX,
-    });
-    Some((kind, task))
+    Some(StatementTask {
+        job: &job.id,
+        session,
+        attached: statement.attached,
+        action,
+        kind,
+        code,
+        rows_max: rows.unwrap_or(ROWS_DEFAULT),
+        exact: matches!(statement.action, Action::Run { exact: true, .. }),
+        printed_max: PRINTED_MAX,
+        result: &files.result,
+        result_bytes_max: RESULT_BYTES_MAX,
+    })
 }
 
 fn invalid(message: String) -> JobEnd {
@@ -338,6 +339,7 @@ fn lost(why: &JobError) -> JobEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     #[test]
     fn only_a_statement_that_would_end_an_old_driver_has_a_new_action() {

@@ -1,6 +1,7 @@
 //! How a context's JVM is started: the call of `spark-submit`, and the first message to the host.
 
 use super::class_archive::Sharing;
+use super::command::Start;
 use super::conf::SparkConf;
 use super::context_files::{self, StoredFile};
 use super::installation::Installation;
@@ -18,7 +19,7 @@ use crate::result::RESULT_BYTES_MAX;
 use doyen_auth::engine_user::{Access, share};
 use doyen_config::spark_settings::DEFAULTED;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -145,12 +146,12 @@ impl Submission<'_> {
     }
 
     /// What `doyen.host.Main` makes the context from.
-    pub(super) async fn start_message(&self) -> Result<Value, JobError> {
+    pub(super) async fn start_message(&self) -> Result<Start, JobError> {
         let (base, conf) = (self.base, self.conf);
         let settings = &base.settings;
         let late: BTreeMap<_, _> = (conf.explicit.iter())
             .filter(|(key, explicit)| is_late(key, &explicit.value) || is_padded(&explicit.value))
-            .map(|(key, explicit)| (key, &explicit.value))
+            .map(|(key, explicit)| (key.clone(), explicit.value.clone()))
             .collect();
         let is_application = is_for_application(settings);
         // The job API's libraries would hide an application's own versions.
@@ -160,32 +161,37 @@ impl Submission<'_> {
         let hive = "spark.session.hive.enabled";
         let missing = "Scala and Java jobs need the job API, which is not installed on this host \
                        for this Spark: run `doyen jvm install` there, then create the context again";
-        Ok(json!({
-            "name": base.context.name,
-            "application": is_application,
-            "spare": base.context.is_spare(),
-            "tag": base.succession.map(|succession| succession.tag.to_string()),
-            "settings": base.context.settings,
-            "context_config": context_config::of(&base.context, settings),
-            "explicit": conf.explicit.keys().collect::<Vec<_>>(),
-            "late_conf": late,
-            "defaults": self.defaults(),
-            "default_master": conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
-            "class_path": class_path,
-            "files": context_files::fetch(base).await?,
-            "factory": settings.text("context-factory"),
-            "factory_is_default": settings.texts(DEFAULTED).iter().any(|s| s == "context-factory"),
-            "job_api_missing": self.part.libraries.is_empty().then_some(missing),
-            "hive": settings.get(hive).map(|_| settings.flag(hive)),
-            "keeps_caches": settings.flag("doyen.sql.keep-caches"),
-            "packages": base.folder.packages(),
-            "link_folder": settings.flag(context_files::LINK_FILES).then(|| base.folder.work()),
-            "program": base.environment.get(PROGRAM),
-            "data_files": base.environment.get(DATA_FILES),
-            "warehouse": self.warehouse()?,
-            "named_timeout_ms": self.named_object_timeout()?.as_millis(),
-            "result_bytes_max": RESULT_BYTES_MAX,
-        }))
+        Ok(Start {
+            name: base.context.name.clone(),
+            application: is_application,
+            spare: base.context.is_spare(),
+            tag: base.succession.map(|succession| succession.tag.to_string()),
+            settings: base.context.settings.clone(),
+            context_config: context_config::of(&base.context, settings),
+            explicit: conf.explicit.keys().cloned().collect(),
+            late_conf: late,
+            defaults: self.defaults(),
+            default_master: conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
+            class_path,
+            files: context_files::fetch(base).await?,
+            factory: settings.text("context-factory"),
+            factory_is_default: settings
+                .texts(DEFAULTED)
+                .iter()
+                .any(|s| s == "context-factory"),
+            job_api_missing: self.part.libraries.is_empty().then_some(missing),
+            hive: settings.get(hive).map(|_| settings.flag(hive)),
+            keeps_caches: settings.flag("doyen.sql.keep-caches"),
+            packages: base.folder.packages(),
+            link_folder: settings
+                .flag(context_files::LINK_FILES)
+                .then(|| base.folder.work()),
+            program: base.environment.get(PROGRAM).cloned(),
+            data_files: base.environment.get(DATA_FILES).cloned(),
+            warehouse: self.warehouse()?,
+            named_timeout_ms: self.named_object_timeout()?.as_millis(),
+            result_bytes_max: RESULT_BYTES_MAX,
+        })
     }
 
     pub(super) fn defaults(&self) -> BTreeMap<String, String> {

@@ -11,6 +11,7 @@ use crate::java_options::{java_property, kerberos_option, quoted};
 use crate::job::{JobChild, JobControl, JobEnd, JobFiles};
 use crate::keeper::protocol::ChildSpec;
 use crate::managers::spark_submit::{is_padded, properties_text};
+use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
 use crate::spark::python::Python;
 use crate::spark::secrets::{check_in_client_mode, is_late};
@@ -21,7 +22,7 @@ use crate::spark::submit::{
 use crate::spark::{failed, installed};
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord};
-use serde_json::json;
+
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -183,8 +184,12 @@ impl Submitter {
         let (agent, task) = (folder.join("agent.jar"), folder.join("agent.json"));
         write_for_engine(&agent, &jar.finish()?.into_inner())?;
         std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
-        let text = json!({"report": report, "warnings": self.own.warnings, "settings": settings});
-        write_for_engine(&task, text.to_string().as_bytes())?;
+        let setup = AgentSetup {
+            report,
+            warnings: &self.own.warnings,
+            settings,
+        };
+        write_for_engine(&task, line(&setup).as_bytes())?;
         let option = quoted(&format!("-javaagent:{}", agent.display()));
         let property = java_property("doyen.agent", &task);
         Ok(format!("{option} {property}"))

@@ -13,13 +13,14 @@ mod own;
 mod shared;
 
 pub(crate) use client::Submitter;
+pub(super) use files::Located;
 pub(super) use own::OwnContext;
 
+use super::command::{Command, PlacedTask};
 use super::{SparkEngine, jvm_job};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles};
 use doyen_core::records::job::JobRecord;
-use serde_json::json;
 
 /// Runs an application in a JVM that is there already.
 pub(super) async fn run(
@@ -34,19 +35,28 @@ pub(super) async fn run(
         None => shared::run(engine, base, job, files, control, running).await,
         Some(own) => {
             let in_placed_jvm = async |launch: own::Launch<'_>| {
-                let mut task = json!(launch.located);
-                task["command"] = "run".into();
-                task["job"] = json!(job.id);
-                task["class"] = json!(launch.spec.class);
-                task["args"] = json!(launch.spec.args);
-                task["is_python"] = launch.spec.is_python().into();
-                task["python"] = json!(own.python.0);
-                task["python_is_chosen"] = own.python.1.into();
-                task["pyspark"] = json!(own.spark.home.join("python/lib"));
-                task["warnings"] = json!(own.warnings);
-                task["report"] = json!(launch.report);
-                task["result"] = json!(files.result);
-                jvm_job::run(&engine.host, &job.id, task, files, control.clone(), running).await
+                let task = Command::RunPlaced(PlacedTask {
+                    job: &job.id,
+                    located: launch.located,
+                    class: launch.spec.class.as_deref(),
+                    args: &launch.spec.args,
+                    is_python: launch.spec.is_python(),
+                    python: &own.python.0,
+                    python_is_chosen: own.python.1,
+                    pyspark: own.spark.home.join("python/lib"),
+                    warnings: &own.warnings,
+                    report: launch.report,
+                    result: &files.result,
+                });
+                jvm_job::run(
+                    &engine.host,
+                    &job.id,
+                    &task,
+                    files,
+                    control.clone(),
+                    running,
+                )
+                .await
             };
             own.run(base, job, files, &control, in_placed_jvm).await
         }

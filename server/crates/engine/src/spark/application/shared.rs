@@ -7,9 +7,9 @@ use crate::copies::{CopyForm, UsedCopy};
 use crate::files::url::Downloader;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::result::RESULT_BYTES_MAX;
+use crate::spark::command::{Attempt, CodeFile, Command, DataFile, DataSource, SharedTask};
 use crate::spark::{JAR, PACKAGE, SparkEngine, jvm_job};
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobRefusal};
-use serde_json::{Value, json};
 
 pub(super) async fn run(
     engine: &SparkEngine,
@@ -26,15 +26,18 @@ pub(super) async fn run(
     };
     let prepared = unless_over(&control, async {
         let spec = spec_of(files)?;
-        Ok((copies.task(&spec, files).await?, spec.is_python()))
+        let task = Box::new(copies.task(&spec, files).await?);
+        Ok((Command::RunShared(task), spec.is_python()))
     });
     let (task, is_python) = match prepared.await {
         Ok(prepared) => prepared,
         Err(end) => return end,
     };
     match &engine.python {
-        _ if !is_python => jvm_job::run(&engine.host, &job.id, task, files, control, running).await,
-        Some(python) => python.run(&job.id, task, files, control, running).await,
+        _ if !is_python => {
+            jvm_job::run(&engine.host, &job.id, &task, files, control, running).await
+        }
+        Some(python) => python.run(&job.id, &task, files, control, running).await,
         None => JobEnd::Refused(JobRefusal::WrongType),
     }
 }
@@ -47,17 +50,18 @@ struct Copies<'a> {
 }
 
 impl Copies<'_> {
-    async fn task(&mut self, spec: &Spec, files: &JobFiles) -> Result<Value, JobEnd> {
-        let (mut script, mut jars) = (Value::Null, Vec::new());
+    async fn task(&mut self, spec: &Spec, files: &JobFiles) -> Result<SharedTask, JobEnd> {
+        let mut script = None;
+        let mut jars = Vec::new();
         if spec.is_python() {
-            script = self.code(&spec.file, &PACKAGE).await?;
+            script = Some(self.code(&spec.file, &PACKAGE).await?);
         } else {
             let mut jar = self.code(&spec.file, &JAR).await?;
             // A jar replaces the one of its name, and `app.jar` is the name of many applications.
             // Another build of the same application is still known by its classes.
             if let Some(hash) = stored(self.job, &spec.file)?.and_then(|entry| entry.hash.as_ref())
             {
-                jar["name"] = format!("{} ({hash:.8})", spec.file.name).into();
+                jar.name = format!("{} ({hash:.8})", spec.file.name);
             }
             jars.push(jar);
         }
@@ -68,24 +72,22 @@ impl Copies<'_> {
         for package in &spec.py_files {
             packages.push(self.code(package, &PACKAGE).await?);
         }
-        Ok(json!({
-            "command": "run",
-            "application": true,
-            "job": self.job.id,
-            "attempt": self.job.attempt().unwrap_or(1).to_string(),
-            "main_class": spec.class.as_ref().unwrap_or(&spec.file.name),
-            "class": spec.class,
-            "script": script,
-            "args": spec.args,
-            "conf": spec.conf,
-            "jars": jars,
-            "packages": packages,
-            "files": self.data(&spec.files).await?,
-            "archives": self.data(&spec.archives).await?,
-            "work": self.base.folder.work(),
-            "result": files.result,
-            "result_bytes_max": RESULT_BYTES_MAX,
-        }))
+        Ok(SharedTask {
+            application: true,
+            attempt: Attempt::of(self.job),
+            main_class: spec.class.as_ref().unwrap_or(&spec.file.name).clone(),
+            class: spec.class.clone(),
+            script,
+            args: spec.args.clone(),
+            conf: spec.conf.clone(),
+            jars,
+            packages,
+            files: self.data(&spec.files).await?,
+            archives: self.data(&spec.archives).await?,
+            work: self.base.folder.work(),
+            result: files.result.clone(),
+            result_bytes_max: RESULT_BYTES_MAX,
+        })
     }
 
     /// A jar, script or package, which the driver fetches.
@@ -93,27 +95,33 @@ impl Copies<'_> {
         &mut self,
         resource: &Resource,
         form: &'static CopyForm,
-    ) -> Result<Value, JobEnd> {
+    ) -> Result<CodeFile, JobEnd> {
         let entry = match stored(self.job, resource)? {
             Some(entry) => entry.clone(),
             None => by_uri(&resource.from)?,
         };
         let copy = copy(self.base, self.job, &entry, form).await?;
-        let described = json!({"name": resource.name, "path": copy.path()});
+        let described = CodeFile {
+            name: resource.name.clone(),
+            path: copy.path().to_owned(),
+        };
         self.used.push(copy);
         Ok(described)
     }
 
     /// Files or archives. Spark itself fetches those with a URI.
-    async fn data(&mut self, resources: &[Resource]) -> Result<Vec<Value>, JobEnd> {
+    async fn data(&mut self, resources: &[Resource]) -> Result<Vec<DataFile>, JobEnd> {
         let mut all = Vec::new();
         for resource in resources {
-            let mut described = match stored(self.job, resource)? {
-                Some(_) => self.code(resource, &PACKAGE).await?,
-                None => json!({"name": resource.name, "uri": resource.from}),
+            let source = match stored(self.job, resource)? {
+                Some(_) => DataSource::Path(self.code(resource, &PACKAGE).await?.path),
+                None => DataSource::Uri(resource.from.clone()),
             };
-            described["alias"] = json!(resource.alias);
-            all.push(described);
+            all.push(DataFile {
+                name: resource.name.clone(),
+                source,
+                alias: resource.alias.clone(),
+            });
         }
         Ok(all)
     }

@@ -5,11 +5,12 @@ use crate::base::EngineBase;
 use crate::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec, Exit, LOCK_FD};
 use crate::keeper_client::{ChildEvent, ChildHandle, Keeper};
 use crate::paths::DriverFolder;
+use crate::spark::command::{Fork, ForkServerSetup, line};
 use crate::spark::installation::Installation;
 use crate::spark::{context_config, failed};
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
-use serde_json::{Value, json};
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -83,18 +84,18 @@ impl Launch {
     }
 
     fn child(&self, number: u64) -> ChildSpec {
-        let start = json!({
-            "spark_home": self.spark.home,
-            "spark_version": self.spark.version,
-            "lock_fd": LOCK_FD,
-        });
+        let setup = ForkServerSetup {
+            spark_home: &self.spark.home,
+            spark_version: &self.spark.version,
+            lock_fd: LOCK_FD,
+        };
         ChildSpec {
             child: format!("fork-server-{number}"),
             program: self.python.clone().into(),
             arguments: vec!["-m".into(), "sparkjobserver.forkserver".into()],
             environment: self.environment.clone(),
             directory: self.folder.work(),
-            input: ChildInput::Open(format!("{start}\n")),
+            input: ChildInput::Open(line(&setup)),
             output: ChildOutput::Both,
             log: self.folder.path().join("python.log"),
             answer: AnswerChannel::Lines,
@@ -144,12 +145,11 @@ impl ForkServer {
         !self.requests.is_closed()
     }
 
-    /// `request` is what `sparkjobserver.job.main` gets.
-    pub(super) async fn fork(&self, process: u64, request: &Value) -> Result<Forked, String> {
+    pub(super) async fn fork(&self, fork: &Fork<'_>) -> Result<Forked, String> {
         let (answer, answered) = oneshot::channel();
         let request = Request {
-            process,
-            line: format!("{request}\n"),
+            process: fork.process,
+            line: line(fork),
             answer,
         };
         let _ = self.requests.send(request).await;

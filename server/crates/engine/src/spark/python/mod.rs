@@ -9,6 +9,7 @@ mod session;
 pub(super) use interpreter::Python;
 pub(super) use session::PythonSession;
 
+use super::command::Command;
 use super::host::{Host, JobEvent, Ready};
 use super::installation::Installation;
 use crate::base::EngineBase;
@@ -19,7 +20,7 @@ use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use fork_server::{ForkServer, Launch};
 use process::PythonProcess;
-use serde_json::Value;
+
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,14 +79,14 @@ impl PythonJobs {
     pub(super) async fn run(
         self: &Arc<Self>,
         job: &JobId,
-        task: Value,
+        task: &Command<'_>,
         files: &JobFiles,
         control: JobControl,
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
         let started = async {
             let mut process = self.take().await?;
-            let begun = process.begin(job, &task, &files.log).await;
+            let begun = process.begin(job, task, &files.log).await;
             begun.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
             Ok(process)
         };

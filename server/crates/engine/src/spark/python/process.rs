@@ -6,13 +6,14 @@ use crate::job::JobProcess;
 use crate::keeper::log::BoundedLog;
 use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
+use crate::spark::command::{Command, Fork, line};
 use crate::spark::host::Host;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use serde_json::{Value, json};
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,19 +73,19 @@ impl PythonProcess {
             process: number,
         };
         let folder = pipes.folder.path();
-        let request = json!({
-            "process": number,
-            "port": address.port,
-            "secret": address.secret,
-            "input": folder.join("input"),
-            "output": folder.join("output"),
-            "events": folder.join("events"),
-            "environment": {CHILD: mark(number)},
-            "context_config": launch.settings,
-            "warning": server.warning,
-        });
+        let request = Fork {
+            process: number,
+            port: address.port,
+            secret: &address.secret,
+            input: folder.join("input"),
+            output: folder.join("output"),
+            events: folder.join("events"),
+            environment: [(CHILD, mark(number))].into(),
+            context_config: &launch.settings,
+            warning: server.warning.as_deref(),
+        };
         Ok(Self {
-            forked: server.fork(number, &request).await.map_err(refuse)?,
+            forked: server.fork(&request).await.map_err(refuse)?,
             has_exited: false,
             pipes,
             job: None,
@@ -98,10 +99,14 @@ impl PythonProcess {
     }
 
     /// Gives the process its job.
-    pub(super) async fn begin(&mut self, job: &JobId, task: &Value, log: &Path) -> io::Result<()> {
+    pub(super) async fn begin(
+        &mut self,
+        job: &JobId,
+        task: &Command<'_>,
+        log: &Path,
+    ) -> io::Result<()> {
         self.job = Some((job.clone(), BoundedLog::create(log)?));
-        let line = format!("{task}\n");
-        self.pipes.input.write_all(line.as_bytes()).await
+        self.pipes.input.write_all(line(task).as_bytes()).await
     }
 
     fn log(&mut self, count: usize) {
@@ -185,8 +190,8 @@ impl Drop for PythonProcess {
 
 impl Drop for OpenGateway {
     fn drop(&mut self) {
-        let command = json!({"command": "close", "process": self.process});
-        self.host.send(command);
+        let process = self.process;
+        self.host.send(&Command::Close { process });
     }
 }
 

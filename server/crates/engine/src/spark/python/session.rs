@@ -4,10 +4,11 @@ use super::process::PythonProcess;
 use crate::job::{JobEnd, JobFiles, JobProcess, exited, raised};
 use crate::keeper::protocol::Exit;
 use crate::keeper_client::ChildEvent;
+use crate::spark::command::Command;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
-use serde_json::Value;
+
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -61,7 +62,7 @@ impl PythonSession {
     pub(in crate::spark) async fn run(
         self,
         job: &JobId,
-        task: &Value,
+        task: &Command<'_>,
         files: &JobFiles,
         mut kill: watch::Receiver<bool>,
     ) -> Result<(Self, JobEnd), JobError> {
