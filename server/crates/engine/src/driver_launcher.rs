@@ -68,11 +68,18 @@ struct Shared {
 
 struct Engine {
     base: EngineBase,
-    /// The JVM that runs the jobs; `None` if each is a process.
-    spark: Option<SparkEngine>,
-    /// `Some` if the one job is a call of `spark-submit`.
-    submitter: Option<Submitter>,
+    runner: Runner,
     gone: watch::Sender<Option<JobError>>,
+}
+
+/// What runs the jobs of an engine.
+enum Runner {
+    /// Each job is a process.
+    Process,
+    /// One JVM runs all jobs.
+    Spark(Box<SparkEngine>),
+    /// The one job is a call of `spark-submit`.
+    Submit(Box<Submitter>),
 }
 
 impl DriverLauncher {
@@ -112,7 +119,7 @@ impl DriverLauncher {
     /// `None` if it ends before it answers.
     pub(super) async fn inspect(&self, drop: &BTreeSet<String>) -> Option<Inspection> {
         let engine = self.shared.engine.borrow().clone();
-        match engine.as_ref().and_then(|engine| engine.spark.as_ref()) {
+        match engine.as_ref().and_then(|engine| engine.runner.spark()) {
             Some(spark) => spark.inspect(drop).await,
             None => Some(Inspection::default()),
         }
@@ -121,7 +128,7 @@ impl DriverLauncher {
     /// Starts Spark Connect's service, unless it runs. `None` if no Spark is there now.
     pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
         let engine = self.shared.engine.borrow().clone()?;
-        engine.spark.as_ref()?.start_connect().await
+        engine.runner.spark()?.start_connect().await
     }
 
     /// Has the engine tag its application, and end the executors of earlier attempts (E14).
@@ -241,31 +248,29 @@ impl Shared {
         let keeper = Arc::clone(&base.keeper);
         keeper.follow_lease(self.lease.subscribe()).await;
         let mut stop = self.stop.subscribe();
-        let spark = tokio::select! {
+        let started = tokio::select! {
             biased;
             () = raised(&mut stop) => {
                 keeper.end().await;
                 return (true, None);
             }
-            spark = start_spark(&base) => spark,
+            started = start_runner(&base) => started,
         };
-        let (spark, submitter) = match spark {
-            Ok(started) => started,
+        let runner = match started {
+            Ok(runner) => runner,
             Err(error) => {
                 keeper.end().await;
                 return (false, Some(error));
             }
         };
+        let spark = runner.spark();
         let ready = EffectReport::EngineReady {
-            application_id: spark
-                .as_ref()
-                .and_then(|spark| spark.application_id.clone()),
-            url: spark.as_ref().and_then(|spark| spark.url.clone()),
+            application_id: spark.and_then(|spark| spark.application_id.clone()),
+            url: spark.and_then(|spark| spark.url.clone()),
         };
         let engine = Arc::new(Engine {
             base,
-            spark,
-            submitter,
+            runner,
             gone: watch::Sender::new(None),
         });
         self.engine.send_replace(Some(Arc::clone(&engine)));
@@ -276,7 +281,7 @@ impl Shared {
             error = engine.ended() => Some(error),
         };
         self.end_jobs(&engine, error.as_ref()).await;
-        if let (None, Some(spark)) = (&error, &engine.spark) {
+        if let (None, Some(spark)) = (&error, engine.runner.spark()) {
             spark.stop().await;
         }
         self.engine.send_replace(None);
@@ -368,22 +373,24 @@ impl Shared {
             let job = job.id.clone();
             let _ = reports.send(EffectReport::JobRunning { job }).await;
         };
-        let end = match (&engine.spark, &engine.submitter) {
-            (_, Some(submitter)) => {
+        let end = match &engine.runner {
+            Runner::Submit(submitter) => {
                 submitter
                     .run(base, job, &files, control.clone(), running)
                     .await
             }
             // An executable's argument may begin like an application's class.
-            (None, None)
+            Runner::Process
                 if application::is_application(job) && application::Spec::is_in(&files.config) =>
             {
                 JobEnd::loading_failed(
                     "an application needs Spark, and this context has doyen.engine=process",
                 )
             }
-            (None, None) => process_engine::run(base, job, &files, control.clone(), running).await,
-            (Some(spark), None) => spark.run(base, job, &files, control.clone(), running).await,
+            Runner::Process => {
+                process_engine::run(base, job, &files, control.clone(), running).await
+            }
+            Runner::Spark(spark) => spark.run(base, job, &files, control.clone(), running).await,
         };
         let report = match end {
             JobEnd::Returned => self.finish(job, &files, &mut control).await,
@@ -425,7 +432,7 @@ impl Engine {
         tracing::info!("the warm spare {spare} is now the context {name}");
         // A server has just made these settings.
         let settings = Settings::parse(&context.settings).unwrap_or_default();
-        if let Some(spark) = &self.spark {
+        if let Some(spark) = self.runner.spark() {
             spark.adopt(context, &settings);
         }
         let _ = self.base.adopted.set(settings);
@@ -433,7 +440,7 @@ impl Engine {
 
     fn drop_unused_copies(&self) {
         for copy in self.base.copies.unused() {
-            match &self.spark {
+            match self.runner.spark() {
                 None => {
                     let _ = std::fs::remove_file(copy);
                 }
@@ -448,7 +455,7 @@ impl Engine {
             self.base.keeper.wait_gone().await;
             JobError::new("doyen.EngineEnded", "the keeper of the driver died")
         };
-        match &self.spark {
+        match self.runner.spark() {
             None => keeper_gone.await,
             Some(spark) => tokio::select! {
                 biased;
@@ -459,9 +466,16 @@ impl Engine {
     }
 }
 
-async fn start_spark(
-    base: &EngineBase,
-) -> Result<(Option<SparkEngine>, Option<Submitter>), JobError> {
+impl Runner {
+    fn spark(&self) -> Option<&SparkEngine> {
+        match self {
+            Self::Spark(spark) => Some(spark),
+            Self::Process | Self::Submit(_) => None,
+        }
+    }
+}
+
+async fn start_runner(base: &EngineBase) -> Result<Runner, JobError> {
     if let Some(warning) = restart::damage(&base.context.settings) {
         tracing::warn!("{warning}");
     }
@@ -473,12 +487,12 @@ async fn start_spark(
         tracing::info!("{reason}");
     }
     match base.settings.text("doyen.engine").as_deref() {
-        Some("process") => Ok((None, None)),
+        Some("process") => Ok(Runner::Process),
         Some(application::ENGINE) if std::env::var_os(PLACED).is_none() => {
-            Ok((None, Some(Submitter::start(base).await?)))
+            Ok(Runner::Submit(Box::new(Submitter::start(base).await?)))
         }
         None | Some("spark" | application::ENGINE) => {
-            Ok((Some(SparkEngine::start(base).await?), None))
+            Ok(Runner::Spark(Box::new(SparkEngine::start(base).await?)))
         }
         Some(other) => {
             let message = format!(
