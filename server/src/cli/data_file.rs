@@ -1,5 +1,6 @@
 //! `doyen data-file`: what a job runs to get a data file.
 
+use anyhow::Context;
 use clap::Args;
 use doyen_engine::files::data_files;
 use doyen_support::exit;
@@ -33,12 +34,12 @@ pub(super) fn run(args: DataFileArgs) -> ExitCode {
         "-" => std::io::read_to_string(std::io::stdin().take(INPUT_BYTES_MAX)),
         _ => Ok(args.name),
     };
-    let name = name.map_err(|error| format!("cannot read the name: {error}"));
+    let name = name.context("cannot read the name");
     match name.and_then(|name| data_files::request(name.trim_end_matches(['\r', '\n']))) {
         Ok(path) => {
             text::line(&path.to_string_lossy());
             ExitCode::SUCCESS
         }
-        Err(why) => text::fail(exit::FAILED, &why),
+        Err(why) => text::fail(exit::FAILED, &format!("{why:#}")),
     }
 }

@@ -415,7 +415,7 @@ impl Shared {
             },
             Ok(None) => report_of(job, JobEnd::Killed("cancelled")),
             Err(why) => {
-                let message = format!("the job returned, but {why}");
+                let message = format!("the job returned, but {why:#}");
                 report_of(
                     job,
                     JobEnd::failed("doyen.ResultRefused", message, String::new()),

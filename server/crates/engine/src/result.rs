@@ -2,6 +2,7 @@
 
 use super::driver_setup::ResultStore;
 use super::job::{JobControl, raised};
+use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::{INLINE_BYTES_MAX, Payload};
@@ -32,7 +33,7 @@ pub(super) async fn keep_result(
     results: &dyn ResultStore,
     spooled: &watch::Sender<usize>,
     control: &mut JobControl,
-) -> Result<Option<Payload>, String> {
+) -> anyhow::Result<Option<Payload>> {
     let mut retry = STORE_RETRY.start();
     let mut waits = false;
     let kept = loop {
@@ -40,9 +41,9 @@ pub(super) async fn keep_result(
         let read = tokio::task::spawn_blocking(move || {
             let text = read_result(&path)?;
             let name = (text.len() > INLINE_BYTES_MAX).then(|| name_of(&what, text.as_bytes()));
-            Ok((name, text))
+            anyhow::Ok((name, text))
         });
-        let (name, text) = match read.await.unwrap_or_else(|e| Err(e.to_string())) {
+        let (name, text) = match read.await.unwrap_or_else(|e| Err(e.into())) {
             Ok((None, text)) => break Ok(Some(Payload::Inline(text))),
             Ok((Some(name), text)) => (name, text),
             Err(why) => break Err(why),
@@ -68,31 +69,29 @@ pub(super) async fn keep_result(
 }
 
 /// Reads a result file and checks that it is JSON; nothing at all is `null`.
-fn read_result(path: &Path) -> Result<String, String> {
+fn read_result(path: &Path) -> anyhow::Result<String> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(e) => return Err(format!("its result cannot be read: {e}")),
+        Err(e) => return Err(e).context("its result cannot be read"),
     };
     if bytes.len() as u64 > RESULT_BYTES_MAX {
-        return Err(too_large(bytes.len() as u64));
+        bail!(too_large(bytes.len() as u64));
     }
-    let text = String::from_utf8(bytes).map_err(|e| format!("its result is not UTF-8: {e}"))?;
+    let text = String::from_utf8(bytes).context("its result is not UTF-8")?;
     let trimmed = text.trim();
     if trimmed.is_empty() {
         return Ok("null".into());
     }
     serde_json::from_str::<serde::de::IgnoredAny>(trimmed).map_err(|e| {
-        format!(
+        anyhow!(
             "its result is not JSON: {e}; it begins `{}`",
             begin_of(trimmed)
         )
     })?;
     let depth = depth_of(trimmed);
     if depth > RESULT_DEPTH_MAX {
-        return Err(format!(
-            "its result is nested {depth} levels; at most {RESULT_DEPTH_MAX} are kept"
-        ));
+        bail!("its result is nested {depth} levels; at most {RESULT_DEPTH_MAX} are kept");
     }
     Ok(trimmed.to_owned())
 }
@@ -152,11 +151,11 @@ mod tests {
             (b"\"\xff\"", "not UTF-8"),
         ] {
             fs::write(&path, bytes).unwrap();
-            assert!(read_result(&path).unwrap_err().contains(part));
+            assert!(format!("{:#}", read_result(&path).unwrap_err()).contains(part));
         }
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         fs::write(&path, deep).unwrap();
-        let refused = read_result(&path).unwrap_err();
+        let refused = read_result(&path).unwrap_err().to_string();
         assert!(refused.contains("nested 100000 levels"), "{refused}");
         assert_eq!(depth_of(r#"{"a[\"[":[1,[2]],"b":{}}"#), 3);
     }

@@ -14,7 +14,7 @@ const LIST_FRESH_FOR: Duration = Duration::from_millis(900);
 /// A cluster without applications of ours is no longer polled after so long.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
-type Listing = Result<Vec<Application>, String>;
+type Listing = Result<Vec<Application>, Arc<anyhow::Error>>;
 
 /// One Spark cluster.
 pub(super) struct Cluster {
@@ -31,7 +31,7 @@ pub(super) struct Clusters(Mutex<BTreeMap<(String, bool), Arc<Cluster>>>);
 
 impl Clusters {
     /// The cluster of a target, and a manager with this target's own settings to submit with.
-    pub(super) fn of(&self, target: &Target) -> Result<(Arc<Cluster>, Arc<dyn Manager>), String> {
+    pub(super) fn of(&self, target: &Target) -> anyhow::Result<(Arc<Cluster>, Arc<dyn Manager>)> {
         let manager = managers::of(target)?;
         let cluster = Arc::new(Cluster {
             manager: Arc::clone(&manager),
@@ -72,7 +72,7 @@ impl Cluster {
         match &*listed {
             Some((at, listing)) if at.elapsed() < LIST_FRESH_FOR => listing.clone(),
             Some(_) | None => {
-                let listing = self.manager.applications().await;
+                let listing = self.manager.applications().await.map_err(Arc::new);
                 *listed = Some((Instant::now(), listing.clone()));
                 listing
             }
@@ -104,11 +104,11 @@ impl Cluster {
         ManagerResponse::KillSent
     }
 
-    fn log_kill(&self, id: &str, outcome: Result<(), String>, why: &str) {
+    fn log_kill(&self, id: &str, outcome: anyhow::Result<()>, why: &str) {
         let cluster = self.manager.name();
         match outcome {
             Ok(()) => tracing::info!(application = id, cluster, "killed an application: {why}"),
-            Err(error) => tracing::warn!(application = id, cluster, "cannot kill yet: {error}"),
+            Err(error) => tracing::warn!(application = id, cluster, "cannot kill yet: {error:#}"),
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::settings::Settings;
 use crate::spark::secrets::Split;
 use crate::spark::site_files;
 use crate::spark::{Installation, JvmFolders, JvmPart, admits_python, is_for_application};
+use anyhow::{Context, anyhow};
 use doyen_config::BinaryKind;
 use doyen_config::drivers::DriverConfig;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
@@ -107,7 +108,9 @@ impl Submitter<'_> {
             }
             let own = (listed.as_deref()).map(|all| Application::deciding(all, tag.driver()));
             match own.map(|own| own.filter(|own| !own.state.has_ended())) {
-                Err(why) => self.launch.waits_for(format!("the cluster manager: {why}")),
+                Err(why) => self
+                    .launch
+                    .waits_for(format!("the cluster manager: {why:#}")),
                 Ok(Some(Application { id, detail, .. })) if offer.was_fetched() => {
                     self.launch
                         .waits_for(format!("the driver of {id} ({detail}) to reach the store"));
@@ -140,7 +143,8 @@ impl Launch {
     }
 
     pub(super) async fn run(self, reports: mpsc::Sender<EffectReport>) {
-        let error = self.submit().await.err().map(|why| {
+        let error = self.submit().await.err().map(|error| {
+            let why = format!("{error:#}");
             let (why, output) = why.split_once('\n').unwrap_or((&why, ""));
             let what = format!("the driver of `{}` was not started: {why}", self.name);
             JobError {
@@ -166,17 +170,17 @@ impl Launch {
         waiting.insert(key, what);
     }
 
-    async fn submit(&self) -> Result<(), String> {
+    async fn submit(&self) -> anyhow::Result<()> {
         let setup = &self.mode.setup;
         let id = setup.surroundings.borrow().cluster.clone();
-        let id = id.ok_or("this server knows no cluster yet")?;
+        let id = id.context("this server knows no cluster yet")?;
         let (target, spark) = self.mode.target(&self.settings).await?;
         let needs = Needs::of(&setup.settings, setup.data_dir.clone());
         needs.check_master(&target.master).await?;
         let (cluster, manager) = self.mode.clusters.of(&target)?;
         let folders = JvmFolders::new(&self.settings, &setup.data_dir, &spark, &target.environment);
         let part = folders.prepare(&|step| tracing::info!("{step}")).await;
-        let part = part.map_err(|e| format!("Doyen's JVM part cannot be built: {e}"))?;
+        let part = part.map_err(|e| anyhow!("Doyen's JVM part cannot be built: {e}"))?;
         let split = self.split(&id, &target).await;
         let programs = program_checksums(setup.own.programs_dir.clone()).await;
         let is_standalone = target.master.starts_with("spark://");
@@ -186,7 +190,7 @@ impl Launch {
             part,
             needs,
             split,
-            programs: programs.map_err(|e| format!("cannot read the workers' programs: {e}"))?,
+            programs: programs.map_err(|e| anyhow!("cannot read the workers' programs: {e}"))?,
             jar_dir: setup.own.jar_dir.clone().filter(|_| is_standalone),
         };
         let (host, own) = (setup.settings.cluster.address.host(), &setup.own);
@@ -210,10 +214,10 @@ impl Launch {
             Ok(()) => Ok(()),
             Err(LaunchError::Ended(application)) => {
                 let how = submitter.cluster.manager.diagnostics(&application).await;
-                Err(format!("its application {} ended: {how}", application.id))
+                Err(anyhow!("its application {} ended: {how}", application.id))
             }
-            Err(LaunchError::Refused(why)) => Err(why),
-            Err(other) => Err(format!("{other:?}")),
+            Err(LaunchError::Refused(why)) => Err(anyhow!(why)),
+            Err(other) => Err(anyhow!("{other:?}")),
         }
     }
 

@@ -10,6 +10,7 @@ use crate::managers::manager::Target;
 use crate::settings::Settings;
 use crate::spark::{Installation, JvmFolders, placed};
 use crate::{environment, held, managers};
+use anyhow::anyhow;
 use async_trait::async_trait;
 use doyen_config::Settings as ServerSettings;
 use doyen_config::features::cluster_mode::ClusterModeSettings;
@@ -90,7 +91,7 @@ impl ClusterMode {
                 .await?;
             let applications = match cluster.applications().await {
                 Ok(applications) => applications,
-                Err(why) => return Some(format!("the cluster manager: {why}")),
+                Err(why) => return Some(format!("the cluster manager: {why:#}")),
             };
             let mut live = applications.iter().filter(|app| !app.state.has_ended());
             live.find(|app| app.tag.is_for(&context.id)).map(describe)
@@ -110,7 +111,7 @@ impl ClusterMode {
     pub(super) async fn target(
         &self,
         context: &Settings,
-    ) -> Result<(Target, Installation), String> {
+    ) -> anyhow::Result<(Target, Installation)> {
         let (server, environment) = (&self.setup.settings, environment::allowed());
         let home = context.text("spark.home");
         let known = held(&self.installations).get(&home).cloned();
@@ -118,7 +119,7 @@ impl ClusterMode {
             Some(spark) => spark,
             None => Installation::find(context, &server.python, &environment)
                 .await
-                .map_err(|why| format!("cluster mode needs Spark on the servers too. {why}"))?,
+                .map_err(|why| anyhow!("cluster mode needs Spark on the servers too. {why}"))?,
         };
         held(&self.installations).insert(home, spark.clone());
         let master = match server.is_set("spark.master") {
@@ -164,10 +165,10 @@ impl ClusterMode {
             let data_dir = &self.setup.data_dir;
             let folders = JvmFolders::new(&defaults, data_dir, &spark, &target.environment);
             let part = folders.prepare(&|step| tracing::info!("{step}")).await;
-            part.map_err(|error| error.to_string())
+            part.map_err(|error| anyhow!("{error}"))
         };
         if let Err(why) = built.await {
-            tracing::warn!("contexts in cluster mode will not start: {why}");
+            tracing::warn!("contexts in cluster mode will not start: {why:#}");
         }
     }
 

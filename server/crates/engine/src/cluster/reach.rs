@@ -1,6 +1,7 @@
 //! Whether a worker can reach the stores and servers, as far as the configuration shows it.
 
 use crate::process_table::host_id;
+use anyhow::{anyhow, bail};
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_support::net::host::is_loopback;
 use serde::{Deserialize, Serialize};
@@ -57,7 +58,7 @@ impl Needs {
     }
 
     /// On the server: a standalone master on another host has its workers there too.
-    pub(super) async fn check_master(&self, master: &str) -> Result<(), String> {
+    pub(super) async fn check_master(&self, master: &str) -> anyhow::Result<()> {
         let addresses = master.strip_prefix("spark://");
         let Some(addresses) = addresses.filter(|_| !self.local.is_empty()) else {
             return Ok(());
@@ -75,11 +76,11 @@ impl Needs {
     }
 
     /// On the worker.
-    pub(super) fn check_here(&self) -> Result<(), String> {
+    pub(super) fn check_here(&self) -> anyhow::Result<()> {
         self.check_host(&host_id())
     }
 
-    fn check_host(&self, host: &str) -> Result<(), String> {
+    fn check_host(&self, host: &str) -> anyhow::Result<()> {
         let worker = format!("the worker {}", host.rsplit('/').next().unwrap_or(host));
         if host != self.host && !self.local.is_empty() {
             return Err(self.refusal(&worker));
@@ -87,17 +88,15 @@ impl Needs {
         for folder in self.data_dir.iter().chain(&self.mounted) {
             if let Err(error) = rustix::fs::access(folder, rustix::fs::Access::WRITE_OK) {
                 let folder = folder.display();
-                return Err(format!(
-                    "{worker} cannot write to the store in {folder}: {error}"
-                ));
+                bail!("{worker} cannot write to the store in {folder}: {error}");
             }
         }
         Ok(())
     }
 
-    fn refusal(&self, workers: &str) -> String {
+    fn refusal(&self, workers: &str) -> anyhow::Error {
         let local = self.local.join("; ");
-        format!("{workers} cannot reach what is on the server's host only: {local}")
+        anyhow!("{workers} cannot reach what is on the server's host only: {local}")
     }
 }
 
@@ -118,8 +117,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (settings, _) = Settings::load(None).unwrap();
         let needs = Needs::of(&settings, folder.path().to_owned());
-        assert_eq!(needs.check_here(), Ok(()));
-        let refusal = needs.check_host("0123/w7").unwrap_err();
+        needs.check_here().unwrap();
+        let refusal = needs.check_host("0123/w7").unwrap_err().to_string();
         for part in [
             "worker w7",
             "embedded store",
@@ -133,6 +132,7 @@ mod tests {
             needs
                 .check_here()
                 .unwrap_err()
+                .to_string()
                 .contains("cannot write to the store")
         );
     }

@@ -16,6 +16,7 @@ use super::package::sha256_of;
 use super::tag_jar;
 use crate::held;
 use crate::managers::manager::{HOST_JAR, Tag};
+use anyhow::anyhow;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
@@ -82,9 +83,9 @@ impl Staging {
         host: &str,
         port: u16,
         programs_dir: Option<PathBuf>,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         let cannot = |error: std::io::Error| {
-            format!(
+            anyhow!(
                 "cannot listen on {host}:{port} for workers: {error}; check \
                  doyen.cluster-mode.staging-port"
             )
@@ -175,7 +176,7 @@ impl Staged {
 }
 
 impl Shared {
-    fn program(&self, platform: &Platform) -> Result<PathBuf, String> {
+    fn program(&self, platform: &Platform) -> anyhow::Result<PathBuf> {
         let Platform { os, arch } = platform;
         let arch = if arch == "amd64" { "x86_64" } else { arch };
         let own = std::env::consts::ARCH;
@@ -183,10 +184,10 @@ impl Shared {
         let folder = self.programs_dir.as_ref().filter(|_| is_name);
         let built = folder.map(|folder| folder.join(format!("doyen-{arch}")));
         match built.filter(|file| file.is_file()) {
-            _ if os != "Linux" => Err(format!("the worker runs {os}, and drivers need Linux")),
+            _ if os != "Linux" => Err(anyhow!("the worker runs {os}, and drivers need Linux")),
             Some(file) => Ok(file),
             None if arch == own => Ok(OWN_PROGRAM.into()),
-            None => Err(format!(
+            None => Err(anyhow!(
                 "the worker's architecture is {arch}, and this server's is {own}: put a build for \
                  it, named doyen-{arch}, into doyen.cluster-mode.programs-dir"
             )),
@@ -219,7 +220,7 @@ async fn fetch(
             }
             PROGRAM => match shared.program(&platform) {
                 Ok(file) => Some(file),
-                Err(why) => return (StatusCode::CONFLICT, why).into_response(),
+                Err(why) => return (StatusCode::CONFLICT, format!("{why:#}")).into_response(),
             },
             name => staged.files.get(name).cloned(),
         }

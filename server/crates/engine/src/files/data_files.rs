@@ -6,6 +6,7 @@
 
 use crate::driver_setup::BinaryFetcher;
 use crate::environment::DATA_FILES;
+use anyhow::{anyhow, bail};
 use doyen_auth::ANONYMOUS;
 use doyen_core::identity::ContextId;
 use doyen_core::records::context::ContextRecord;
@@ -47,7 +48,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 const PRUNE_KEYS: usize = 200;
 const JOBS_PER_READ: usize = 100;
 
-/// The path of the copy, or why there is none.
+/// The path of the copy, or why there is none, as it is sent.
 type Response = Result<PathBuf, String>;
 
 /// A driver's copies of data files.
@@ -126,22 +127,22 @@ impl DataFiles {
         if !bool::from(shown.as_bytes().ct_eq(secret.as_bytes())) {
             return Ok(());
         }
-        let response = tokio::select! {
+        let response: Response = tokio::select! {
             biased;
-            response = self.copy(&name) => response,
+            copy = self.copy(&name) => copy.map_err(|error| format!("{error:#}")),
             _ = reader.read_u8() => return Ok(()),
         };
         let line = serde_json::to_string(&response)? + "\n";
         writer.write_all(line.as_bytes()).await
     }
 
-    async fn copy(&self, name: &str) -> Response {
+    async fn copy(&self, name: &str) -> anyhow::Result<PathBuf> {
         // One text for a missing file and a forbidden one, so that a job cannot tell them apart.
         let hint = match self.checked {
             Some(_) => ". Uploads are private: name another user's file in the job's configuration",
             None => "",
         };
-        let unknown = || format!("Unknown file: {name}; GET /data lists the names{hint}");
+        let unknown = || anyhow!("Unknown file: {name}; GET /data lists the names{hint}");
         let key = self.layout.data_file(name).ok_or_else(unknown)?;
         let file = self.record(&key).await?.filter(|file| file.name == name);
         let file = file.ok_or_else(unknown)?;
@@ -168,7 +169,7 @@ impl DataFiles {
             io::Result::Ok(())
         };
         let downloaded = download.await;
-        downloaded.map_err(|error| format!("Failed to read file {name}: {error}"))?;
+        downloaded.map_err(|error| anyhow!("Failed to read file {name}: {error}"))?;
         Ok(path)
     }
 
@@ -178,7 +179,7 @@ impl DataFiles {
         context: &ContextId,
         key: &Key,
         file: &DataRecord,
-    ) -> Result<bool, String> {
+    ) -> anyhow::Result<bool> {
         let grants: Vec<_> = file.grants().entries().collect();
         let owner = file.current_owner();
         let has_right = |user: Grantee| user == owner || grants.contains(&(user, Right::Use));
@@ -209,7 +210,7 @@ impl DataFiles {
         Ok(false)
     }
 
-    async fn text(&self, config: Payload) -> Result<String, String> {
+    async fn text(&self, config: Payload) -> anyhow::Result<String> {
         let object = match config {
             Payload::Inline(text) => return Ok(text),
             Payload::Object(object) => object,
@@ -220,27 +221,27 @@ impl DataFiles {
             tokio::fs::remove_file(&path).await.and(text)
         };
         let fetched = fetch.await;
-        fetched.map_err(|error| format!("cannot read the configuration of a job: {error}"))
+        fetched.map_err(|error| anyhow!("cannot read the configuration of a job: {error}"))
     }
 
-    async fn read(&self, query: Query) -> Result<Snapshot, String> {
+    async fn read(&self, query: Query) -> anyhow::Result<Snapshot> {
         let mut retry = RetryPolicy::every(RETRY_PAUSE).within(STORE_WITHIN).start();
         loop {
             match self.metadata.read(query.clone()).await {
                 ReadOutcome::Snapshot(found) => return Ok(found),
                 ReadOutcome::Failed { .. } if retry.wait().await => {}
                 ReadOutcome::Failed { reason } => {
-                    return Err(format!("the store is out of reach: {reason}"));
+                    bail!("the store is out of reach: {reason}");
                 }
             }
         }
     }
 
-    async fn record(&self, key: &Key) -> Result<Option<DataRecord>, String> {
+    async fn record(&self, key: &Key) -> anyhow::Result<Option<DataRecord>> {
         let found = self.read(Query::keys([key.clone()])).await?;
         let stored = found.records.get(key);
         let file = stored.map(|stored| decode::<DataRecord>(key, "a data file", stored));
-        let file = file.transpose().map_err(|error| error.to_string())?;
+        let file = file.transpose().map_err(|error| anyhow!("{error}"))?;
         Ok(file.map(|file| file.value))
     }
 
@@ -276,15 +277,13 @@ fn local_name(name: &str) -> String {
 }
 
 /// Asks the driver of this process's job for a copy.
-pub fn request(name: &str) -> Response {
+pub fn request(name: &str) -> anyhow::Result<PathBuf> {
     let address = std::env::var(DATA_FILES).unwrap_or_default();
     let Some((socket, secret)) = address.split_once('/') else {
-        return Err(format!(
-            "only a job can run this command ({DATA_FILES} is not set); use GET /data/<name>"
-        ));
+        bail!("only a job can run this command ({DATA_FILES} is not set); use GET /data/<name>");
     };
     if name.len() > 1_024 {
-        return Err("Unknown file: its name is too long".to_owned());
+        bail!("Unknown file: its name is too long");
     }
     let exchange = || -> io::Result<Response> {
         let mut stream = net::UnixStream::connect_addr(&SocketAddr::from_abstract_name(socket)?)?;
@@ -293,7 +292,8 @@ pub fn request(name: &str) -> Response {
         io::BufReader::new(stream).read_line(&mut line)?;
         Ok(serde_json::from_str(&line)?)
     };
-    exchange().map_err(|error| {
-        format!("the job's driver does not respond ({error}); only its host has data files")
-    })?
+    let response = exchange().map_err(|error| {
+        anyhow!("the job's driver does not respond ({error}); only its host has data files")
+    })?;
+    response.map_err(anyhow::Error::msg)
 }

@@ -8,6 +8,7 @@ use super::protocol::{
 use super::streams;
 use crate::environment::CHILD;
 use crate::process_table::{descendants_of, own_children, variable_of};
+use anyhow::{Context, anyhow};
 use command_fds::{CommandFdExt, FdMapping};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
 use std::collections::BTreeMap;
@@ -126,21 +127,17 @@ impl Children {
                     pid: pid.unsigned_abs(),
                 }
             }
-            Err(reason) => Report::Failed {
+            Err(error) => Report::Failed {
                 child: name,
-                reason,
+                reason: format!("{error:#}"),
             },
         };
         let _ = self.reports.send(report).await;
     }
 
-    fn spawn(&self, spec: ChildSpec) -> Result<(i32, Child), String> {
-        let say = |what: &str| {
-            let what = what.to_owned();
-            move |e: io::Error| format!("{what}: {e}")
-        };
-        let log = BoundedLog::create(&spec.log).map_err(|e| e.to_string())?;
-        let (output, output_end) = io::pipe().map_err(say("no pipe for the output"))?;
+    fn spawn(&self, spec: ChildSpec) -> anyhow::Result<(i32, Child)> {
+        let log = BoundedLog::create(&spec.log)?;
+        let (output, output_end) = io::pipe().context("no pipe for the output")?;
         let mut command = std::process::Command::new(&spec.program);
         command
             .args(&spec.arguments)
@@ -149,9 +146,9 @@ impl Children {
             .env(CHILD, &spec.child)
             .current_dir(&spec.directory)
             .process_group(0);
-        doyen_auth::engine_user::switch(&mut command)?;
+        doyen_auth::engine_user::switch(&mut command).map_err(|error| anyhow!("{error:#}"))?;
         command.stdout(match spec.output {
-            ChildOutput::Both => Stdio::from(output_end.try_clone().map_err(say("no pipe"))?),
+            ChildOutput::Both => Stdio::from(output_end.try_clone().context("no pipe")?),
             ChildOutput::ErrorOnly => Stdio::null(),
         });
         command.stderr(output_end);
@@ -159,25 +156,25 @@ impl Children {
         let mut mappings = Vec::new();
         let answers = attach_answers(&spec.answer, &mut mappings)?;
         if spec.shares_lock {
-            let lock = self.lock.try_clone().map_err(say("the lock"))?;
+            let lock = self.lock.try_clone().context("the lock")?;
             mappings.push(FdMapping {
                 parent_fd: OwnedFd::from(lock),
                 child_fd: LOCK_FD,
             });
         }
-        doyen_auth::engine_user::hide_inherited(&mut mappings).map_err(say("open files"))?;
+        doyen_auth::engine_user::hide_inherited(&mut mappings).context("open files")?;
         command
             .fd_mappings(mappings)
-            .map_err(|_| "two uses of one descriptor".to_owned())?;
+            .map_err(|_| anyhow!("two uses of one descriptor"))?;
         let spawned = command.spawn().map_err(|e| {
             let (program, folder) = (spec.program.display(), spec.directory.display());
             let is_script = e.kind() == io::ErrorKind::NotFound && spec.program.exists();
             let hint = if is_script { NO_INTERPRETER } else { "" };
-            format!("cannot start {program} in {folder}: {e}{hint}")
+            anyhow!("cannot start {program} in {folder}: {e}{hint}")
         })?;
         // Our ends of the child's pipes close with the command: else its output never ends.
         drop(command);
-        let pid = i32::try_from(spawned.id()).map_err(|e| e.to_string())?;
+        let pid = i32::try_from(spawned.id())?;
         let input = feeding.map(|(pipe, first)| {
             let (texts, queue) = mpsc::channel(INPUTS_MAX);
             let _ = texts.try_send(first);
@@ -258,18 +255,18 @@ enum Answers {
 fn attach_answers(
     channel: &AnswerChannel,
     mappings: &mut Vec<FdMapping>,
-) -> Result<Answers, String> {
+) -> anyhow::Result<Answers> {
     if *channel == AnswerChannel::None {
         return Ok(Answers::None);
     }
-    let (read, write) = io::pipe().map_err(|e| format!("no pipe for the answer: {e}"))?;
+    let (read, write) = io::pipe().context("no pipe for the answer")?;
     mappings.push(FdMapping {
         parent_fd: write.into(),
         child_fd: ANSWER_FD,
     });
     match channel {
         AnswerChannel::File { path, bytes_max } => {
-            let file = make_private_file(path).map_err(|e| e.to_string())?;
+            let file = make_private_file(path)?;
             Ok(Answers::File(read, file, *bytes_max))
         }
         AnswerChannel::None | AnswerChannel::Lines => Ok(Answers::Lines(read)),
@@ -279,16 +276,16 @@ fn attach_answers(
 fn attach_input(
     command: &mut std::process::Command,
     input: ChildInput,
-) -> Result<Option<(OwnedFd, String)>, String> {
+) -> anyhow::Result<Option<(OwnedFd, String)>> {
     match input {
         ChildInput::File(path) => {
             let file = File::open(&path)
-                .map_err(|e| format!("cannot read the input {}: {e}", path.display()))?;
+                .with_context(|| format!("cannot read the input {}", path.display()))?;
             command.stdin(file);
             Ok(None)
         }
         ChildInput::Open(first) => {
-            let (read, write) = io::pipe().map_err(|e| format!("no pipe for the input: {e}"))?;
+            let (read, write) = io::pipe().context("no pipe for the input")?;
             command.stdin(read);
             Ok(Some((write.into(), first)))
         }

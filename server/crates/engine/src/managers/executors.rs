@@ -5,9 +5,11 @@
 //! new driver.
 
 use super::manager::{Manager, Tag, Target};
+use anyhow::{anyhow, bail};
 use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
 use doyen_core::time::Time;
 use futures_util::{StreamExt, stream};
+use std::fmt::Display;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -37,24 +39,24 @@ pub(crate) async fn end_executors(
         Ok(manager) => kill_and_confirm(&*manager, earlier, Clearance::limit(start_timeout)).await,
         Err(why) => Err(why),
     };
-    ended.err().map(|why| unconfirmed(&why))
+    ended.err().map(unconfirmed)
 }
 
 /// The warning for a context whose earlier executors were not seen to end.
-pub(crate) fn unconfirmed(why: &str) -> String {
-    format!("executors of an earlier attempt may still run: {why}")
+pub(crate) fn unconfirmed(why: impl Display) -> String {
+    format!("executors of an earlier attempt may still run: {why:#}")
 }
 
 async fn kill_and_confirm(
     manager: &dyn Manager,
     earlier: &Earlier,
     limit: Duration,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let (began, cluster) = (Instant::now(), manager.name());
     let last_answer = began + limit + LAST_ANSWER_WITHIN;
     let deadline = Time::default().after(limit);
     let mut clearance = Clearance::new(earlier.clone(), deadline, manager.kill_settles_in());
-    let mut listed = Err(format!("{cluster} did not answer"));
+    let mut listed = Err(anyhow!("{cluster} did not answer"));
     let mut refusal = None;
     loop {
         // Only the limit interrupts a request, and then the last list is the best reason.
@@ -62,11 +64,13 @@ async fn kill_and_confirm(
             listed = answer;
         }
         let now = Time::default().after(began.elapsed());
-        let due = match clearance.next(now, listed.as_deref().map_err(String::as_str)) {
+        let shown = listed.as_deref().map_err(|error| format!("{error:#}"));
+        let due = match clearance.next(now, shown.as_deref().map_err(String::as_str)) {
             Step::Start => return Ok(()),
-            Step::StartUnconfirmed(why) => {
-                return Err(refusal.map_or(why.clone(), |refusal| format!("{why}; {refusal}")));
-            }
+            Step::StartUnconfirmed(why) => match refusal {
+                Some(refusal) => bail!("{why}; {refusal:#}"),
+                None => bail!(why),
+            },
             Step::Kill(due) => due,
             _ => Vec::new(),
         };

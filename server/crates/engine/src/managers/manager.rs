@@ -29,10 +29,10 @@ pub(crate) trait Manager: Send + Sync {
     async fn submit(&self, submission: &Submission) -> Result<(), SubmitError>;
 
     /// The applications that carry a tag, with those that ended and are still known.
-    async fn applications(&self) -> Result<Vec<Application>, String>;
+    async fn applications(&self) -> anyhow::Result<Vec<Application>>;
 
     /// Asks for its end. An application that has ended or is unknown is no error.
-    async fn kill(&self, application: &Application) -> Result<(), String>;
+    async fn kill(&self, application: &Application) -> anyhow::Result<()>;
 
     /// Why an application ended, for managers whose list does not say.
     async fn diagnostics(&self, application: &Application) -> String {
@@ -40,16 +40,16 @@ pub(crate) trait Manager: Send + Sync {
     }
 
     /// At least the executors of these attempts, in both deploy modes (rule E14).
-    async fn executors(&self, earlier: &Earlier) -> Result<Vec<Executors>, String>;
+    async fn executors(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>>;
 
     /// What holds resources under a tag and does not end with [`Self::kill`]: executors, and pods
     /// whose driver has exited.
-    async fn remains(&self) -> Result<Vec<Executors>, String> {
+    async fn remains(&self) -> anyhow::Result<Vec<Executors>> {
         Ok(Vec::new())
     }
 
     /// Asks for the end of an entry of [`Self::executors`] or [`Self::remains`].
-    async fn kill_executors(&self, executors: &Executors) -> Result<(), String>;
+    async fn kill_executors(&self, executors: &Executors) -> anyhow::Result<()>;
 
     /// How long killed executors may outlive the report that they are gone. By default that report
     /// is about the application's master; other nodes get the kill with their next heartbeat.

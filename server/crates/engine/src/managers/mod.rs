@@ -7,6 +7,7 @@ pub(super) mod spark_submit;
 mod standalone;
 mod yarn;
 
+use anyhow::anyhow;
 use manager::{Manager, Target};
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ pub(super) fn has_manager(master: &str) -> bool {
 }
 
 /// The manager of a target. Nothing is contacted.
-pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
+pub(super) fn of(target: &Target) -> anyhow::Result<Arc<dyn Manager>> {
     match target.master.as_str() {
         master if master.starts_with("spark://") => {
             Ok(Arc::new(standalone::Standalone::new(target)?))
@@ -25,7 +26,7 @@ pub(super) fn of(target: &Target) -> Result<Arc<dyn Manager>, String> {
         master if master.starts_with("k8s://") => {
             Ok(Arc::new(kubernetes::Kubernetes::new(target)?))
         }
-        master => Err(format!(
+        master => Err(anyhow!(
             "spark.master is {master}, which has no cluster mode: set another master, or \
              spark.submit.deployMode=client"
         )),

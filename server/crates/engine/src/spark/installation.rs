@@ -326,7 +326,7 @@ mod tests {
     use super::*;
 
     /// Folders that look like this Spark and this Java.
-    async fn find(core: &str, java: &str) -> Result<Installation, String> {
+    async fn find(core: &str, java: &str) -> Result<Installation, InstallationError> {
         let folder = tempfile::tempdir().unwrap();
         let release = format!("JAVA_VERSION=\"{java}\"\n");
         let jar = format!("jars/spark-core_{core}.jar");
@@ -337,9 +337,7 @@ mod tests {
         }
         let home = folder.path().to_string_lossy().into_owned();
         let environment = ["SPARK_HOME", "JAVA_HOME"].map(|name| (name.to_owned(), home.clone()));
-        let found =
-            Installation::find(&Settings::default(), "no-python", &environment.into()).await;
-        found.map_err(|error| error.to_string())
+        Installation::find(&Settings::default(), "no-python", &environment.into()).await
     }
 
     #[tokio::test]
@@ -355,7 +353,7 @@ mod tests {
             ("2.12-3.5.6", "25", "does not start. Install Java 17"),
             ("2.11-2.4.7", "1.8.0", "needs Spark 3.5 or later"),
         ] {
-            let error = find(core, java).await.unwrap_err();
+            let error = find(core, java).await.unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }

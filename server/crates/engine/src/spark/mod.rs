@@ -55,6 +55,7 @@ use python::{Python, PythonJobs};
 use serde_json::{Value, json};
 use statement::Sessions;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -418,6 +419,7 @@ async fn replace(
     store.put(name, report.to_string().into()).await
 }
 
-fn failed(message: String) -> JobError {
-    JobError::new("doyen.EngineFailed", message)
+/// An `anyhow::Error` is shown with its causes.
+fn failed(why: impl Display) -> JobError {
+    JobError::new("doyen.EngineFailed", format!("{why:#}"))
 }

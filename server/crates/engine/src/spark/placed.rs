@@ -12,6 +12,7 @@ use super::submit::{JAVA_OPTIONS, engine_child};
 use crate::base::EngineBase;
 use crate::keeper::protocol::ChildSpec;
 use crate::settings::Settings;
+use anyhow::Context;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +48,7 @@ pub(crate) struct Placed {
 
 impl Placed {
     /// `None` in client mode.
-    pub(super) fn of_this_driver() -> Result<Option<Self>, String> {
+    pub(super) fn of_this_driver() -> anyhow::Result<Option<Self>> {
         let Some(file) = std::env::var_os(PLACED) else {
             return Ok(None);
         };
@@ -56,7 +57,7 @@ impl Placed {
             std::fs::remove_file(&file)?;
             Ok(serde_json::from_slice(&bytes)?)
         };
-        let placed = read().map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let placed = read().with_context(|| format!("cannot read {}", file.display()))?;
         Ok(Some(placed))
     }
 
@@ -116,7 +117,7 @@ pub(crate) fn properties(
     master: &str,
     spark: &Installation,
     environment: &BTreeMap<String, String>,
-) -> Result<Properties, String> {
+) -> anyhow::Result<Properties> {
     let mut properties = SiteDefaults::read(&spark.home, environment)?.properties;
     let explicit = SparkConf::of(settings, master).explicit.into_iter();
     properties.extend(explicit.map(|(key, explicit)| (key, explicit.value)));

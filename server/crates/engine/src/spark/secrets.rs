@@ -1,6 +1,7 @@
 //! How each Spark setting that holds a secret reaches Spark, off command lines and out of the
 //! objects that a cluster manager shows.
 
+use anyhow::anyhow;
 use doyen_config::spark_settings::{holds_secret, is_secret};
 use std::collections::BTreeMap;
 
@@ -124,9 +125,9 @@ pub(super) fn variable_exposure(key: &str, value: &str, master: &str) -> Option<
 
 /// In client mode no Secret exists for a launch, and Spark writes executors' variables into the
 /// specification of their pods.
-pub(super) fn check_in_client_mode(key: &str, value: &str, master: &str) -> Result<(), String> {
+pub(super) fn check_in_client_mode(key: &str, value: &str, master: &str) -> anyhow::Result<()> {
     match key.strip_prefix(EXECUTOR_VARIABLE) {
-        Some(name) if is_kubernetes(master) && !is_harmless(key, value) => Err(format!(
+        Some(name) if is_kubernetes(master) && !is_harmless(key, value) => Err(anyhow!(
             "the setting {key} seems to hold a secret, which every executor's pod would show. \
              Put it into a Secret and set spark.kubernetes.executor.secretKeyRef.{name} instead, \
              or use cluster mode. If it is no secret, set it in spark-defaults.conf"
@@ -262,9 +263,11 @@ mod tests {
         let check = |name: &str, value, master| {
             check_in_client_mode(&format!("{EXECUTOR_VARIABLE}{name}"), value, master)
         };
-        let refusal = check("DB_PASSWORD", "hunter2", K8S).unwrap_err();
+        let refusal = check("DB_PASSWORD", "hunter2", K8S)
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("secretKeyRef.DB_PASSWORD") && !refusal.contains("hunter2"));
-        assert_eq!(check("DB_PASSWORD", "hunter2", "yarn"), Ok(()));
-        assert_eq!(check("GOOGLE_APPLICATION_CREDENTIALS", "/k", K8S), Ok(()));
+        check("DB_PASSWORD", "hunter2", "yarn").unwrap();
+        check("GOOGLE_APPLICATION_CREDENTIALS", "/k", K8S).unwrap();
     }
 }

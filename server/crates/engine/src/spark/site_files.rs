@@ -2,6 +2,7 @@
 //!
 //! Spark reads the first as plain UTF-8, and drops in silence every line that is something else.
 
+use anyhow::anyhow;
 use doyen_support::encoding::{self, Encoding, UNDECODABLE};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,12 +23,12 @@ pub(super) struct SiteDefaults {
 }
 
 impl SiteDefaults {
-    pub(super) fn read(spark_home: &Path, environment: &Properties) -> Result<Self, String> {
+    pub(super) fn read(spark_home: &Path, environment: &Properties) -> anyhow::Result<Self> {
         let file = folder(spark_home, environment).join(DEFAULTS);
         match std::fs::read(&file) {
             Ok(bytes) => Ok(Self::parse(&bytes)),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+            Err(error) => Err(anyhow!("cannot read {}: {error}", file.display())),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::base::EngineBase;
 use crate::held;
 use crate::job::{JobControl, JobEnd, JobFiles, raised, unless_over, why_gone};
 use crate::result::RESULT_BYTES_MAX;
+use anyhow::{anyhow, bail};
 use doyen_core::identity::Incarnation;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
 use doyen_core::records::livy::SESSION_LOST;
@@ -151,7 +152,7 @@ impl Sessions {
     ) -> JobEnd {
         let statement = match read(files) {
             Ok(statement) => statement,
-            Err(why) => return invalid(format!("the statement is invalid: {why}")),
+            Err(why) => return invalid(format!("the statement is invalid: {why:#}")),
         };
         let is_close = matches!(statement.action, Action::Close);
         // This also keeps a restart from running a statement again.
@@ -280,15 +281,15 @@ impl Table {
     }
 }
 
-fn read(files: &JobFiles) -> Result<Statement, String> {
-    let text = std::fs::read(&files.config).map_err(|error| error.to_string())?;
-    let statement: Statement = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+fn read(files: &JobFiles) -> anyhow::Result<Statement> {
+    let text = std::fs::read(&files.config)?;
+    let statement: Statement = serde_json::from_slice(&text)?;
     if !(1..=ID_BYTES_MAX).contains(&statement.session.len()) {
-        return Err(format!("`session` must have 1 to {ID_BYTES_MAX} bytes"));
+        bail!("`session` must have 1 to {ID_BYTES_MAX} bytes");
     }
     match statement.action {
         Action::Run { rows, .. } if rows.is_some_and(|rows| rows > ROWS_MAX) => {
-            Err(format!("`rows` must be at most {ROWS_MAX}"))
+            Err(anyhow!("`rows` must be at most {ROWS_MAX}"))
         }
         _ => Ok(statement),
     }

@@ -18,7 +18,7 @@ pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<Str
     let master = &base.setup.defaults.spark_master;
     let properties = match placed::properties(settings, master, spark, environment) {
         Ok(properties) => properties,
-        Err(why) => return Some(unconfirmed(&why)),
+        Err(why) => return Some(unconfirmed(why)),
     };
     let target = Target {
         master: properties.get("spark.master").cloned().unwrap_or_default(),
@@ -31,7 +31,7 @@ pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<Str
     let provider = settings.text(PROVIDER);
     let is_own = |name: &String| !name.is_empty() && !name.ends_with(".DefaultSparkMasterProvider");
     let elsewhere = |_| {
-        unconfirmed(&format!(
+        unconfirmed(format!(
             "only spark.master was searched, not that of {PROVIDER}"
         ))
     };

@@ -102,7 +102,8 @@ impl Installed {
 
 pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(Installed, Child)> {
     let package: Package = server.secret.open(server.fetch(PACKAGE).await?)?;
-    package.needs.check_here().map_err(io::Error::other)?;
+    let checked = package.needs.check_here();
+    checked.map_err(|error| io::Error::other(format!("{error:#}")))?;
     check_spark(&args.spark_version, &package.spark_version)?;
     let root = tempfile::Builder::new()
         .prefix("doyen-")

@@ -1,6 +1,7 @@
 //! A client of one namespace of the API server, with the credentials of Spark's own settings.
 
 use crate::managers::manager::Target;
+use anyhow::{Context, anyhow, bail};
 use doyen_support::errors::{has_cause, root_cause};
 use doyen_support::named_file;
 use doyen_support::net::client::{self, Proxy, Trust};
@@ -30,6 +31,8 @@ pub(super) struct ApiClient {
 }
 
 /// A request that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(super) struct ApiError {
     /// `None` without an answer.
     pub(super) status: Option<StatusCode>,
@@ -40,7 +43,7 @@ pub(super) struct ApiError {
 struct Credentials(BTreeMap<String, String>, &'static str);
 
 impl ApiClient {
-    pub(super) fn new(target: &Target, namespace: &str) -> Result<Self, String> {
+    pub(super) fn new(target: &Target, namespace: &str) -> anyhow::Result<Self> {
         let url = server_url(&target.master)?;
         let is_tls = url.starts_with("https:");
         let prefix = if target.is_in_client_mode() {
@@ -51,7 +54,7 @@ impl ApiClient {
         let account = Path::new(SERVICE_ACCOUNT);
         let credentials = Credentials::of(&target.properties, prefix, is_tls, account)?;
         let trust = match credentials.file("caCertFile").map(pem::authorities) {
-            Some(read) => Trust::Only(read.map_err(|why| format!("{prefix}caCertFile: {why}"))?),
+            Some(read) => Trust::Only(read.map_err(|why| anyhow!("{prefix}caCertFile: {why:#}"))?),
             None if is_tls => Trust::SystemAnd(Vec::new()),
             None => Trust::Nobody,
         };
@@ -60,11 +63,13 @@ impl ApiClient {
             .timeout(REQUEST_TIMEOUT);
         if let Some(key) = credentials.file("clientKeyFile") {
             let identity = pem::identity(key, credentials.file("clientCertFile"));
-            let at_keys = |why| format!("{prefix}clientKeyFile and clientCertFile: {why}");
+            let at_keys = |why| anyhow!("{prefix}clientKeyFile and clientCertFile: {why:#}");
             client = client.identity(identity.map_err(at_keys)?);
         }
         let api = Self {
-            client: client.build().map_err(|error| root_cause(&error))?,
+            client: client
+                .build()
+                .map_err(|error| anyhow!(root_cause(&error)))?,
             namespace: namespace.to_owned(),
             credentials,
             url,
@@ -78,7 +83,7 @@ impl ApiClient {
     }
 
     /// A file is read each time, because Kubernetes rotates the tokens of service accounts.
-    pub(super) fn token(&self) -> Result<Option<String>, String> {
+    pub(super) fn token(&self) -> anyhow::Result<Option<String>> {
         let token = match self.credentials.0.get("oauthToken") {
             Some(token) => Some(token.clone()),
             None => self.credentials.read("oauthTokenFile")?,
@@ -121,7 +126,7 @@ impl ApiClient {
         let url = format!("{}/api/v1/namespaces/{}/{path}", self.url, self.namespace);
         let mut request = self.client.request(method, url);
         let token = self.token();
-        if let Some(token) = token.map_err(|e| failed(None, format!("was not asked: {e}")))? {
+        if let Some(token) = token.map_err(|e| failed(None, format!("was not asked: {e:#}")))? {
             request = request.bearer_auth(token);
         }
         if let Some(body) = body {
@@ -148,7 +153,7 @@ impl Credentials {
         prefix: &'static str,
         is_tls: bool,
         service_account: &Path,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         let setting = |(key, value): (&String, &String)| {
             Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))
         };
@@ -158,10 +163,10 @@ impl Credentials {
             return Ok(Self(settings, prefix));
         }
         if !service_account.join("token").is_file() {
-            return Err(format!(
+            bail!(
                 "there are no credentials for Kubernetes: set {prefix}oauthTokenFile, or \
                  clientKeyFile and clientCertFile (Doyen does not read a kubeconfig)"
-            ));
+            );
         }
         // Only the cluster's own authority is trusted, so its token goes to no other server.
         let files = [("oauthTokenFile", "token"), ("caCertFile", "ca.crt")];
@@ -179,18 +184,18 @@ impl Credentials {
     }
 
     /// The text of the file that a setting names.
-    fn read(&self, name: &str) -> Result<Option<String>, String> {
+    fn read(&self, name: &str) -> anyhow::Result<Option<String>> {
         let Some(path) = self.0.get(name) else {
             return Ok(None);
         };
         let text = named_file::read_text(Path::new(path))
-            .map_err(|error| format!("cannot read {path} ({}{name}): {error}", self.1))?;
+            .map_err(|error| anyhow!("cannot read {path} ({}{name}): {error}", self.1))?;
         Ok(Some(text))
     }
 }
 
 /// As in Spark, an address without a scheme means HTTPS.
-fn server_url(master: &str) -> Result<String, String> {
+fn server_url(master: &str) -> anyhow::Result<String> {
     let address = master.strip_prefix("k8s://").unwrap_or(master);
     let url = if address.contains("://") {
         Url::parse(address)
@@ -201,7 +206,7 @@ fn server_url(master: &str) -> Result<String, String> {
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"));
     url.map(|url| url.as_str().trim_end_matches('/').to_owned())
-        .ok_or_else(|| format!("spark.master is `{master}`: expected k8s://https://HOST:PORT"))
+        .with_context(|| format!("spark.master is `{master}`: expected k8s://https://HOST:PORT"))
 }
 
 #[cfg(test)]
@@ -227,7 +232,7 @@ mod tests {
         let properties = [(format!("{SUBMISSION}caCertFile"), "/other".to_owned())].into();
         let of =
             |is_tls| Credentials::of(&properties, SUBMISSION, is_tls, account.path()).map(|c| c.0);
-        assert!(of(true).unwrap_err().contains("no credentials"));
+        assert!(of(true).unwrap_err().to_string().contains("no credentials"));
         std::fs::write(account.path().join("token"), "t").unwrap();
         assert!(of(true).unwrap()["caCertFile"].ends_with("/ca.crt"));
         assert!(!of(false).unwrap().contains_key("oauthTokenFile"));

@@ -6,6 +6,7 @@ mod secrets;
 
 use super::manager::{Application, Manager, State, Submission, SubmitError, Tag, Target};
 use super::spark_submit;
+use anyhow::bail;
 use async_trait::async_trait;
 use client::{ApiClient, ApiError, SUBMISSION};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
@@ -35,14 +36,12 @@ pub(super) struct Kubernetes {
 impl Kubernetes {
     /// # Errors
     /// The master, the namespace or the credentials are not usable.
-    pub(super) fn new(target: &Target) -> Result<Self, String> {
+    pub(super) fn new(target: &Target) -> anyhow::Result<Self> {
         let namespace = target.properties.get(NAMESPACE);
         let namespace = namespace.map_or("default", String::as_str);
         let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if namespace.is_empty() || !namespace.chars().all(is_allowed) {
-            return Err(format!(
-                "{NAMESPACE} is `{namespace}`: expected lower-case letters, digits and `-`"
-            ));
+            bail!("{NAMESPACE} is `{namespace}`: expected lower-case letters, digits and `-`");
         }
         Ok(Self {
             api: ApiClient::new(target, namespace)?,
@@ -78,7 +77,8 @@ impl Kubernetes {
         set("submission.waitAppCompletion", "false");
         properties.extend(secrets.settings.clone());
         // Spark copies all properties into a ConfigMap, so it gets the token in a file.
-        let token = self.api.token().map_err(SubmitError::Refused)?;
+        let token = self.api.token();
+        let token = token.map_err(|error| SubmitError::Refused(format!("{error:#}")))?;
         let token = token.as_deref().map(spark_submit::private_file).transpose();
         let token = token.map_err(|error| {
             SubmitError::Refused(format!("cannot write a temporary file: {error}"))
@@ -109,15 +109,11 @@ impl Kubernetes {
     }
 
     /// The pods with this label, each with its name and tag.
-    async fn pods(&self, label: &str) -> Result<Vec<(String, Tag, Value)>, String> {
+    async fn pods(&self, label: &str) -> anyhow::Result<Vec<(String, Tag, Value)>> {
         let path = format!("pods?labelSelector={label}");
-        let list = self.api.request(Method::GET, &path, None).await;
-        let Some(Value::Array(pods)) = list
-            .map_err(|error| error.message)?
-            .get_mut("items")
-            .map(Value::take)
-        else {
-            return Err(format!("{} sent no list of pods", self.name()));
+        let mut list = self.api.request(Method::GET, &path, None).await?;
+        let Some(Value::Array(pods)) = list.get_mut("items").map(Value::take) else {
+            bail!("{} sent no list of pods", self.name());
         };
         let named = |pod: Value| {
             let name = pod["metadata"]["name"].as_str()?.to_owned();
@@ -127,7 +123,7 @@ impl Kubernetes {
         Ok(pods.into_iter().filter_map(named).collect())
     }
 
-    async fn executor_pods(&self) -> Result<Vec<Executors>, String> {
+    async fn executor_pods(&self) -> anyhow::Result<Vec<Executors>> {
         let executor = |(name, tag, pod): (String, Tag, Value)| {
             let (state, detail) = pod::executor_state(&pod, EXECUTOR_GRACE);
             Executors::new(name, Some(tag), state, detail)
@@ -179,7 +175,7 @@ impl Manager for Kubernetes {
         }
     }
 
-    async fn applications(&self) -> Result<Vec<Application>, String> {
+    async fn applications(&self) -> anyhow::Result<Vec<Application>> {
         let application = |(id, tag, pod): (String, Tag, Value)| {
             let (state, detail) = pod::state(&pod);
             Application::new(id, tag, state, detail)
@@ -192,16 +188,15 @@ impl Manager for Kubernetes {
             .collect())
     }
 
-    async fn kill(&self, application: &Application) -> Result<(), String> {
-        let deleted = self.delete_pod(&application.id, None).await;
-        deleted.map_err(|error| error.message)
+    async fn kill(&self, application: &Application) -> anyhow::Result<()> {
+        Ok(self.delete_pod(&application.id, None).await?)
     }
 
-    async fn executors(&self, _earlier: &Earlier) -> Result<Vec<Executors>, String> {
+    async fn executors(&self, _earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         self.executor_pods().await
     }
 
-    async fn remains(&self) -> Result<Vec<Executors>, String> {
+    async fn remains(&self) -> anyhow::Result<Vec<Executors>> {
         let mut remains = self.executor_pods().await?;
         for (name, tag, pod) in self.pods(LABEL).await? {
             // Another container, as an injected proxy, keeps the pod and its resources.
@@ -220,10 +215,9 @@ impl Manager for Kubernetes {
         Ok(remains)
     }
 
-    async fn kill_executors(&self, executors: &Executors) -> Result<(), String> {
+    async fn kill_executors(&self, executors: &Executors) -> anyhow::Result<()> {
         let options = json!({"gracePeriodSeconds": EXECUTOR_GRACE});
-        let deleted = self.delete_pod(&executors.id, Some(options)).await;
-        deleted.map_err(|error| error.message)
+        Ok(self.delete_pod(&executors.id, Some(options)).await?)
     }
 
     fn kill_settles_in(&self) -> Duration {

@@ -6,6 +6,7 @@
 
 use super::{Master, Standalone, Worker, ask, body};
 use crate::managers::manager::Tag;
+use anyhow::{anyhow, bail};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 use doyen_support::errors::root_cause;
 use futures_util::future::join_all;
@@ -60,7 +61,7 @@ impl App {
 }
 
 impl Standalone {
-    pub(super) async fn executors_of(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {
+    pub(super) async fn executors_of(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         let (master, mut overview) = self.active().await?;
         let all = overview.activeapps.iter().chain(&overview.completedapps);
         let missing = earlier.missing_from(all.map(|app| app.id.as_str()));
@@ -81,12 +82,12 @@ impl Standalone {
         master: &Master,
         workers: &[Worker],
         app: &App,
-    ) -> Result<Vec<Executors>, String> {
+    ) -> anyhow::Result<Vec<Executors>> {
         let request = self.client.get(format!("{}/app/", master.ui));
         let page = body(request.query(&[("appId", &app.id)])).await;
-        let page = match page.map_err(|why| format!("{}: {why}", master.ui))? {
+        let page = match page.map_err(|why| anyhow!("{}: {why}", master.ui))? {
             (status, page) if status.is_success() => String::from_utf8_lossy(&page).into_owned(),
-            (status, _) => return Err(format!("{}/app/: HTTP {status}", master.ui)),
+            (status, _) => bail!("{}/app/: HTTP {status}", master.ui),
         };
         let mut ids = workers_in(&page, workers);
         ids.extend(lost_since(app.starttime, workers));
@@ -116,17 +117,15 @@ impl Standalone {
     }
 
     /// The UI's answer is the same whether it has killed or not, so the list is read again.
-    pub(super) async fn kill_application(&self, id: &str) -> Result<(), String> {
+    pub(super) async fn kill_application(&self, id: &str) -> anyhow::Result<()> {
         let ui = &self.active().await?.0.ui;
         let request = self.client.post(format!("{ui}/app/kill/"));
         let request = request.query(&[("id", id), ("terminate", "true")]);
         let sent = request.send().await;
-        sent.map_err(|error| format!("{ui}: {}", root_cause(&error)))?;
+        sent.map_err(|error| anyhow!("{ui}: {}", root_cause(&error)))?;
         let active = self.active().await?.1.activeapps;
         if active.iter().any(|app| app.id == id) {
-            return Err(format!(
-                "{ui} ignores the kill: check the master's spark.ui.killEnabled and ACLs"
-            ));
+            bail!("{ui} ignores the kill: check the master's spark.ui.killEnabled and ACLs");
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 mod executors;
 
 use crate::managers::manager::{Application, Manager, State, Submission, SubmitError, Target};
+use anyhow::{Context, anyhow};
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use doyen_support::errors::{has_cause, root_cause};
@@ -94,12 +95,12 @@ struct Reply {
 }
 
 impl Standalone {
-    pub(super) fn new(target: &Target) -> Result<Self, String> {
+    pub(super) fn new(target: &Target) -> anyhow::Result<Self> {
         let port = |key: &str| {
             let value = target.properties.get(key);
             let parse = |value: &String| {
                 let port = value.parse::<u16>();
-                port.map_err(|_| format!("the setting {key} is `{value}`: expected a port"))
+                port.map_err(|_| anyhow!("the setting {key} is `{value}`: expected a port"))
             };
             value.map(parse).transpose()
         };
@@ -115,12 +116,12 @@ impl Standalone {
             masters,
             spark_version: target.spark_version.clone(),
             has_auth_secret: target.properties.contains_key(AUTH_SECRET),
-            client: client.map_err(|error| root_cause(&error))?,
+            client: client.map_err(|error| anyhow!(root_cause(&error)))?,
         })
     }
 
     /// The master that is `ALIVE`. All are asked at once, so that a dead host delays nothing.
-    async fn active(&self) -> Result<(&Master, Overview), String> {
+    async fn active(&self) -> anyhow::Result<(&Master, Overview)> {
         let mut asked = FuturesUnordered::new();
         for master in &self.masters {
             let request = self.client.get(format!("{}/json/", master.ui));
@@ -136,7 +137,7 @@ impl Standalone {
             });
         }
         problems.sort();
-        Err(format!(
+        Err(anyhow!(
             "no master is active ({}); check spark.master and {UI_PORT}",
             problems.join("; ")
         ))
@@ -183,7 +184,8 @@ impl Manager for Standalone {
                     .to_owned(),
             ));
         }
-        let (master, _) = self.active().await.map_err(SubmitError::Unknown)?;
+        let active = self.active().await;
+        let (master, _) = active.map_err(|error| SubmitError::Unknown(format!("{error:#}")))?;
         let rest = &master.rest;
         let request = self.client.post(format!("{rest}/v1/submissions/create"));
         let reply = ask::<Reply>(request.json(&self.request(submission))).await;
@@ -210,21 +212,21 @@ impl Manager for Standalone {
         }
     }
 
-    async fn applications(&self) -> Result<Vec<Application>, String> {
+    async fn applications(&self) -> anyhow::Result<Vec<Application>> {
         Ok(self.active().await?.1.applications())
     }
 
-    async fn kill(&self, application: &Application) -> Result<(), String> {
+    async fn kill(&self, application: &Application) -> anyhow::Result<()> {
         let rest = &self.active().await?.0.rest;
         let url = format!("{rest}/v1/submissions/kill/{}", application.id);
         // It has no success with a driver that has ended.
         match ask::<Reply>(self.client.post(url)).await {
             Ok(reply) if reply.action == "KillSubmissionResponse" => Ok(()),
-            Ok(reply) => Err(format!(
+            Ok(reply) => Err(anyhow!(
                 "{rest}: {}",
                 first_line(&reply.message.unwrap_or_default())
             )),
-            Err(why) => Err(format!("{rest}: {why}")),
+            Err(why) => Err(anyhow!("{rest}: {why}")),
         }
     }
 
@@ -244,17 +246,17 @@ impl Manager for Standalone {
         }
     }
 
-    async fn executors(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {
+    async fn executors(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         self.executors_of(earlier).await
     }
 
-    async fn remains(&self) -> Result<Vec<Executors>, String> {
+    async fn remains(&self) -> anyhow::Result<Vec<Executors>> {
         let active = self.active().await?.1.activeapps;
         let running = active.iter().map(App::running);
         Ok(running.filter(|app| app.tag.is_some()).collect())
     }
 
-    async fn kill_executors(&self, executors: &Executors) -> Result<(), String> {
+    async fn kill_executors(&self, executors: &Executors) -> anyhow::Result<()> {
         self.kill_application(&executors.id).await
     }
 
@@ -304,7 +306,7 @@ impl Overview {
     }
 }
 
-fn masters(url: &str, rest: Option<u16>, ui: Option<u16>) -> Result<Vec<Master>, String> {
+fn masters(url: &str, rest: Option<u16>, ui: Option<u16>) -> anyhow::Result<Vec<Master>> {
     let master = |address: &str| {
         let parsed = Url::parse(&format!("spark://{}", address.trim())).ok()?;
         let (host, port) = (parsed.host_str()?, parsed.port()?);
@@ -320,7 +322,7 @@ fn masters(url: &str, rest: Option<u16>, ui: Option<u16>) -> Result<Vec<Master>,
     let addresses = url.trim_start_matches("spark://").split(',');
     let masters: Option<Vec<Master>> = addresses.map(master).collect();
     masters
-        .ok_or_else(|| format!("spark.master is `{url}`: expected spark://HOST:PORT[,HOST:PORT]"))
+        .with_context(|| format!("spark.master is `{url}`: expected spark://HOST:PORT[,HOST:PORT]"))
 }
 
 /// Why a request to a master or a worker failed.
@@ -392,6 +394,7 @@ mod tests {
         assert!(
             masters("spark://a", None, None)
                 .unwrap_err()
+                .to_string()
                 .contains("HOST:PORT")
         );
     }

@@ -1,6 +1,7 @@
 //! Finds the web addresses of the ResourceManagers in Hadoop's configuration.
 
 use crate::managers::manager::Target;
+use anyhow::{anyhow, bail};
 use doyen_stores::binaries::hdfs::yarn_properties;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,21 +9,20 @@ use std::path::Path;
 const PREFIX: &str = "yarn.resourcemanager.";
 
 /// URLs without a path. As in Spark, `spark.hadoop.*` overrides the files.
-pub(super) fn of(target: &Target) -> Result<Vec<String>, String> {
+pub(super) fn of(target: &Target) -> anyhow::Result<Vec<String>> {
     let variable = |name: &str| target.environment.get(name).cloned();
     let folders = ["HADOOP_CONF_DIR", "YARN_CONF_DIR"].map(variable);
     let folders: Vec<String> = folders.into_iter().flatten().collect();
     if folders.is_empty() {
-        return Err(
+        bail!(
             "spark.master is yarn, but neither HADOOP_CONF_DIR nor YARN_CONF_DIR is set: start \
              the server with one of them naming the directory of yarn-site.xml"
-                .to_owned(),
         );
     }
     // Both are on Spark's class path, where the first file of a name wins.
     let mut folders = folders.iter().map(Path::new);
     let mut values = match folders.find(|folder| folder.join("yarn-site.xml").is_file()) {
-        Some(folder) => yarn_properties(folder, &variable).map_err(|error| error.to_string())?,
+        Some(folder) => yarn_properties(folder, &variable).map_err(|error| anyhow!("{error}"))?,
         None => BTreeMap::new(),
     };
     for (key, value) in &target.properties {
@@ -33,7 +33,7 @@ pub(super) fn of(target: &Target) -> Result<Vec<String>, String> {
     addresses(&values)
 }
 
-fn addresses(values: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
+fn addresses(values: &BTreeMap<String, String>) -> anyhow::Result<Vec<String>> {
     let get = |key: &str| values.get(&format!("{PREFIX}{key}")).map(String::as_str);
     let policy = values.get("yarn.http.policy");
     let (scheme, key, port) = if policy.is_some_and(|p| p.eq_ignore_ascii_case("HTTPS_ONLY")) {
@@ -45,11 +45,11 @@ fn addresses(values: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
         let address = get(&format!("{key}{suffix}")).map(str::to_owned);
         let host = get(&format!("hostname{suffix}"));
         match address.or_else(|| Some(format!("{}:{port}", host?))) {
-            Some(address) if address.contains("${") => Err(format!(
+            Some(address) if address.contains("${") => Err(anyhow!(
                 "the address of YARN's ResourceManager is `{address}`, with an undefined variable"
             )),
             Some(address) => Ok(format!("{scheme}://{address}")),
-            None => Err(format!(
+            None => Err(anyhow!(
                 "yarn-site.xml in HADOOP_CONF_DIR or YARN_CONF_DIR sets neither \
                  {PREFIX}{key}{suffix} nor {PREFIX}hostname{suffix}"
             )),
@@ -68,7 +68,7 @@ fn addresses(values: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
 mod tests {
     use super::*;
 
-    fn find(lines: &str) -> Result<String, String> {
+    fn find(lines: &str) -> anyhow::Result<String> {
         let pairs = lines.split(';').filter_map(|line| line.split_once('='));
         let values = pairs.map(|(key, value)| (key.replace("rm.", PREFIX), value.to_owned()));
         addresses(&values.collect()).map(|found| found.join(" "))
@@ -89,14 +89,21 @@ mod tests {
                 "http://a:8088 http://b:1",
             ),
         ] {
-            assert_eq!(find(lines).as_deref(), Ok(expected));
+            assert_eq!(find(lines).unwrap(), expected);
         }
     }
 
     #[test]
     fn a_missing_address_names_its_keys() {
-        let error = find("rm.ha.enabled=true;rm.ha.rm-ids=x").unwrap_err();
+        let error = find("rm.ha.enabled=true;rm.ha.rm-ids=x")
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("yarn.resourcemanager.hostname.x"), "{error}");
-        assert!(find("rm.hostname=${x}").unwrap_err().contains("variable"));
+        assert!(
+            find("rm.hostname=${x}")
+                .unwrap_err()
+                .to_string()
+                .contains("variable")
+        );
     }
 }

@@ -5,7 +5,7 @@ use crate::managers::manager::{Application, Manager, State};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
 
 impl Yarn {
-    pub(super) async fn executors_of(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {
+    pub(super) async fn executors_of(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         let listed = self.applications().await;
         let ids = listed.iter().flatten().map(|app| app.id.as_str());
         let Some(mut missing) = earlier.missing_from(ids) else {
@@ -16,7 +16,7 @@ impl Yarn {
             missing.state = ExecutorState::Running;
         }
         if let Err(why) = &listed {
-            missing.detail.clone_from(why);
+            missing.detail = format!("{why:#}");
         }
         let mut executors = of_earlier(listed.unwrap_or_default(), earlier);
         executors.push(missing);

@@ -10,6 +10,7 @@ mod tests;
 
 use super::spark_submit;
 use crate::managers::manager::{Application, Manager, State, Submission, SubmitError, Target};
+use anyhow::{Context, anyhow, bail};
 use async_trait::async_trait;
 use doyen_core::jobs::application::executors::{Earlier, Executors};
 use doyen_support::errors::root_cause;
@@ -46,7 +47,7 @@ pub(super) struct Yarn {
 impl Yarn {
     /// # Errors
     /// Hadoop's configuration is missing or names no ResourceManager.
-    pub(super) fn new(target: &Target) -> Result<Self, String> {
+    pub(super) fn new(target: &Target) -> anyhow::Result<Self> {
         let addresses = addresses::of(target)?;
         let trust = match addresses.iter().all(|url| url.starts_with("http://")) {
             true => Trust::Nobody,
@@ -64,17 +65,19 @@ impl Yarn {
             killing: tokio::sync::Mutex::default(),
             target: target.clone(),
             addresses,
-            client: client.build().map_err(|error| root_cause(&error))?,
+            client: client
+                .build()
+                .map_err(|error| anyhow!(root_cause(&error)))?,
         })
     }
 
     /// Kills an application, also one of client mode. One that has ended or is unknown is no error.
     /// The REST API is tried first; RPC, which takes seconds, only if that denies the request.
-    pub(super) async fn kill_by_id(&self, id: &str) -> Result<(), String> {
+    pub(super) async fn kill_by_id(&self, id: &str) -> anyhow::Result<()> {
         let numbers = id.strip_prefix("application_").unwrap_or_default();
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         if !matches!(numbers.split_once('_'), Some((a, b)) if is_number(a) && is_number(b)) {
-            return Err(format!("`{id}` is not the id of an application of YARN"));
+            bail!("`{id}` is not the id of an application of YARN");
         }
         let proxy_user = self.target.properties.get("spark.proxy.user");
         let mut owner = proxy_user.filter(|user| !user.is_empty()).cloned();
@@ -99,13 +102,13 @@ impl Yarn {
         };
         let denied = match by_rest.await {
             Err(failure) if failure.is_denied => failure.reason,
-            outcome => return outcome.map_err(|failure| failure.reason),
+            outcome => return Ok(outcome?),
         };
         let Ok(_only) = self.killing.try_lock() else {
-            return Err("another kill is in progress".to_owned());
+            bail!("another kill is in progress");
         };
         let by_rpc = rpc::kill(&self.target, id, owner.as_deref()).await;
-        by_rpc.map_err(|why| format!("{denied}, and the kill over RPC failed: {why}"))
+        by_rpc.with_context(|| format!("{denied}, and the kill over RPC failed"))
     }
 
     async fn get(&self, path: &str) -> Result<Answer, Failure> {
@@ -143,11 +146,11 @@ impl Yarn {
     }
 
     /// The reports of the applications with a tag, and the answer that held them.
-    async fn reports(&self, tag: &str) -> Result<(Vec<Report>, Answer), String> {
+    async fn reports(&self, tag: &str) -> anyhow::Result<(Vec<Report>, Answer)> {
         let path = format!("apps?applicationTags={tag}&deSelects=resourceRequests");
-        let mut answer = self.get(&path).await.map_err(|failure| failure.reason)?;
+        let mut answer = self.get(&path).await?;
         let reports = report::list(answer.body.take())
-            .map_err(|error| format!("cannot read the applications of {}: {error}", self.name()))?;
+            .with_context(|| format!("cannot read the applications of {}", self.name()))?;
         Ok((reports, answer))
     }
 
@@ -269,22 +272,22 @@ impl Manager for Yarn {
         self.check_listed(submission).await
     }
 
-    async fn applications(&self) -> Result<Vec<Application>, String> {
+    async fn applications(&self) -> anyhow::Result<Vec<Application>> {
         let asked = Instant::now();
         let (reports, answer) = self.reports(COMMON_TAG).await?;
         let applications = (reports.into_iter()).map(|it| self.application(it, &answer, asked));
         Ok(join_all(applications).await.into_iter().flatten().collect())
     }
 
-    async fn executors(&self, earlier: &Earlier) -> Result<Vec<Executors>, String> {
+    async fn executors(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         self.executors_of(earlier).await
     }
 
-    async fn kill_executors(&self, executors: &Executors) -> Result<(), String> {
+    async fn kill_executors(&self, executors: &Executors) -> anyhow::Result<()> {
         self.kill_by_id(&executors.id).await
     }
 
-    async fn kill(&self, application: &Application) -> Result<(), String> {
+    async fn kill(&self, application: &Application) -> anyhow::Result<()> {
         self.kill_by_id(&application.id).await
     }
 }

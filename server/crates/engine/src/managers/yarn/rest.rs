@@ -25,7 +25,8 @@ impl Answer {
 }
 
 /// Why a request failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
 pub(super) struct Failure {
     pub(super) reason: String,
     /// The server wants a login, or denies this to the caller.

@@ -3,6 +3,7 @@
 
 use crate::managers::manager::{SubmitError, Target};
 use crate::managers::spark_submit;
+use anyhow::anyhow;
 use std::time::Duration;
 
 const CLIENT_CLASS: &str = "org.apache.hadoop.yarn.client.cli.ApplicationCLI";
@@ -18,7 +19,7 @@ const LOCATING: [&str; 5] = [
 ];
 
 /// Kills as the submitting user, and if YARN refuses that, as a proxy for `owner`.
-pub(super) async fn kill(target: &Target, id: &str, owner: Option<&str>) -> Result<(), String> {
+pub(super) async fn kill(target: &Target, id: &str, owner: Option<&str>) -> anyhow::Result<()> {
     let mut outcome = run(target, id, None).await;
     if let (Err(SubmitError::Refused(reason)), Some(_)) = (&outcome, owner)
         && reason.contains("AccessControlException")
@@ -28,8 +29,8 @@ pub(super) async fn kill(target: &Target, id: &str, owner: Option<&str>) -> Resu
     match outcome {
         Ok(()) => Ok(()),
         Err(SubmitError::Refused(reason)) if reason.contains("doesn't exist in RM") => Ok(()),
-        Err(SubmitError::Refused(reason) | SubmitError::Unknown(reason)) => Err(reason),
-        Err(other) => Err(format!("{other:?}")),
+        Err(SubmitError::Refused(reason) | SubmitError::Unknown(reason)) => Err(anyhow!(reason)),
+        Err(other) => Err(anyhow!("{other:?}")),
     }
 }
 

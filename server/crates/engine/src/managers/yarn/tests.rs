@@ -85,7 +85,7 @@ async fn only_the_node_manager_that_launched_a_container_proves_its_exit() {
 async fn only_an_applications_id_is_killed() {
     let yarn = manager("127.0.0.1:0");
     for id in ["", "-help", "application_1", "application_1_2/../3"] {
-        let error = yarn.kill_by_id(id).await.unwrap_err();
+        let error = yarn.kill_by_id(id).await.unwrap_err().to_string();
         assert!(error.contains("is not the id"), "{id}: {error}");
     }
 }

@@ -20,6 +20,7 @@ use crate::spark::submit::{
     DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
 };
 use crate::spark::{failed, installed};
+use anyhow::bail;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord};
 
@@ -197,13 +198,11 @@ impl Submitter {
 }
 
 /// With `--properties-file`, Spark does not read `spark-defaults.conf`.
-fn properties(submission: &Submission<'_>) -> Result<Properties, String> {
+fn properties(submission: &Submission<'_>) -> anyhow::Result<Properties> {
     const MODE: &str = "spark.submit.deployMode";
     let Submission { base, conf, .. } = submission;
     if let Some(mode) = conf.get(MODE).filter(|mode| *mode != "client") {
-        return Err(format!(
-            "the setting {MODE} is {mode}: expected client or cluster"
-        ));
+        bail!("the setting {MODE} is {mode}: expected client or cluster");
     }
     let mut properties = submission.defaults();
     properties.extend(SiteDefaults::read(&submission.spark.home, &base.environment)?.properties);

@@ -203,10 +203,10 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn find(site: &Site, settings: &Value) -> Result<Sharing, String> {
+    fn find(site: &Site, settings: &Value) -> Result<Sharing, Unusable> {
         let settings = Settings::parse(&settings.to_string()).unwrap();
         let folders = [site.root.join("jvm")];
-        Sharing::find(&settings, &site.spark, &folders, &BTreeMap::new()).map_err(|e| e.to_string())
+        Sharing::find(&settings, &site.spark, &folders, &BTreeMap::new())
     }
 
     #[test]
@@ -232,7 +232,7 @@ mod tests {
         ] {
             match (find(&site, &json!({key: value})), why) {
                 (Ok(sharing), None) => assert_eq!(sharing.class_path, None),
-                (Err(found), Some(why)) => assert!(found.contains(why), "{found}"),
+                (Err(found), Some(why)) => assert!(found.to_string().contains(why), "{found}"),
                 (found, _) => panic!("{key}={value}: {found:?}"),
             }
         }
@@ -266,7 +266,7 @@ mod tests {
             let expected = format!("{root}/spark/conf/doyen-no-such-folder/..:JARS");
             match (find(&site, &json!({})), why) {
                 (Ok(sharing), None) => assert_eq!(sharing.class_path, Some(expected)),
-                (Err(found), Some(why)) => assert!(found.contains(why), "{found}"),
+                (Err(found), Some(why)) => assert!(found.to_string().contains(why), "{found}"),
                 (found, _) => panic!("{text}: {found:?}"),
             }
         }

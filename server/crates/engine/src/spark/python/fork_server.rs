@@ -8,6 +8,7 @@ use crate::paths::DriverFolder;
 use crate::spark::command::{Fork, ForkServerSetup, line};
 use crate::spark::installation::Installation;
 use crate::spark::{context_config, failed};
+use anyhow::anyhow;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
 
@@ -43,7 +44,7 @@ pub(super) struct Forked {
 struct Request {
     process: u64,
     line: String,
-    answer: oneshot::Sender<Result<Forked, String>>,
+    answer: oneshot::Sender<anyhow::Result<Forked>>,
 }
 
 #[derive(Deserialize)]
@@ -128,7 +129,7 @@ impl ForkServer {
                 Some(ChildEvent::Exited(exit)) => {
                     break (format!("{python} {}", exit.in_words()), exit.last_output);
                 }
-                None => return Err(failed("the keeper of the driver died".into())),
+                None => return Err(failed("the keeper of the driver died")),
             }
         };
         let message = format!(
@@ -145,7 +146,7 @@ impl ForkServer {
         !self.requests.is_closed()
     }
 
-    pub(super) async fn fork(&self, fork: &Fork<'_>) -> Result<Forked, String> {
+    pub(super) async fn fork(&self, fork: &Fork<'_>) -> anyhow::Result<Forked> {
         let (answer, answered) = oneshot::channel();
         let request = Request {
             process: fork.process,
@@ -153,7 +154,7 @@ impl ForkServer {
             answer,
         };
         let _ = self.requests.send(request).await;
-        let gone = |_| Err("the fork server has died".to_owned());
+        let gone = |_| Err(anyhow!("the fork server has died"));
         answered.await.unwrap_or_else(gone)
     }
 }
@@ -182,7 +183,7 @@ async fn serve(mut child: ChildHandle, mut queue: mpsc::Receiver<Request>) {
                 let _ = request.answer.send(Ok(Forked { pid, exit }));
             }
             (Ok(Event::NotForked { message }), Some(request)) => {
-                let _ = request.answer.send(Err(message));
+                let _ = request.answer.send(Err(anyhow!(message)));
             }
             (event, request) => {
                 asked = request;

@@ -3,7 +3,8 @@
 use super::package;
 use crate::base::EngineBase;
 use crate::spark::host::Ready;
-use crate::spark::installation::Installation;
+use crate::spark::installation::{Installation, InstallationError};
+use anyhow::Context;
 use doyen_auth::engine_user;
 use doyen_config::spark_settings::DEFAULTED;
 use std::collections::BTreeMap;
@@ -26,15 +27,15 @@ pub(in crate::spark) struct Python {
 
 impl Python {
     /// The interpreter that the context names, else the server's. It need not exist.
-    pub(in crate::spark) fn of(base: &EngineBase) -> Result<Self, String> {
+    pub(in crate::spark) fn of(base: &EngineBase) -> anyhow::Result<Self> {
         let settings = &base.settings;
         let package = package::unpack(&base.setup.data_dir)
-            .map_err(|e| format!("cannot unpack the Python package sparkjobserver: {e}"))?;
+            .context("cannot unpack the Python package sparkjobserver")?;
         let mut paths = vec![package];
         for path in settings.texts("python.paths") {
-            paths.push(std::path::absolute(&path).map_err(|e| format!("python.paths: {e}"))?);
+            paths.push(std::path::absolute(&path).context("python.paths")?);
         }
-        let path = std::env::join_paths(&paths).map_err(|e| format!("python.paths: {e}"))?;
+        let path = std::env::join_paths(&paths).context("python.paths")?;
         let named = settings.text(EXECUTABLE);
         let is_explicit =
             named.is_some() && !settings.texts(DEFAULTED).contains(&EXECUTABLE.into());
@@ -57,14 +58,13 @@ impl Python {
     pub(in crate::spark) async fn find_spark(
         &self,
         base: &EngineBase,
-    ) -> Result<Installation, String> {
+    ) -> Result<Installation, InstallationError> {
         let mut environment = self.environment_of_jvm(&base.environment);
         if engine_user::current().is_some() {
             // This Python runs as root, and would run a `sitecustomize` of a request's `python.paths`.
             environment.remove("PYTHONPATH");
         }
-        let found = Installation::find(&base.settings, &self.driver, &environment).await;
-        found.map_err(|error| error.to_string())
+        Installation::find(&base.settings, &self.driver, &environment).await
     }
 
     /// The interpreter, and whether a setting names it.

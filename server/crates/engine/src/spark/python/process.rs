@@ -62,11 +62,11 @@ impl PythonProcess {
         server: &ForkServer,
         host: &Arc<Host>,
     ) -> Result<Self, JobError> {
-        let refuse = |why: String| {
-            let message = format!("cannot start a process for the job: {why}");
+        let refuse = |error: anyhow::Error| {
+            let message = format!("cannot start a process for the job: {error:#}");
             JobError::new("doyen.DriverError", message)
         };
-        let pipes = Pipes::make(&launch.folder.jobs()).map_err(|e| refuse(e.to_string()))?;
+        let pipes = Pipes::make(&launch.folder.jobs()).map_err(|e| refuse(e.into()))?;
         let address = host.open(number).await?;
         let gateway = OpenGateway {
             host: Arc::clone(host),
