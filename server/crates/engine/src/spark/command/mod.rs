@@ -4,7 +4,7 @@
 //! secrets.
 
 use super::application::Located;
-use super::statement::Kind;
+use doyen_jobs::statement::Kind;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
 use serde::Serialize;
