@@ -7,6 +7,7 @@
 //! | `config` | a [`Spec`] under the key `sparkSubmit` |
 //! | `error` | the exit code, unless it is 0: see [`exit_code`] |
 
+use anyhow::{anyhow, bail};
 use doyen_core::records::job::{JobError, JobRecord, JobState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -85,9 +86,9 @@ struct Config<S> {
 
 impl Spec {
     /// Reads a job's configuration, which `POST /jobs` can send too.
-    pub fn parse(config: &[u8]) -> Result<Self, String> {
+    pub fn parse(config: &[u8]) -> anyhow::Result<Self> {
         let config: Config<Self> = serde_json::from_slice(config).map_err(|error| {
-            format!("this is no application's configuration ({error}): use POST /applications")
+            anyhow!("this is no application's configuration ({error}): use POST /applications")
         })?;
         config.spark_submit.check()?;
         Ok(config.spark_submit)
@@ -115,7 +116,7 @@ impl Spec {
 
     /// # Errors
     /// What is wrong, and the remedy.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> anyhow::Result<()> {
         let mut sources = BTreeMap::new();
         for resource in self.resources() {
             for name in [Some(&resource.name), resource.alias.as_ref()]
@@ -124,10 +125,10 @@ impl Spec {
             {
                 check_name(name)?;
                 if **sources.entry(name).or_insert(&resource.from) != resource.from {
-                    return Err(format!(
+                    bail!(
                         "two different files are named {name}, and Spark puts all into one \
                          folder: rename one"
-                    ));
+                    );
                 }
             }
         }
@@ -136,27 +137,23 @@ impl Spec {
             .chain(&self.jars)
             .chain(&self.py_files);
         if let Some(Resource { name, .. }) = code.find(|resource| resource.alias.is_some()) {
-            return Err(format!(
-                "{name} has a #alias, which only files and archives can have"
-            ));
+            bail!("{name} has a #alias, which only files and archives can have");
         }
         let name = &self.file.name;
         if !self.is_python() && !self.file.has_ending("jar") {
-            return Err(format!(
-                "{name} is no application: its name must end in .jar or .py"
-            ));
+            bail!("{name} is no application: its name must end in .jar or .py");
         }
         if self.args.iter().any(|argument| argument.contains('\0')) {
-            return Err("an argument contains a NUL character, which no program can get".into());
+            bail!("an argument contains a NUL character, which no program can get");
         }
         match &self.class {
-            Some(_) if self.is_python() => Err(format!(
+            Some(_) if self.is_python() => Err(anyhow!(
                 "{name} is a Python script, so it has no class: leave that out"
             )),
-            Some(class) if class.is_empty() || class.contains(char::is_whitespace) => Err(format!(
+            Some(class) if class.is_empty() || class.contains(char::is_whitespace) => Err(anyhow!(
                 "`{class}` is not the name of a class, as com.example.Main is"
             )),
-            Some(class) if SPARKS_TOOLS.contains(&class.as_str()) => Err(format!(
+            Some(class) if SPARKS_TOOLS.contains(&class.as_str()) => Err(anyhow!(
                 "{class} is one of Spark's shells and servers, and no application: use a context"
             )),
             _ => Ok(()),
@@ -173,13 +170,13 @@ impl Resource {
 }
 
 /// Checks the base name or alias of a file. Spark separates lists by commas, and aliases by `#`.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> anyhow::Result<()> {
     let is_special = |c: char| c.is_control() || matches!(c, '/' | ',' | '#');
     if matches!(name, "" | "." | "..") || name.len() > NAME_BYTES_MAX || name.contains(is_special) {
-        return Err(format!(
+        bail!(
             "{name:?} cannot be the name of an application's file: it has 1 to {NAME_BYTES_MAX} \
              bytes, and no slash, comma, # or control character"
-        ));
+        );
     }
     Ok(())
 }

@@ -24,7 +24,7 @@ pub struct StoredFile {
 }
 
 impl StoredFile {
-    pub fn new(setting: &str, hash: &str, resource: Resource) -> Result<Self, String> {
+    pub fn new(setting: &str, hash: &str, resource: Resource) -> anyhow::Result<Self> {
         // Only YARN knows the alias of a file, so a stored one is renamed instead.
         let (file, alias) = match resource.alias {
             Some(alias) if setting != ARCHIVES => (alias, None),

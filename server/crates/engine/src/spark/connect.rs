@@ -4,7 +4,6 @@ use super::command::ConnectSetup;
 use super::installation::Installation;
 use doyen_support::net::tunnel::Offer;
 use serde::Deserialize;
-
 use std::path::Path;
 
 const JAR_PREFIX: &str = "spark-connect_2.12-";

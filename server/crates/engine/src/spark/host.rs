@@ -14,7 +14,6 @@ use doyen_stores::logs::status::Inspection;
 use doyen_support::hex::random_secret;
 use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -285,7 +284,7 @@ impl Host {
     ) -> Option<Result<ConnectService, String>> {
         let (answer, answered) = oneshot::channel();
         self.ask(&Command::Connect(setup), |waiting| {
-            waiting.connect.push(answer)
+            waiting.connect.push(answer);
         });
         answered.await.ok()
     }

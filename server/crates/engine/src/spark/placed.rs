@@ -15,7 +15,6 @@ use crate::settings::Settings;
 use anyhow::Context;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

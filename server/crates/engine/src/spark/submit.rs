@@ -185,9 +185,7 @@ impl Submission<'_> {
             hive: settings.get(hive).map(|_| settings.flag(hive)),
             keeps_caches: settings.flag("doyen.sql.keep-caches"),
             packages: base.folder.packages(),
-            link_folder: settings
-                .flag(LINK_FILES)
-                .then(|| base.folder.work()),
+            link_folder: settings.flag(LINK_FILES).then(|| base.folder.work()),
             program: base.environment.get(PROGRAM).cloned(),
             data_files: base.environment.get(DATA_FILES).cloned(),
             warehouse: self.warehouse()?,

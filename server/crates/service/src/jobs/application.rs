@@ -160,7 +160,8 @@ pub async fn prepare(
         args: application.args,
         conf: application.context.map(|_| conf).unwrap_or_default(),
     };
-    spec.check().map_err(Error::Invalid)?;
+    spec.check()
+        .map_err(|error| Error::Invalid(format!("{error:#}")))?;
     let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
     class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
@@ -225,7 +226,7 @@ pub async fn upload<E: From<Error>>(
     let allowed = caller.require(Permission::BinariesUpload);
     allowed.map_err(Error::from)?;
     service.check_ready()?;
-    check_name(name).map_err(Error::Invalid)?;
+    check_name(name).map_err(|error| Error::Invalid(format!("{error:#}")))?;
     let account = quotas::account(service, caller).await?;
     let expected = Expected {
         user: caller.name(),

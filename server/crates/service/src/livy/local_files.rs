@@ -61,7 +61,7 @@ fn split_alias(text: &str) -> Result<(&str, Option<&str>), Error> {
     let Some((text, alias)) = text.split_once('#') else {
         return Ok((text, None));
     };
-    check_name(alias).map_err(Error::Invalid)?;
+    check_name(alias).map_err(|error| Error::Invalid(format!("{error:#}")))?;
     Ok((text, Some(alias)))
 }
 

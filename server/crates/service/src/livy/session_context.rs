@@ -206,7 +206,8 @@ async fn add_files(
                 uris.push(resource.from + &alias.unwrap_or_default());
                 continue;
             };
-            let file = StoredFile::new(setting, hash, resource).map_err(Error::Invalid)?;
+            let file = StoredFile::new(setting, hash, resource)
+                .map_err(|error| Error::Invalid(format!("{error:#}")))?;
             if *sources.entry(file.file.clone()).or_insert(hash.to_owned()) != hash {
                 return Err(Error::Invalid(format!(
                     "two different files are named {}, and Spark puts all into one folder: rename one",

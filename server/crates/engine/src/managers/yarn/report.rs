@@ -1,6 +1,7 @@
 //! What the ResourceManager's report of an application says about its driver.
 
 use crate::managers::manager::{State, Tag};
+use anyhow::Context;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -50,10 +51,10 @@ pub(super) fn is_terminal(state: &str) -> bool {
 }
 
 /// The reports in an answer to `GET /ws/v1/cluster/apps`.
-pub(super) fn list(mut answer: Value) -> Result<Vec<Report>, String> {
-    let apps = answer.get_mut("apps").ok_or("the answer has no `apps`")?;
+pub(super) fn list(mut answer: Value) -> anyhow::Result<Vec<Report>> {
+    let apps = answer.get_mut("apps").context("the answer has no `apps`")?;
     match apps.get_mut("app") {
-        Some(reports) => serde_json::from_value(reports.take()).map_err(|error| error.to_string()),
+        Some(reports) => Ok(serde_json::from_value(reports.take())?),
         None => Ok(Vec::new()),
     }
 }

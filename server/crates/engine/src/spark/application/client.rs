@@ -23,7 +23,6 @@ use crate::spark::{failed, installed};
 use anyhow::bail;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord};
-
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Write};
 use std::os::unix::fs::OpenOptionsExt;

@@ -14,7 +14,7 @@ use url::Url;
 pub(super) fn spec_of(files: &JobFiles) -> Result<Spec, JobEnd> {
     let config = std::fs::read(&files.config);
     let config = config.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
-    Spec::parse(&config).map_err(JobEnd::loading_failed)
+    Spec::parse(&config).map_err(|error| JobEnd::loading_failed(format!("{error:#}")))
 }
 
 /// The entry of a file that lies in the binary store; `None` for a URI.

@@ -63,7 +63,8 @@ impl Sharing {
         }
         let origin = Origin::of(spark)?;
         let folder = site_files::folder(&spark.home, environment);
-        let site = SiteDefaults::read(&spark.home, environment).map_err(Unusable::Conflict)?;
+        let site = SiteDefaults::read(&spark.home, environment);
+        let site = site.map_err(|error| Unusable::Conflict(format!("{error:#}")))?;
         let own = SparkConf::of(settings, "");
         let setting = |key: &str| {
             own.get(key)

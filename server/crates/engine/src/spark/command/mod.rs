@@ -4,9 +4,9 @@
 //! secrets.
 
 use super::application::Located;
-use doyen_jobs::statement::Kind;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
+use doyen_jobs::statement::Kind;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -11,7 +11,6 @@ use crate::spark::{context_config, failed};
 use anyhow::anyhow;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};

@@ -20,7 +20,6 @@ use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use fork_server::{ForkServer, Launch};
 use process::PythonProcess;
-
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};

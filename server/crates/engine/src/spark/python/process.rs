@@ -13,7 +13,6 @@ use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

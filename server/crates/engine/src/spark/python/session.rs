@@ -8,7 +8,6 @@ use crate::spark::command::Command;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
 use serde::Deserialize;
-
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
