@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod context;
 pub mod data;
 mod decoders;
+mod exit_code;
 mod expired;
 mod extension;
 pub mod given_up;
@@ -18,6 +19,9 @@ pub mod grants;
 pub mod history;
 pub mod imported;
 pub mod job;
+#[doc(hidden)]
+pub mod job_kind;
+pub(crate) mod kind;
 pub mod layout;
 #[doc(hidden)]
 pub mod livy;
@@ -35,6 +39,8 @@ pub mod restart;
 pub mod restore;
 #[doc(hidden)]
 pub mod rows;
+#[doc(hidden)]
+pub mod server_state;
 pub mod singleton;
 #[doc(hidden)]
 pub mod spare;

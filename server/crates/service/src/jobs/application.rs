@@ -1,7 +1,7 @@
 //! Applications: a class with `main`, or a Python script, that runs as under `spark-submit`.
 //!
 //! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit`] makes a job of
-//! that, at once or later and on any server. [`spark_application`] and [`exit_code`] tell what became of it.
+//! that, at once or later and on any server. [`spark_application`] tells what became of it.
 
 use super::submit::{self, Checked, Submitted};
 use crate::binaries::Absent;
@@ -18,10 +18,11 @@ use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, Payload};
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::orphans::settings_object;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::Query;
-use doyen_jobs::application::{PREFIX, Resource, Spec, check_name};
+use doyen_jobs::application::{Resource, Spec, check_name};
 use doyen_stores::records::record;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio_util::io::ReaderStream;
 
-pub use doyen_jobs::application::{SparkApplication, exit_code, is_application};
+pub use doyen_jobs::application::SparkApplication;
 
 /// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
 const UPLOAD: &str = "upload:";
@@ -162,9 +163,9 @@ pub async fn prepare(
     };
     spec.check()
         .map_err(|error| Error::Invalid(format!("{error:#}")))?;
-    let main_class = format!("{PREFIX}{}", spec.class.as_ref().unwrap_or(&spec.file.name));
+    let main_class = JobKind::Application(spec.class.as_ref().unwrap_or(&spec.file.name)).encode();
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
-    class_path::check(&main_class, &entries.collect::<Vec<_>>()).map_err(Error::Invalid)?;
+    class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
     let config = spec.to_config();
     let data_files = private_uploads::check_config(service, caller, &config).await;
     idempotency::unless_known(service, key, data_files).await?;
@@ -191,7 +192,7 @@ pub async fn submit(
     let (context_name, pin, adhoc) = match &application.place {
         Place::Shared { name, pin } => (name.clone(), pin.clone(), None),
         Place::Own { prefix, settings } => {
-            let label = application.main_class.trim_start_matches(PREFIX);
+            let label = JobKind::decode(&application.main_class).context_suffix();
             let (name, adhoc) = submit::adhoc(service, prefix, label, settings.clone());
             (name, None, Some(adhoc))
         }
@@ -434,11 +435,12 @@ impl<'a> Files<'a> {
 
     /// The newest version of a binary. Its name gets the ending of its type.
     async fn binary(&mut self, binary: &str) -> Result<Resource, Error> {
-        let missing = |absent: Absent| {
-            absent.error(format!(
+        let missing =
+            |absent: Absent| {
+                absent.error(binary, format!(
                 "binary {binary} not found: upload it, or give a URI such as hdfs:///{binary}"
             ))
-        };
+            };
         let newest = binaries::newest(self.service, self.caller, binary).await;
         let newest = newest.and_then(|found| found.map_err(missing)).map(Some);
         let newest = idempotency::unless_known(self.service, self.key, newest).await?;

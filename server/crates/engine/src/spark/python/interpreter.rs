@@ -6,7 +6,6 @@ use crate::spark::host::Ready;
 use crate::spark::installation::{Installation, InstallationError};
 use anyhow::Context;
 use doyen_auth::engine_user;
-use doyen_config::spark_settings::DEFAULTED;
 use std::collections::BTreeMap;
 
 const EXECUTABLE: &str = "python.executable";
@@ -37,8 +36,7 @@ impl Python {
         }
         let path = std::env::join_paths(&paths).context("python.paths")?;
         let named = settings.text(EXECUTABLE);
-        let is_explicit =
-            named.is_some() && !settings.texts(DEFAULTED).contains(&EXECUTABLE.into());
+        let is_explicit = named.is_some() && !settings.state().is_defaulted(EXECUTABLE);
         let of_environment = base
             .environment
             .get("PYSPARK_PYTHON")
