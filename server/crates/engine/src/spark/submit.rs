@@ -21,6 +21,7 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_core::records::server_state::ClassPathItem;
 use doyen_jobs::context_files::{LINK_FILES, StoredFile};
 use doyen_jobs::warehouse;
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
