@@ -1,6 +1,7 @@
 //! The engine `spark` in cluster mode, where a cluster manager has placed the JVM: the settings
 //! that it is submitted with, and how its driver attaches to it.
 
+use super::command::Start;
 use super::conf::SparkConf;
 use super::connect::is_connect_jar;
 use super::installation::Installation;
@@ -11,9 +12,9 @@ use super::submit::{JAVA_OPTIONS, engine_child};
 use crate::base::EngineBase;
 use crate::keeper::protocol::ChildSpec;
 use crate::settings::Settings;
+use anyhow::Context;
 use doyen_core::records::job::JobError;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +47,7 @@ pub(crate) struct Placed {
 
 impl Placed {
     /// `None` in client mode.
-    pub(super) fn of_this_driver() -> Result<Option<Self>, String> {
+    pub(super) fn of_this_driver() -> anyhow::Result<Option<Self>> {
         let Some(file) = std::env::var_os(PLACED) else {
             return Ok(None);
         };
@@ -55,7 +56,7 @@ impl Placed {
             std::fs::remove_file(&file)?;
             Ok(serde_json::from_slice(&bytes)?)
         };
-        let placed = read().map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let placed = read().with_context(|| format!("cannot read {}", file.display()))?;
         Ok(Some(placed))
     }
 
@@ -88,16 +89,14 @@ impl Placed {
     }
 
     /// Adapts the first message to a JVM that has its master already.
-    pub(super) fn complete(&self, start: &mut Value) {
-        start["default_master"] = Value::Null;
-        if let Some(late) = start["late_conf"].as_object_mut() {
-            for name in &self.executor_variables {
-                late.remove(&format!("{EXECUTOR_VARIABLE}{name}"));
-            }
+    pub(super) fn complete(&self, start: &mut Start) {
+        start.default_master = None;
+        for name in &self.executor_variables {
+            start
+                .late_conf
+                .remove(&format!("{EXECUTOR_VARIABLE}{name}"));
         }
-        for (key, value) in &self.withheld {
-            start["late_conf"][key] = value.as_str().into();
-        }
+        start.late_conf.extend(self.withheld.clone());
     }
 }
 
@@ -117,7 +116,7 @@ pub(crate) fn properties(
     master: &str,
     spark: &Installation,
     environment: &BTreeMap<String, String>,
-) -> Result<Properties, String> {
+) -> anyhow::Result<Properties> {
     let mut properties = SiteDefaults::read(&spark.home, environment)?.properties;
     let explicit = SparkConf::of(settings, master).explicit.into_iter();
     properties.extend(explicit.map(|(key, explicit)| (key, explicit.value)));
@@ -151,8 +150,14 @@ mod tests {
             variables: Properties::new(),
             warnings: Vec::new(),
         };
-        let mut start = serde_json::json!({"late_conf": {"spark.executorEnv.PASSWORD": "p"}});
+        let mut start = Start {
+            late_conf: [("spark.executorEnv.PASSWORD".to_owned(), "p".to_owned())].into(),
+            ..Start::default()
+        };
         placed.complete(&mut start);
-        assert_eq!(start["late_conf"], serde_json::json!({"spark.token": "t"}));
+        assert_eq!(
+            serde_json::json!(start.late_conf),
+            serde_json::json!({"spark.token": "t"})
+        );
     }
 }

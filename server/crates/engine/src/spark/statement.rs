@@ -3,6 +3,7 @@
 //! A session begins with its first statement. Its result is Livy's `output`, so code that fails is
 //! a job that finishes. A job fails only if the session is lost, and so does every later one.
 
+use super::command::{CodeAction, Command, StatementTask};
 use super::host::Host;
 use super::jvm_job;
 use super::python::{PythonJobs, PythonSession};
@@ -10,11 +11,11 @@ use crate::base::EngineBase;
 use crate::held;
 use crate::job::{JobControl, JobEnd, JobFiles, raised, unless_over, why_gone};
 use crate::result::RESULT_BYTES_MAX;
+use anyhow::{anyhow, bail};
 use doyen_core::identity::Incarnation;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal};
 use doyen_core::records::livy::SESSION_LOST;
 use doyen_jobs::statement::{Action, Kind, ROWS_MAX, Statement};
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
@@ -74,7 +75,7 @@ impl Sessions {
     ) -> JobEnd {
         let statement = match read(files) {
             Ok(statement) => statement,
-            Err(why) => return invalid(format!("the statement is invalid: {why}")),
+            Err(why) => return invalid(format!("the statement is invalid: {why:#}")),
         };
         let is_close = matches!(statement.action, Action::Close);
         // This also keeps a restart from running a statement again.
@@ -90,18 +91,17 @@ impl Sessions {
             ));
         };
         running().await;
-        let Some((kind, task)) = task_of(job, files, &statement, session.number) else {
+        let Some(task) = task_of(job, files, &statement, session.number) else {
             self.end(&session, JobError::new("", "it was closed"));
             return JobEnd::Returned;
         };
-        self.run_in(&session, kind, task, job, files, control).await
+        self.run_in(&session, task, job, files, control).await
     }
 
     async fn run_in(
         &self,
         session: &Arc<Session>,
-        kind: Kind,
-        task: Value,
+        task: StatementTask<'_>,
         job: &JobRecord,
         files: &JobFiles,
         mut control: JobControl,
@@ -115,8 +115,10 @@ impl Sessions {
         if let Some(why) = &*ended.borrow() {
             return lost(why);
         }
-        if kind != Kind::PySpark {
-            return jvm_job::run(&self.host, &job.id, task, files, control, async || ()).await;
+        let is_python = task.kind == Kind::PySpark;
+        let task = Command::Statement(task);
+        if !is_python {
+            return jvm_job::run(&self.host, &job.id, &task, files, control, async || ()).await;
         }
         let interpreter = match python.take() {
             Some(interpreter) => interpreter,
@@ -131,8 +133,7 @@ impl Sessions {
             why = why_gone(&mut ended) => Err(why),
             outcome = interpreter.run(&job.id, &task, files, control.kill) => outcome,
         };
-        let command = json!({"command": "end-statement", "job": job.id});
-        self.host.send(command);
+        self.host.send(&Command::EndStatement { job: &job.id });
         match outcome {
             Ok((interpreter, end)) => {
                 *python = Some(interpreter);
@@ -162,12 +163,14 @@ impl Sessions {
         }
         session.ended.send_replace(Some(why));
         let (session, host) = (Arc::clone(session), Arc::clone(&self.host));
-        let close = json!({"command": "close-session", "session": session.number});
-        host.send(close.clone());
+        let close = Command::CloseSession {
+            session: session.number,
+        };
+        host.send(&close);
         tokio::spawn(async move {
             session.python.lock().await.take();
             // For a statement that was just about to begin.
-            host.send(close);
+            host.send(&close);
         });
     }
 }
@@ -201,49 +204,47 @@ impl Table {
     }
 }
 
-fn read(files: &JobFiles) -> Result<Statement, String> {
-    let text = std::fs::read(&files.config).map_err(|error| error.to_string())?;
-    let statement: Statement = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+fn read(files: &JobFiles) -> anyhow::Result<Statement> {
+    let text = std::fs::read(&files.config)?;
+    let statement: Statement = serde_json::from_slice(&text)?;
     if !(1..=ID_BYTES_MAX).contains(&statement.session.len()) {
-        return Err(format!("`session` must have 1 to {ID_BYTES_MAX} bytes"));
+        bail!("`session` must have 1 to {ID_BYTES_MAX} bytes");
     }
     match statement.action {
         Action::Run { rows, .. } if rows.is_some_and(|rows| rows > ROWS_MAX) => {
-            Err(format!("`rows` must be at most {ROWS_MAX}"))
+            Err(anyhow!("`rows` must be at most {ROWS_MAX}"))
         }
         _ => Ok(statement),
     }
 }
 
 /// The command for an interpreter; `None` if the statement needs none.
-fn task_of(
-    job: &JobRecord,
-    files: &JobFiles,
-    statement: &Statement,
+fn task_of<'a>(
+    job: &'a JobRecord,
+    files: &'a JobFiles,
+    statement: &'a Statement,
     session: u64,
-) -> Option<(Kind, Value)> {
+) -> Option<StatementTask<'a>> {
     let (action, kind, code, rows) = match &statement.action {
         Action::Run {
             kind, code, rows, ..
-        } => ("run", *kind, code, *rows),
-        Action::Complete { kind, code } => ("complete", *kind, code, None),
+        } => (CodeAction::Run, *kind, code, *rows),
+        Action::Complete { kind, code } => (CodeAction::Complete, *kind, code, None),
         Action::Close => return None,
     };
-    let task = json!({
-        "command": "statement",
-        "job": job.id,
-        "session": session,
-        "attached": statement.attached,
-        "action": action,
-        "kind": kind,
-        "code": code,
-        "rows_max": rows.unwrap_or(ROWS_DEFAULT),
-        "exact": matches!(statement.action, Action::Run { exact: true, .. }),
-        "printed_max": PRINTED_MAX,
-        "result": files.result,
-        "result_bytes_max": RESULT_BYTES_MAX,
-    });
-    Some((kind, task))
+    Some(StatementTask {
+        job: &job.id,
+        session,
+        attached: statement.attached,
+        action,
+        kind,
+        code,
+        rows_max: rows.unwrap_or(ROWS_DEFAULT),
+        exact: matches!(statement.action, Action::Run { exact: true, .. }),
+        printed_max: PRINTED_MAX,
+        result: &files.result,
+        result_bytes_max: RESULT_BYTES_MAX,
+    })
 }
 
 fn invalid(message: String) -> JobEnd {

@@ -1,6 +1,7 @@
 //! How a context's JVM is started: the call of `spark-submit`, and the first message to the host.
 
 use super::class_archive::Sharing;
+use super::command::Start;
 use super::conf::SparkConf;
 use super::context_files;
 use super::installation::Installation;
@@ -20,7 +21,7 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_core::records::server_state::ClassPathItem;
 use doyen_jobs::context_files::{LINK_FILES, StoredFile};
 use doyen_jobs::warehouse;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -147,12 +148,12 @@ impl Submission<'_> {
     }
 
     /// What `doyen.host.Main` makes the context from.
-    pub(super) async fn start_message(&self) -> Result<Value, JobError> {
+    pub(super) async fn start_message(&self) -> Result<Start, JobError> {
         let (base, conf) = (self.base, self.conf);
         let settings = &base.settings;
         let late: BTreeMap<_, _> = (conf.explicit.iter())
             .filter(|(key, explicit)| is_late(key, &explicit.value) || is_padded(&explicit.value))
-            .map(|(key, explicit)| (key, &explicit.value))
+            .map(|(key, explicit)| (key.clone(), explicit.value.clone()))
             .collect();
         let is_application = is_for_application(settings);
         // The job API's libraries would hide an application's own versions.
@@ -162,32 +163,32 @@ impl Submission<'_> {
         let hive = "spark.session.hive.enabled";
         let missing = "Scala and Java jobs need the job API, which is not installed on this host \
                        for this Spark: run `doyen jvm install` there, then create the context again";
-        Ok(json!({
-            "name": base.context.name,
-            "application": is_application,
-            "spare": base.context.is_spare(),
-            "tag": base.succession.map(|succession| succession.tag.to_string()),
-            "settings": base.context.settings,
-            "context_config": context_config::of(&base.context, settings),
-            "explicit": conf.explicit.keys().collect::<Vec<_>>(),
-            "late_conf": late,
-            "defaults": self.defaults(),
-            "default_master": conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
-            "class_path": class_path,
-            "files": context_files::fetch(base).await?,
-            "factory": settings.text("context-factory"),
-            "factory_is_default": settings.state().is_defaulted("context-factory"),
-            "job_api_missing": self.part.libraries.is_empty().then_some(missing),
-            "hive": settings.get(hive).map(|_| settings.flag(hive)),
-            "keeps_caches": settings.flag("doyen.sql.keep-caches"),
-            "packages": base.folder.packages(),
-            "link_folder": settings.flag(LINK_FILES).then(|| base.folder.work()),
-            "program": base.environment.get(PROGRAM),
-            "data_files": base.environment.get(DATA_FILES),
-            "warehouse": self.warehouse()?,
-            "named_timeout_ms": self.named_object_timeout()?.as_millis(),
-            "result_bytes_max": RESULT_BYTES_MAX,
-        }))
+        Ok(Start {
+            name: base.context.name.clone(),
+            application: is_application,
+            spare: base.context.is_spare(),
+            tag: base.succession.map(|succession| succession.tag.to_string()),
+            settings: base.context.settings.clone(),
+            context_config: context_config::of(&base.context, settings),
+            explicit: conf.explicit.keys().cloned().collect(),
+            late_conf: late,
+            defaults: self.defaults(),
+            default_master: conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
+            class_path,
+            files: context_files::fetch(base).await?,
+            factory: settings.text("context-factory"),
+            factory_is_default: settings.state().is_defaulted("context-factory"),
+            job_api_missing: self.part.libraries.is_empty().then_some(missing),
+            hive: settings.get(hive).map(|_| settings.flag(hive)),
+            keeps_caches: settings.flag("doyen.sql.keep-caches"),
+            packages: base.folder.packages(),
+            link_folder: settings.flag(LINK_FILES).then(|| base.folder.work()),
+            program: base.environment.get(PROGRAM).cloned(),
+            data_files: base.environment.get(DATA_FILES).cloned(),
+            warehouse: self.warehouse()?,
+            named_timeout_ms: self.named_object_timeout()?.as_millis(),
+            result_bytes_max: RESULT_BYTES_MAX,
+        })
     }
 
     pub(super) fn defaults(&self) -> BTreeMap<String, String> {

@@ -14,7 +14,7 @@ use url::Url;
 pub(super) fn spec_of(files: &JobFiles) -> Result<Spec, JobEnd> {
     let config = std::fs::read(&files.config);
     let config = config.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
-    Spec::parse(&config).map_err(JobEnd::loading_failed)
+    Spec::parse(&config).map_err(|error| JobEnd::loading_failed(format!("{error:#}")))
 }
 
 /// The entry of a file that lies in the binary store; `None` for a URI.
@@ -51,7 +51,7 @@ pub(super) async fn copy(
 /// The URIs of an application in a context of its own. Stored files lie in the working folder under
 /// their own names, as they did beside the user's `spark-submit`, until this is dropped.
 #[derive(Default, Serialize)]
-pub(super) struct Located {
+pub(in crate::spark) struct Located {
     pub(super) file: String,
     pub(super) jars: Vec<String>,
     pub(super) py_files: Vec<String>,
