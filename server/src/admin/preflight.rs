@@ -4,6 +4,7 @@
 //! only reads are checked with the configuration.
 
 use super::ownership;
+use anyhow::anyhow;
 use doyen_auth::engine_user::EngineUser;
 use doyen_config::features::engine_user;
 use doyen_config::{BinaryKind, Configuration, Problem, Settings, StoreKind};
@@ -92,12 +93,12 @@ pub(crate) fn foreign_addresses(settings: &Settings) -> Vec<String> {
 }
 
 /// A folder that hosts share is never created: if its mount is missing, it would be this host's alone.
-pub(crate) fn shared_folder(settings: &Settings) -> Result<(), String> {
+pub(crate) fn shared_folder(settings: &Settings) -> anyhow::Result<()> {
     let folder = &settings.binaries_dir;
     if folder.starts_with(&settings.data_dir) || folder.is_dir() {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "the shared folder {} does not exist: mount it, or create it for the server's user",
         folder.display()
     ))

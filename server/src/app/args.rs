@@ -1,5 +1,6 @@
 //! The arguments of the processes that Doyen starts itself.
 
+use anyhow::{Context as _, anyhow};
 use clap::Args;
 use doyen_config::ConfigArgs;
 use doyen_core::identity::{Address, Incarnation};
@@ -53,12 +54,12 @@ pub struct StoreArgs {
     pub idle_exit: Duration,
 }
 
-fn incarnation(text: &str) -> Result<Incarnation, String> {
-    Incarnation::try_from(text.to_owned()).map_err(|_| "expected 16 hexadecimal digits".to_owned())
+fn incarnation(text: &str) -> anyhow::Result<Incarnation> {
+    Incarnation::try_from(text.to_owned()).map_err(|_| anyhow!("expected 16 hexadecimal digits"))
 }
 
-fn time(text: &str) -> Result<Duration, String> {
+fn time(text: &str) -> anyhow::Result<Duration> {
     doyen_config::duration(text)
         .filter(|time| !time.is_zero())
-        .ok_or_else(|| "expected a duration above 0, e.g. 30s".to_owned())
+        .context("expected a duration above 0, e.g. 30s")
 }

@@ -7,6 +7,7 @@ use crate::admin::backup;
 use crate::admin::backup::marker::{Marker, UNFINISHED};
 use crate::admin::backup::{Folders, RestoreOptions, Restored, Site, Summary, Verified};
 use crate::admin::ownership;
+use anyhow::anyhow;
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
@@ -133,7 +134,7 @@ pub(super) async fn unfinished_restore(metadata: Arc<dyn MetaDataDao>) -> Failur
 
 /// Runs blocking work until it ends, or until SIGINT or SIGTERM.
 async fn on_own_thread<T: Send + 'static>(
-    work: impl FnOnce() -> backup::Result<T> + Send + 'static,
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
     let mut signals = Signals::new()?;
     tokio::select! {
@@ -152,7 +153,7 @@ async fn verified(input: File, file: &Path) -> Result<(Verified, File), Failure>
     };
     on_own_thread(move || match backup::verify(&input) {
         Ok(verified) => Ok((verified, input)),
-        Err(error) => Err(format!("{name} {error}")),
+        Err(error) => Err(anyhow!("{name} {error}")),
     })
     .await
 }
@@ -266,7 +267,7 @@ fn read_tokens(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// Never replaces a token file: that would bring back tokens that were revoked since.
-fn write_tokens(path: &Path, content: &[u8], data_dir: &Path) -> backup::Result<Tokens> {
+fn write_tokens(path: &Path, content: &[u8], data_dir: &Path) -> anyhow::Result<Tokens> {
     let write = || {
         match fs::read(path) {
             Ok(existing) if existing == content => return Ok(Tokens::Restored),
@@ -283,7 +284,7 @@ fn write_tokens(path: &Path, content: &[u8], data_dir: &Path) -> backup::Result<
         publish(&file, temporary, path, false).map(|()| Tokens::Restored)
     };
     write().map_err(|error| {
-        format!(
+        anyhow!(
             "cannot write the token file {}: {error}; let this user create it, or pass --set \
              doyen.token-file=OTHER and move it there",
             path.display()

@@ -71,7 +71,7 @@ pub(super) fn backlog(site: &Site<'_>) -> LastBacklog {
 /// Starts the delivery of callbacks.
 pub(super) fn callbacks(site: &Site<'_>) -> Result<Arc<Counts>, Failure> {
     let settings = site.features.callbacks.clone();
-    let refused = |key: &str, why: String| Failure::usage(format!("{key}: {why}"));
+    let refused = |key: &str, why: anyhow::Error| Failure::usage(format!("{key}: {why}"));
     let signer = settings.secret_file.as_deref().map(Signer::read);
     let signer = signer
         .transpose()

@@ -2,6 +2,7 @@
 
 use crate::admin::import::{JobRules, Report, Request, RestSource};
 use crate::app;
+use anyhow::bail;
 use clap::{ArgGroup, Args};
 use doyen_config::ConfigArgs;
 use doyen_config::Settings;
@@ -76,7 +77,7 @@ pub(crate) struct ImportArgs {
 
 pub(super) fn run(args: &ImportArgs, settings: &Settings) -> ExitCode {
     match request(args, settings) {
-        Err(message) => fail(exit::USAGE, &message),
+        Err(error) => fail(exit::USAGE, &format!("{error:#}")),
         Ok(request) => app::import(settings, request, |report| {
             line(&match args.json {
                 true => serde_json::json!(report).to_string(),
@@ -90,14 +91,14 @@ pub(super) fn run(args: &ImportArgs, settings: &Settings) -> ExitCode {
     }
 }
 
-fn request(args: &ImportArgs, settings: &Settings) -> Result<Request, String> {
+fn request(args: &ImportArgs, settings: &Settings) -> anyhow::Result<Request> {
     let site = Predecessor::load(args.from.as_deref(), &args.from_set);
-    let site = site.map_err(|errors| errors.to_string())?;
+    let site = site.map_err(anyhow::Error::msg)?;
     if let (MetadataSource::Unreadable(name), None) = (&site.metadata, &args.from_url) {
-        return Err(format!(
+        bail!(
             "spark-jobserver's metadata is in {name}, which cannot be read directly; start \
              spark-jobserver, and add --from-url http://HOST:PORT"
-        ));
+        );
     }
     let (login, ca) = (
         args.from_login_file.as_deref(),

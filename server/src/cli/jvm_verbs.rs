@@ -1,5 +1,6 @@
 //! `doyen jvm`: the part of Doyen that runs inside Spark's JVM.
 
+use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use doyen_config::ConfigArgs;
 use doyen_config::Settings;
@@ -72,18 +73,18 @@ pub(super) fn run(verb: &JvmVerb, server: &Settings) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let outcome = runtime.map_err(|error| error.to_string());
+    let outcome = runtime.map_err(anyhow::Error::from);
     match outcome.and_then(|runtime| runtime.block_on(output(verb, server))) {
         Ok(line) => {
             text::line(&line);
             ExitCode::SUCCESS
         }
-        Err(error) => text::fail(exit::FAILED, &error),
+        Err(error) => text::fail(exit::FAILED, &format!("{error:#}")),
     }
 }
 
 /// Looks for Spark and for the jars exactly as the driver of a context with default settings does.
-async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
+async fn output(verb: &JvmVerb, server: &Settings) -> anyhow::Result<String> {
     let arguments = verb.arguments();
     let progress = |step: &str| text::error(&format!("doyen: {step}"));
     if let JvmVerb::Install {
@@ -93,7 +94,7 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
         && let Some(folder) = &arguments.dir
     {
         let fetched = fetch_libraries(folder, &progress).await;
-        fetched.map_err(|error| error.to_string())?;
+        fetched.map_err(anyhow::Error::msg)?;
         return Ok(format!("The libraries are in {}", folder.display()));
     }
     let mut defaults = server.context_defaults.clone();
@@ -102,23 +103,23 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
         ("doyen.jvm-dir", &arguments.dir),
     ] {
         if let Some(path) = path {
-            let path = std::path::absolute(path).map_err(|error| error.to_string())?;
+            let path = std::path::absolute(path)?;
             defaults[key] = path.to_string_lossy().into();
         }
     }
-    let context = settings::Settings::parse(&defaults.to_string())?;
+    let context = settings::Settings::parse(&defaults.to_string()).map_err(anyhow::Error::msg)?;
     let environment = environment::allowed();
     let spark = Installation::find(&context, &default_python(server), &environment).await;
-    let spark = spark.map_err(|error| error.to_string())?;
+    let spark = spark.map_err(anyhow::Error::msg)?;
     let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
     if let JvmVerb::Install { connect, .. } = verb
         && (*connect || server.is_set(connect::PORT))
     {
         let fetched = folders.install_connect(&progress).await;
-        fetched.map_err(|error| format!("cannot install Spark Connect: {error}"))?;
+        fetched.map_err(|error| anyhow!("cannot install Spark Connect: {error}"))?;
     }
     let part = folders.install(&progress).await;
-    let part = part.map_err(|error| format!("cannot install the job API: {error}"))?;
+    let part = part.map_err(|error| anyhow!("cannot install the job API: {error}"))?;
     let JvmVerb::Classpath { without_spark, .. } = verb else {
         let (version, scala, jar) = (&spark.version, &spark.scala, part.jar.display());
         let installed =
@@ -142,6 +143,6 @@ async fn output(verb: &JvmVerb, server: &Settings) -> Result<String, String> {
         [spark.jars(), provided.unwrap_or_default()].concat()
     };
     let jars = [vec![part.jar], part.libraries, of_spark].concat();
-    let joined = std::env::join_paths(jars).map_err(|error| error.to_string())?;
+    let joined = std::env::join_paths(jars)?;
     Ok(joined.to_string_lossy().into_owned())
 }

@@ -1,5 +1,6 @@
 //! `doyen token`: creates, lists and revokes the tokens of a token file.
 
+use anyhow::{Context as _, bail};
 use clap::{ArgGroup, Args, Subcommand};
 use doyen_auth::tokens;
 use doyen_auth::tokens::Entry;
@@ -96,7 +97,7 @@ pub(super) fn run(verb: &TokenVerb) -> ExitCode {
     };
     let file = match common.path() {
         Ok(file) => file,
-        Err(message) => return text::fail(exit::USAGE, &message),
+        Err(error) => return text::fail(exit::USAGE, &format!("{error:#}")),
     };
     let done = match verb {
         TokenVerb::Create(args) => create(args, &file),
@@ -105,24 +106,24 @@ pub(super) fn run(verb: &TokenVerb) -> ExitCode {
     };
     match done {
         Ok(()) => ExitCode::from(exit::STOPPED),
-        Err(message) => text::fail(exit::FAILED, &message),
+        Err(error) => text::fail(exit::FAILED, &format!("{error:#}")),
     }
 }
 
 impl FileArgs {
-    fn path(&self) -> Result<PathBuf, String> {
+    fn path(&self) -> anyhow::Result<PathBuf> {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
         let loaded = Settings::load_with(self.config.config.as_deref(), &self.config.set);
-        let (settings, _) = loaded.map_err(|errors| errors.to_string())?;
+        let (settings, _) = loaded.map_err(anyhow::Error::msg)?;
         let missing =
             "no token file: give --file, or --config with a file that sets doyen.token-file";
-        settings.token_file.ok_or_else(|| missing.to_owned())
+        settings.token_file.context(missing)
     }
 }
 
-fn create(args: &CreateArgs, file: &Path) -> Result<(), String> {
+fn create(args: &CreateArgs, file: &Path) -> anyhow::Result<()> {
     let (token, mut entry) = Entry::generate(&args.user, &args.permissions)?;
     entry.roles.clone_from(&args.roles);
     entry.expires.clone_from(&args.expires);
@@ -142,17 +143,17 @@ fn create(args: &CreateArgs, file: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn revoke(args: &RevokeArgs, file: &Path) -> Result<(), String> {
+fn revoke(args: &RevokeArgs, file: &Path) -> anyhow::Result<()> {
     let matches = |entry: &Entry| {
         args.id.as_deref() == Some(entry.id()) || args.user.as_ref() == Some(&entry.user)
     };
     let removed = tokens::remove(file, matches)?;
     if removed.is_empty() {
         // The argument is not repeated: it may be the token itself.
-        return Err(format!(
+        bail!(
             "{} has no such token; `doyen token list` shows the ids",
             file.display()
-        ));
+        );
     }
     if args.common.json {
         show(&removed, true);
@@ -217,7 +218,7 @@ fn role(text: &str) -> Result<String, &'static str> {
     check_role(text.trim()).map(|()| text.trim().to_owned())
 }
 
-fn permission(text: &str) -> Result<String, String> {
+fn permission(text: &str) -> anyhow::Result<String> {
     Permissions::parse(text.trim()).map(|_| text.trim().to_owned())
 }
 

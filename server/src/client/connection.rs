@@ -1,6 +1,7 @@
 //! Where the servers are and how to log in: flags, the environment and files.
 
 use super::error::Error;
+use anyhow::Context as _;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -115,7 +116,9 @@ impl ConnectionArgs {
         let is_plain = servers.iter().all(|server| server.scheme() == "http");
         let trust = match file(self.ca_file.as_deref(), "DOYEN_CA_FILE") {
             _ if is_plain => Trust::Nobody,
-            Some(path) => Trust::Only(authorities(&path).map_err(Error::Usage)?),
+            Some(path) => {
+                Trust::Only(authorities(&path).map_err(|error| Error::Usage(error.to_string()))?)
+            }
             None => Trust::SystemAnd(Vec::new()),
         };
         let mut builder = client::builder(trust, Proxy::Never)
@@ -152,9 +155,8 @@ pub(crate) fn is_exposed(server: &Url) -> bool {
 }
 
 /// Reads a duration such as `30s`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    typed_time::duration(text)
-        .ok_or_else(|| "expected a duration with its unit, e.g. 30s or 5m".to_owned())
+pub(crate) fn duration(text: &str) -> anyhow::Result<Duration> {
+    typed_time::duration(text).context("expected a duration with its unit, e.g. 30s or 5m")
 }
 
 fn server_url(source: &str, text: &str) -> Result<Url, Error> {

@@ -1,6 +1,7 @@
 //! Logins that a provider accepted a moment ago. Refusals are never cached.
 
 use super::Identity;
+use anyhow::anyhow;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,9 +22,9 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    pub(super) fn new(ttl: Duration) -> Result<Self, String> {
+    pub(super) fn new(ttl: Duration) -> anyhow::Result<Self> {
         let mut salt = [0; 32];
-        getrandom::fill(&mut salt).map_err(|error| format!("no random numbers: {error}"))?;
+        getrandom::fill(&mut salt).map_err(|error| anyhow!("no random numbers: {error}"))?;
         Ok(Self {
             ttl,
             salt,

@@ -3,6 +3,7 @@
 //! Driver and keeper stay root. What a job needs is shared with the account's group and stays root's, in
 //! folders where a job cannot replace it: so no job can make the driver follow a link to a secret.
 
+use anyhow::{anyhow, bail};
 use command_fds::FdMapping;
 use doyen_support::errors::named;
 use rustix::fs::OFlags;
@@ -46,28 +47,23 @@ pub enum Access {
 
 impl EngineUser {
     /// Looks an account up by name or number, and checks that this process can switch to it.
-    pub fn find(name: &str) -> Result<Self, String> {
+    pub fn find(name: &str) -> anyhow::Result<Self> {
         let user = Self::look_up(name)?;
-        let user = user.ok_or_else(|| format!("this host has no user {name}; create it with `useradd --system --create-home {name}`"))?;
+        let user = user.ok_or_else(|| anyhow!("this host has no user {name}; create it with `useradd --system --create-home {name}`"))?;
         if user.uid == 0 || user.gid == 0 {
-            return Err(format!(
-                "{name} has root's user or group; name an account without privileges"
-            ));
+            bail!("{name} has root's user or group; name an account without privileges");
         }
         if !rustix::process::geteuid().is_root() {
-            return Err(
-                "only root can start processes under another account; run the server as root"
-                    .to_owned(),
-            );
+            bail!("only root can start processes under another account; run the server as root");
         }
         Ok(user)
     }
 
     /// `None` if this host has no such account.
-    pub fn look_up(name: &str) -> Result<Option<Self>, String> {
+    pub fn look_up(name: &str) -> anyhow::Result<Option<Self>> {
         let found = Command::new("getent").args(["passwd", "--", name]).output();
         let found =
-            found.map_err(|error| format!("cannot run getent to look up {name}: {error}"))?;
+            found.map_err(|error| anyhow!("cannot run getent to look up {name}: {error}"))?;
         Ok(Self::parse(
             String::from_utf8_lossy(&found.stdout).trim_end(),
         ))
@@ -135,13 +131,13 @@ pub fn share(path: &Path, access: Access) -> io::Result<()> {
 }
 
 /// In a keeper: has a child run under the account that the driver named, without supplementary groups.
-pub fn switch(command: &mut Command) -> Result<(), String> {
+pub fn switch(command: &mut Command) -> anyhow::Result<()> {
     let Ok(account) = std::env::var(VARIABLE) else {
         return Ok(());
     };
     let ids = account.split_once(':');
     let ids = ids.and_then(|(uid, gid)| uid.parse().ok().zip(gid.parse().ok()));
-    let (uid, gid) = ids.ok_or_else(|| format!("{VARIABLE} is not UID:GID"))?;
+    let (uid, gid) = ids.ok_or_else(|| anyhow!("{VARIABLE} is not UID:GID"))?;
     command.uid(uid).gid(gid);
     // Only here: the driver runs Python and Java as root, and they load code from the home folder.
     for (name, own) in [("HOME", HOME), ("USER", NAME), ("LOGNAME", NAME)] {

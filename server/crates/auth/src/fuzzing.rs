@@ -16,7 +16,7 @@ pub fn shiro_ini(bytes: &[u8]) {
     let (text, grants) = (decode(bytes), Grants::default());
     let shiro = match Shiro::parse(&text, &grants) {
         Ok(shiro) => shiro,
-        Err(error) => return assert_names_a_line(&error, &text),
+        Err(error) => return assert_names_a_line(&error.to_string(), &text),
     };
     let warnings = shiro.warnings();
     for warning in warnings {
@@ -62,7 +62,7 @@ pub fn token_file(bytes: &[u8]) {
     let text = decode(bytes);
     let tokens = match Tokens::parse(&text) {
         Ok(tokens) => tokens,
-        Err(error) => return assert_names_a_line(&error, &text),
+        Err(error) => return assert_names_a_line(&error.to_string(), &text),
     };
     let mut tokens: BTreeMap<_, _> = tokens
         .by_hash()

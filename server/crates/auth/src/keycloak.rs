@@ -4,6 +4,7 @@ use super::oidc::{Accepted, Claims, texts};
 use super::settings::{Grants, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
 use super::{Rejection, outbound};
+use anyhow::anyhow;
 use doyen_support::named_file;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, StatusCode};
@@ -18,12 +19,12 @@ pub(super) struct Keycloak {
 }
 
 impl Keycloak {
-    pub(super) fn open(settings: &KeycloakSettings, http: Client) -> Result<Self, String> {
+    pub(super) fn open(settings: &KeycloakSettings, http: Client) -> anyhow::Result<Self> {
         let secret = match &settings.secret_file {
             Some(file) => {
                 let text = named_file::read_text(file);
                 let text =
-                    text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+                    text.map_err(|error| anyhow!("cannot read {}: {error}", file.display()))?;
                 Some(Secret(text.trim().to_owned()))
             }
             None => settings.secret.clone(),

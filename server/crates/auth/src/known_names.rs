@@ -1,5 +1,7 @@
 //! The users and roles that a server knows, against which a typed name is checked.
 
+use anyhow::anyhow;
+
 use super::identity::{check_name, check_role, lower_case};
 use super::settings::{Grants, LoginSettings};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,18 +51,18 @@ impl KnownNames {
 
     /// # Errors
     /// The role is not known; the text has the remedy.
-    pub fn check_role(&self, role: &str) -> Result<(), String> {
-        check_role(role)?;
+    pub fn check_role(&self, role: &str) -> anyhow::Result<()> {
+        check_role(role).map_err(anyhow::Error::msg)?;
         if self.roles.contains(role) {
             return Ok(());
         }
         Err(match in_another_case(&self.roles, role) {
-            Some(known) => format!("there is no role {role}; did you mean {known}?"),
-            None if self.users.contains(role) => format!(
+            Some(known) => anyhow!("there is no role {role}; did you mean {known}?"),
+            None if self.users.contains(role) => anyhow!(
                 "there is no role {role}; did you mean the user of that name? Otherwise an \
                  administrator can define the role in doyen.access.roles"
             ),
-            None => format!(
+            None => anyhow!(
                 "there is no role {role}: an administrator can define it in doyen.access.roles, \
                  with [] if it has no permission"
             ),
@@ -69,18 +71,18 @@ impl KnownNames {
 
     /// # Errors
     /// Nobody can log in with this name, or it is another spelling of a known one.
-    pub fn check_user(&self, user: &str) -> Result<(), String> {
-        check_name(user)?;
+    pub fn check_user(&self, user: &str) -> anyhow::Result<()> {
+        check_name(user).map_err(anyhow::Error::msg)?;
         if self.users.contains(user) {
             return Ok(());
         }
         match in_another_case(&self.users, user) {
-            Some(known) => Err(format!("there is no user {user}; did you mean {known}?")),
+            Some(known) => Err(anyhow!("there is no user {user}; did you mean {known}?")),
             None if self.has_other_users => Ok(()),
-            None if self.roles.contains(user) => Err(format!(
+            None if self.roles.contains(user) => Err(anyhow!(
                 "there is no user {user}; did you mean the role of that name?"
             )),
-            None => Err(format!(
+            None => Err(anyhow!(
                 "there is no user {user}: no token and no line of shiro.ini has this name"
             )),
         }

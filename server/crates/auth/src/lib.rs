@@ -39,6 +39,7 @@ pub(crate) use known_names::KnownNames;
 pub use outbound::is_confidential;
 pub use permission::{Permission, Permissions};
 
+use anyhow::anyhow;
 use cache::Cache;
 use doyen_support::reloadable::Reloadable;
 use keycloak::Keycloak;
@@ -98,7 +99,12 @@ pub struct Logins {
 impl Logins {
     /// Reads the files. It calls no provider: a server starts while its provider is down.
     pub fn open(settings: &LoginSettings) -> Result<Self, OpenError> {
-        let at = |key| move |message| OpenError { key, message };
+        let at = |key| {
+            move |error: anyhow::Error| OpenError {
+                key,
+                message: format!("{error:#}"),
+            }
+        };
         let tls = || outbound::tls(settings.ca_file.as_deref()).map_err(at("doyen.access.ca-file"));
         let http =
             || outbound::client(tls()?, settings.timeout).map_err(at("doyen.access.ca-file"));
@@ -122,13 +128,16 @@ impl Logins {
             } else {
                 "; `doyen token create` makes it"
             };
-            let opened = Watched::open(file, Tokens::parse).map_err(|error| error + hint);
+            let opened =
+                Watched::open(file, Tokens::parse).map_err(|error| anyhow!("{error}{hint}"));
             logins.tokens = Some(opened.map_err(at("doyen.token-file"))?);
         }
         if let Some(file) = &settings.shiro_file {
             let roles = logins.roles.clone();
             let opened = Watched::open(file, move |text| Shiro::parse(text, &roles.get().grants));
-            let opened = opened.map_err(at("access-control.shiro.config.path"))?;
+            let opened = opened
+                .map_err(anyhow::Error::from)
+                .map_err(at("access-control.shiro.config.path"))?;
             logins.warnings = opened.warnings();
             logins.shiro = Some((opened, Arc::new(tls()?)));
         }

@@ -1,6 +1,7 @@
 //! Connections to login providers: which certificates are trusted, and bounded HTTP requests.
 
 use super::Rejection;
+use anyhow::anyhow;
 use doyen_support::errors::with_causes;
 use doyen_support::net::client::{self, BodyError, Proxy, Trust};
 use doyen_support::net::host::has_loopback_host;
@@ -15,23 +16,23 @@ use url::Url;
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Trusts the system's authorities and those of `ca_file`.
-pub(super) fn tls(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+pub(super) fn tls(ca_file: Option<&Path>) -> anyhow::Result<ClientConfig> {
     let mut roots = pem::system_roots();
     if let Some(file) = ca_file {
         roots.extend(pem::read_roots(file)?.roots);
     }
     let builder = ClientConfig::builder_with_provider(doyen_support::net::tls::provider())
         .with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
+    let builder = builder?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-pub(super) fn client(tls: ClientConfig, timeout: Duration) -> Result<Client, String> {
+pub(super) fn client(tls: ClientConfig, timeout: Duration) -> anyhow::Result<Client> {
     let builder = client::builder(Trust::Custom(Box::new(tls)), Proxy::FromEnvironment);
     builder
         .timeout(timeout)
         .build()
-        .map_err(|error| with_causes(&error))
+        .map_err(|error| anyhow!(with_causes(&error)))
 }
 
 /// The status of a response and its body, which is null unless it is JSON.

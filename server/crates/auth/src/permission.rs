@@ -2,6 +2,8 @@
 
 use std::ops::{BitOr, BitOrAssign};
 
+use anyhow::anyhow;
+
 /// The right to do one kind of thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
@@ -81,11 +83,11 @@ impl Permissions {
     ///
     /// # Errors
     /// It grants nothing.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
         Some(Self::named(text))
             .filter(|found| !found.is_empty())
             .ok_or_else(|| {
-                format!(
+                anyhow!(
                     "`{text}` is not a permission; expected *, a group such as jobs, or one of {}",
                     NAMES.join(", ")
                 )

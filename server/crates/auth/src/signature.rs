@@ -1,5 +1,6 @@
 //! Signatures of callbacks, as the Standard Webhooks specification defines them.
 
+use anyhow::anyhow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use doyen_support::encoding::trimmed_lines;
@@ -19,10 +20,10 @@ pub struct Signer(Vec<Hmac<Sha256>>);
 
 impl Signer {
     /// Reads a file of secrets, one per line.
-    pub fn read(file: &Path) -> Result<Self, String> {
-        let text = named_file::read_text(file).map_err(|error| error.to_string());
+    pub fn read(file: &Path) -> anyhow::Result<Self> {
+        let text = named_file::read_text(file).map_err(anyhow::Error::from);
         text.and_then(|text| Self::parse(&text)).map_err(|why| {
-            format!(
+            anyhow!(
                 "cannot use {}: {why}; `echo {PREFIX}$(openssl rand -base64 32)` \
                  prints a secret",
                 file.display()
@@ -30,7 +31,7 @@ impl Signer {
         })
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> anyhow::Result<Self> {
         let lines = trimmed_lines(text);
         let mut macs = Vec::new();
         for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.is_empty()) {
@@ -38,12 +39,12 @@ impl Signer {
             let secret = secret.ok().filter(|bytes| bytes.len() >= SECRET_BYTES_MIN);
             let mac = secret.and_then(|secret| Hmac::new_from_slice(&secret).ok());
             macs.push(mac.ok_or_else(|| {
-                format!("line {number} is not the Base64 of at least {SECRET_BYTES_MIN} bytes")
+                anyhow!("line {number} is not the Base64 of at least {SECRET_BYTES_MIN} bytes")
             })?);
         }
         match macs.len() {
             1..=SECRETS_MAX => Ok(Self(macs)),
-            count => Err(format!("it has {count} secrets, not 1 to {SECRETS_MAX}")),
+            count => Err(anyhow!("it has {count} secrets, not 1 to {SECRETS_MAX}")),
         }
     }
 
@@ -90,6 +91,7 @@ mod tests {
     #[test]
     fn a_bad_secret_is_named_by_its_line_and_never_shown() {
         let error = Signer::parse(&format!("{SECRET}\nhunter22")).err().unwrap();
+        let error = format!("{error:#}");
         assert!(error.contains("line 2") && !error.contains("hunter22"));
         assert!(Signer::parse("\n").is_err());
     }

@@ -2,10 +2,12 @@
 //!
 //! A token has 256 random bits, so a fast hash without a salt is enough.
 
+use super::watched::FileError;
 use super::{
     Identity, KnownNames, Permissions, Rejection, UserName, Verdict, check_name, check_role,
     watched,
 };
+use anyhow::{Context as _, anyhow};
 use doyen_support::encoding::{self, UNDECODABLE};
 use doyen_support::hex::{hex, random_secret};
 use rustix::fs::{FlockOperation, flock};
@@ -50,8 +52,8 @@ pub struct Entry {
 
 impl Entry {
     /// A new token and its entry.
-    pub fn generate(user: &str, permissions: &[String]) -> Result<(String, Self), String> {
-        let secret = random_secret().map_err(|error| error.to_string())?;
+    pub fn generate(user: &str, permissions: &[String]) -> anyhow::Result<(String, Self)> {
+        let secret = random_secret()?;
         let token = format!("{PREFIX}{secret}");
         let entry = Self {
             user: user.to_owned(),
@@ -75,31 +77,33 @@ impl Entry {
     }
 
     /// `None` for a comment or an empty line.
-    fn of_line(line: &str) -> Result<Option<Self>, String> {
+    fn of_line(line: &str) -> anyhow::Result<Option<Self>> {
         let line = encoding::trim_line(line);
         if line.is_empty() || line.starts_with('#') {
             return Ok(None);
         }
-        encoding::check(line)?;
+        encoding::check(line).map_err(anyhow::Error::msg)?;
         // The parser's message may quote the line, and somebody may have pasted a token there.
         // It would also take an array for the fields in order.
         let entry = serde_json::from_str(line)
             .ok()
             .filter(|_| line.starts_with('{'));
-        entry.map(Some).ok_or_else(|| {
+        entry.map(Some).context(
             "expected a JSON object with user, permissions and sha256, as `doyen token create` \
-             writes it"
-                .to_owned()
-        })
+             writes it",
+        )
     }
 
-    fn token(&self) -> Result<Token, String> {
-        check_name(&self.user)?;
-        self.roles.iter().try_for_each(|role| check_role(role))?;
+    fn token(&self) -> anyhow::Result<Token> {
+        check_name(&self.user).map_err(anyhow::Error::msg)?;
+        self.roles
+            .iter()
+            .try_for_each(|role| check_role(role))
+            .map_err(anyhow::Error::msg)?;
         let permissions = self.permissions.iter().map(|name| Permissions::parse(name));
         let expires = self.expires.as_ref().map(|text| {
             let parsed = OffsetDateTime::parse(text, &Rfc3339);
-            parsed.map_err(|_| "expires must be a time such as 2030-01-31T12:00:00Z")
+            parsed.map_err(|_| anyhow!("expires must be a time such as 2030-01-31T12:00:00Z"))
         });
         Ok(Token {
             identity: Arc::new(Identity {
@@ -112,13 +116,13 @@ impl Entry {
         })
     }
 
-    fn digest(&self) -> Result<[u8; 32], String> {
+    fn digest(&self) -> anyhow::Result<[u8; 32]> {
         let byte = |at: usize| u8::from_str_radix(self.sha256.get(at..at + 2)?, 16).ok();
         let bytes: Option<Vec<u8>> = (0..self.sha256.len()).step_by(2).map(byte).collect();
         let digest = bytes.and_then(|bytes| bytes.try_into().ok());
         // The conversion also takes a sign.
         let digest = digest.filter(|_| !self.sha256.contains('+'));
-        digest.ok_or_else(|| "sha256 must be 64 hexadecimal digits".to_owned())
+        digest.context("sha256 must be 64 hexadecimal digits")
     }
 }
 
@@ -145,19 +149,19 @@ pub(super) struct Tokens(HashMap<[u8; 32], Token>);
 impl watched::Content for Tokens {}
 
 impl Tokens {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
         let mut tokens = HashMap::new();
         let mut add = |line| {
             let Some(entry) = Entry::of_line(line)? else {
                 return Ok(());
             };
             match tokens.insert(entry.digest()?, entry.token()?) {
-                Some(_) => Err("an earlier line has the same sha256".to_owned()),
+                Some(_) => Err(anyhow!("an earlier line has the same sha256")),
                 None => Ok(()),
             }
         };
         for (number, line) in (1..).zip(text.lines()) {
-            add(line).map_err(|error| format!("{number}: {error}"))?;
+            add(line).map_err(|error| anyhow!("{number}: {error}"))?;
         }
         Ok(Self(tokens))
     }
@@ -196,21 +200,21 @@ impl Tokens {
 }
 
 /// The entries of a file, in order.
-pub fn list(path: &Path) -> Result<Vec<Entry>, String> {
+pub fn list(path: &Path) -> anyhow::Result<Vec<Entry>> {
     let text = watched::read(path)?;
-    Tokens::parse(&text).map_err(|error| format!("{}:{error}", path.display()))?;
+    Tokens::parse(&text).map_err(|error| FileError::invalid(path, &error))?;
     let entries = text.lines().filter_map(|line| Entry::of_line(line).ok()?);
     Ok(entries.collect())
 }
 
 /// Adds an entry, and creates the file if there is none.
-pub fn add(path: &Path, entry: &Entry) -> Result<(), String> {
-    let line = serde_json::to_string(entry).map_err(|error| error.to_string())?;
+pub fn add(path: &Path, entry: &Entry) -> anyhow::Result<()> {
+    let line = serde_json::to_string(entry)?;
     edit(path, |lines| lines.push(line))
 }
 
 /// Removes the entries that match, and returns them.
-pub fn remove(path: &Path, matches: impl Fn(&Entry) -> bool) -> Result<Vec<Entry>, String> {
+pub fn remove(path: &Path, matches: impl Fn(&Entry) -> bool) -> anyhow::Result<Vec<Entry>> {
     watched::read(path)?;
     let mut removed = Vec::new();
     edit(path, |lines| {
@@ -227,8 +231,8 @@ pub fn remove(path: &Path, matches: impl Fn(&Entry) -> bool) -> Result<Vec<Entry
 
 /// Changes the lines of the file. Servers see the old file or the new one, and two commands at
 /// once do not lose each other's change.
-fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) -> Result<(), String> {
-    let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) -> anyhow::Result<()> {
+    let failed = |error: io::Error| anyhow!("cannot write {}: {error}", path.display());
     let target: PathBuf = fs::canonicalize(path)
         .or_else(|_| std::path::absolute(path))
         .map_err(failed)?;
@@ -244,7 +248,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) -> Result<(), String
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     change(&mut lines);
     let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
-    Tokens::parse(&text).map_err(|error| format!("{}:{error}", path.display()))?;
+    Tokens::parse(&text).map_err(|error| FileError::invalid(path, &error))?;
     // Only comments can still have such bytes.
     let text = text.replace(UNDECODABLE, "\u{fffd}");
     let replace = || {
@@ -329,6 +333,7 @@ mod tests {
             ),
         ] {
             let error = Tokens::parse(&format!("{good}\n{line}")).err().unwrap();
+            let error = format!("{error:#}");
             assert!(
                 error.starts_with(expected) && !error.contains(&token),
                 "{error}"

@@ -13,7 +13,26 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
 
 /// Parses a file. An error begins with the number of the line.
-type Parse<T> = Box<dyn Fn(&str) -> Result<T, String> + Send + Sync>;
+type Parse<T> = Box<dyn Fn(&str) -> anyhow::Result<T> + Send + Sync>;
+
+/// Why a file of logins cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FileError {
+    #[error("cannot read {}: {reason}", path.display())]
+    Unreadable { path: PathBuf, reason: String },
+    /// The reason begins with the number of the line.
+    #[error("{}:{reason}", path.display())]
+    Invalid { path: PathBuf, reason: String },
+}
+
+impl FileError {
+    pub(super) fn invalid(path: &Path, error: &anyhow::Error) -> Self {
+        Self::Invalid {
+            path: path.to_owned(),
+            reason: format!("{error:#}"),
+        }
+    }
+}
 
 /// What a valid file holds.
 pub(super) trait Content: Send + Sync + 'static {
@@ -31,7 +50,7 @@ struct State<T> {
     path: PathBuf,
     parse: Parse<T>,
     text: String,
-    content: Result<Arc<T>, String>,
+    content: Result<Arc<T>, FileError>,
     last_valid: Arc<T>,
     checked: Instant,
 }
@@ -39,10 +58,10 @@ struct State<T> {
 impl<T: Content> Watched<T> {
     pub(super) fn open(
         path: &Path,
-        parse: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static,
-    ) -> Result<Self, String> {
+        parse: impl Fn(&str) -> anyhow::Result<T> + Send + Sync + 'static,
+    ) -> Result<Self, FileError> {
         let text = read(path)?;
-        let content = parse(&text).map_err(|error| format!("{}:{error}", path.display()))?;
+        let content = parse(&text).map_err(|error| FileError::invalid(path, &error))?;
         let content = Arc::new(content);
         Ok(Self(Arc::new(Mutex::new(State {
             path: path.to_owned(),
@@ -89,7 +108,7 @@ impl<T: Content> Watched<T> {
         let now = Instant::now();
         let mut state = Arc::clone(&self.0).lock_owned().await;
         if now <= state.checked + age_max {
-            return state.content.clone().map_err(Rejection::Unavailable);
+            return state.current();
         }
         // The thread holds the lock, so a file system that hangs blocks one thread only.
         let reloaded = tokio::task::spawn_blocking(move || {
@@ -104,16 +123,20 @@ impl<T: Content> Watched<T> {
             {
                 tracing::error!("nobody can log in with this file: {error}");
             }
-            state.content.clone()
+            state.current()
         });
-        let content = reloaded
+        reloaded
             .await
-            .unwrap_or_else(|error| Err(error.to_string()));
-        content.map_err(Rejection::Unavailable)
+            .unwrap_or_else(|error| Err(Rejection::Unavailable(error.to_string())))
     }
 }
 
 impl<T: Content> State<T> {
+    fn current(&self) -> Result<Arc<T>, Rejection> {
+        let content = self.content.clone();
+        content.map_err(|error| Rejection::Unavailable(error.to_string()))
+    }
+
     fn warnings(&self) -> Vec<String> {
         let warnings = self.content.iter().flat_map(|content| content.warnings());
         warnings
@@ -127,7 +150,7 @@ impl<T: Content> State<T> {
             Ok(text) if text == self.text && self.content.is_ok() => {}
             Ok(text) => {
                 let parsed = (self.parse)(&text).map(Arc::new);
-                self.content = parsed.map_err(|error| format!("{}:{error}", self.path.display()));
+                self.content = parsed.map_err(|error| FileError::invalid(&self.path, &error));
                 self.text = text;
                 if let Ok(content) = &self.content {
                     self.last_valid = Arc::clone(content);
@@ -143,8 +166,10 @@ impl<T: Content> State<T> {
 }
 
 /// A text file, as [`encoding::text`] gives it.
-pub(super) fn read(path: &Path) -> Result<String, String> {
-    let bytes = doyen_support::named_file::read(path)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+pub(super) fn read(path: &Path) -> Result<String, FileError> {
+    let bytes = doyen_support::named_file::read(path).map_err(|error| FileError::Unreadable {
+        path: path.to_owned(),
+        reason: error.to_string(),
+    })?;
     Ok(encoding::text(&bytes))
 }

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 #[async_trait]
 pub trait FolderList: Send + Sync {
     /// Has every subfolder of `folder` that had a record when this was called, and maybe more.
-    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String>;
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>>;
 }
 
 /// The embedded store in this data directory.
@@ -19,11 +19,11 @@ pub struct EmbeddedFolders(pub PathBuf);
 
 #[async_trait]
 impl FolderList for EmbeddedFolders {
-    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
         let (data_dir, folder) = (self.0.clone(), folder.clone());
         let list = move || embedded::listing::folders(&data_dir, &folder);
         let listed = tokio::task::spawn_blocking(list).await;
-        listed.map_err(|error| error.to_string())?
+        listed?
     }
 }
 
@@ -38,24 +38,24 @@ impl PostgresFolders {
 
 #[async_trait]
 impl FolderList for PostgresFolders {
-    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
         let mut kept = self.1.lock().await;
         // After an error or a timeout it is closed, since the primary may have changed.
         let connection = match kept.take() {
             Some(connection) => connection,
             None => PlainConnection::open(&self.0)
                 .await
-                .map_err(|error| error.to_string())?,
+                .map_err(anyhow::Error::msg)?,
         };
         let listed = postgres::listing::folders_through(&connection, folder).await;
         *kept = listed.is_ok().then_some(connection);
-        listed.map_err(|error| error.to_string())
+        listed.map_err(anyhow::Error::msg)
     }
 }
 
 #[async_trait]
 impl FolderList for ZooKeeperStore {
-    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
         self.child_folders(folder).await
     }
 }

@@ -93,8 +93,24 @@ pub trait Session: Send + Sync + 'static {
     }
 }
 
+/// Why an operation has no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum LineError {
+    #[error("not connected to {store} yet")]
+    NotConnectedYet { store: &'static str },
+    #[error("{reason}")]
+    Disconnected { reason: String },
+    #[error("too many operations are waiting for {store}")]
+    Overloaded { store: &'static str },
+    #[error("{store} did not answer within {timeout:?}")]
+    Timeout {
+        store: &'static str,
+        timeout: Duration,
+    },
+}
+
 /// The session, or why there is none.
-type State<S> = Result<Arc<Linked<S>>, String>;
+type State<S> = Result<Arc<Linked<S>>, LineError>;
 
 /// A session that can be given up.
 struct Linked<S> {
@@ -118,7 +134,7 @@ impl<S: Session> Line<S> {
     /// Begins to dial, until this is dropped. Must be called on a tokio runtime with time and I/O;
     /// returns before the store is reached.
     pub fn open<D: Dial<Session = S>>(dial: D) -> Self {
-        let (tell, state) = state::channel(Err(format!("not connected to {} yet", D::NAME)));
+        let (tell, state) = state::channel(Err(LineError::NotConnectedYet { store: D::NAME }));
         let changes = broadcast::Sender::new(EVENTS_MAX);
         let bound = dial.store_call();
         let (rolled_back, rollback) = state::channel(None);
@@ -158,22 +174,32 @@ impl<S: Session> Line<S> {
     }
 
     /// The session, once a call may be made on it: until the permit is dropped.
-    async fn turn(&self, is_urgent: bool) -> Result<(Arc<Linked<S>>, SemaphorePermit<'_>), String> {
+    async fn turn(
+        &self,
+        is_urgent: bool,
+    ) -> Result<(Arc<Linked<S>>, SemaphorePermit<'_>), LineError> {
         let on = self.linked().await?;
         if is_urgent && let Ok(turn) = self.urgent_turns.try_acquire() {
             return Ok((on, turn));
         }
         match timeout(self.bound / 2, self.turns.acquire()).await {
             Ok(Ok(turn)) => Ok((on, turn)),
-            _ => Err(format!("too many operations are waiting for {}", self.name)),
+            _ => Err(LineError::Overloaded { store: self.name }),
         }
     }
 
     /// The answer to a call on this session; without one within the bound, the session is given up.
-    async fn answer<T>(&self, on: &Linked<S>, call: impl Future<Output = T>) -> Result<T, String> {
+    async fn answer<T>(
+        &self,
+        on: &Linked<S>,
+        call: impl Future<Output = T>,
+    ) -> Result<T, LineError> {
         timeout(self.bound, call).await.map_err(|_| {
             on.hangs.notify_one();
-            format!("{} did not answer within {:?}", self.name, self.bound)
+            LineError::Timeout {
+                store: self.name,
+                timeout: self.bound,
+            }
         })
     }
 }
@@ -185,7 +211,9 @@ impl<S: Session> MetaDataDao for Line<S> {
             return CommitOutcome::NotSent { reason };
         }
         match self.turn(is_urgent_commit(&transaction)).await {
-            Err(reason) => CommitOutcome::NotSent { reason },
+            Err(error) => CommitOutcome::NotSent {
+                reason: error.to_string(),
+            },
             Ok((on, _turn)) => {
                 let answer = self.answer(&on, on.session.commit(&transaction)).await;
                 let outcome = answer.unwrap_or(CommitOutcome::Unknown);
@@ -197,10 +225,10 @@ impl<S: Session> MetaDataDao for Line<S> {
 
     async fn read(&self, query: Query) -> ReadOutcome {
         let found = match self.turn(is_urgent_read(&query)).await {
-            Err(reason) => Err(reason),
+            Err(error) => Err(error),
             Ok((on, _turn)) => self.answer(&on, on.session.read(&query)).await,
         };
-        match found.flatten() {
+        match found.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(snapshot) => ReadOutcome::Snapshot(snapshot),
             Err(reason) => ReadOutcome::Failed { reason },
         }
@@ -217,7 +245,7 @@ impl<S: Session> MetaDataDao for Line<S> {
     fn trouble(&self) -> Option<String> {
         match &*self.state.borrow() {
             Ok(linked) => self.refusal.reason().or_else(|| linked.session.warning()),
-            Err(reason) => Some(reason.clone()),
+            Err(error) => Some(error.to_string()),
         }
     }
 }
@@ -254,12 +282,15 @@ async fn stay_connected<D: Dial>(
             }
         };
         if let Some(reason) = previous.as_ref().and_then(|last| last.session.rollback()) {
-            let _ = tell.send_replace(Err(reason.clone()));
+            let _ = tell.send_replace(Err(LineError::Disconnected {
+                reason: reason.clone(),
+            }));
             return Some(reason);
         }
         let reason = format!("{} is unavailable: {reason}", D::NAME);
-        if tell.send_replace(Err(reason.clone())).err().as_ref() != Some(&reason) {
-            tracing::warn!("{reason}");
+        let error = LineError::Disconnected { reason };
+        if tell.send_replace(Err(error.clone())).err().as_ref() != Some(&error) {
+            tracing::warn!("{error}");
         }
         sleep(PAUSE).await;
     }

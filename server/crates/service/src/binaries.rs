@@ -241,7 +241,7 @@ pub async fn upload<E: From<Error>>(
         BinaryType::Executable => script::check_executable(&spooled.head),
         _ => script::check_python(&spooled.head),
     };
-    let warning = checked.map_err(Error::Invalid)?;
+    let warning = checked.map_err(|error| Error::Invalid(error.to_string()))?;
     let version = BinaryVersion {
         hash: spooled.hash.clone(),
         binary_type: format.binary_type,

@@ -121,8 +121,10 @@ impl Service {
         let (list, parent) = (self.extras.folders.as_ref()?, any.folder()?);
         let listed = tokio::time::timeout(self.settings.read_deadline, list.subfolders(&parent));
         let listed = listed.await.ok()?;
-        let failed = |error: &String| tracing::debug!(error, %parent, "cannot list the folders");
-        listed.inspect_err(failed).ok()
+        if let Err(error) = &listed {
+            tracing::debug!(error = error.to_string(), %parent, "cannot list the folders");
+        }
+        listed.ok()
     }
 
     /// What `keep` makes of each record of these folders, which are read page by page.

@@ -223,7 +223,7 @@ async fn check_known(service: &Service, grantee: &Grantee) -> Result<(), Error> 
         Grantee::User(user) => known.check_user(user),
         Grantee::Role(role) => known.check_role(role),
     };
-    checked.map_err(Error::Invalid)
+    checked.map_err(|error| Error::Invalid(error.to_string()))
 }
 
 fn failure(object: &str, grantee: &Grantee, failed: FailedChange) -> Error {

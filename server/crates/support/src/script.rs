@@ -2,6 +2,8 @@
 //!
 //! Only what fails with certainty is an error. What may still work is a warning.
 
+use anyhow::{anyhow, bail};
+
 use super::encoding::{self, Encoding};
 
 /// How much of a file is looked at.
@@ -18,7 +20,7 @@ pub fn is_meant_as_program(head: &[u8]) -> bool {
 }
 
 /// Checks the file of a job of the engine `process`, and returns a warning if there is one.
-pub fn check_executable(head: &[u8]) -> Result<Option<String>, String> {
+pub fn check_executable(head: &[u8]) -> anyhow::Result<Option<String>> {
     if head.starts_with(b"\x7fELF") {
         return Ok(None);
     }
@@ -37,15 +39,13 @@ pub fn check_executable(head: &[u8]) -> Result<Option<String>, String> {
     } else {
         "it has an empty line or a space before `#!`; remove that".to_owned()
     };
-    Err(format!("the script cannot run: {cause}"))
+    Err(anyhow!("the script cannot run: {cause}"))
 }
 
 /// Checks a single file of Python source, and returns a warning if there is one.
-pub fn check_python(head: &[u8]) -> Result<Option<String>, String> {
+pub fn check_python(head: &[u8]) -> anyhow::Result<Option<String>> {
     if Encoding::of_file(head) != Encoding::Utf8 {
-        return Err(format!(
-            "Python cannot read the file: it is in UTF-16; {SAVE}"
-        ));
+        bail!("Python cannot read the file: it is in UTF-16; {SAVE}");
     }
     // The head may end inside a character.
     let error = str::from_utf8(head)
@@ -65,7 +65,7 @@ pub fn check_python(head: &[u8]) -> Result<Option<String>, String> {
 }
 
 /// The kernel takes a carriage return for a part of the first line's last word.
-fn check_line_ends(script: &str) -> Result<Option<String>, String> {
+fn check_line_ends(script: &str) -> anyhow::Result<Option<String>> {
     let first = script.split('\n').next().unwrap_or_default();
     let words = first.trim_start_matches("#!").split([' ', '\t']);
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
@@ -80,9 +80,7 @@ fn check_line_ends(script: &str) -> Result<Option<String>, String> {
     };
     if fails {
         let cause = "its first line ends in a carriage return, as on Windows (CRLF)";
-        return Err(format!(
-            "the script cannot run: {cause}; convert the line ends to LF, e.g. with dos2unix"
-        ));
+        bail!("the script cannot run: {cause}; convert the line ends to LF, e.g. with dos2unix");
     }
     let is_at_risk =
         first.contains('\r') || (words.iter().any(is_shell) && script.contains("\r\n"));

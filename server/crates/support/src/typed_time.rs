@@ -1,5 +1,6 @@
 //! Dates and durations as people type them, for REST, the console and the command line.
 
+use anyhow::anyhow;
 use doyen_core::time::Stamp;
 use std::time::{Duration, UNIX_EPOCH};
 use time::OffsetDateTime;
@@ -34,18 +35,18 @@ pub fn duration(text: &str) -> Option<Duration> {
 
 /// A date, a date with a time, or the duration that has passed since. Without an offset it is UTC,
 /// as all times that Doyen prints are. A time before 1970 counts as 1970.
-pub fn moment(text: &str) -> Result<Stamp, String> {
+pub fn moment(text: &str) -> anyhow::Result<Stamp> {
     moment_at(text, UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
-fn moment_at(text: &str, now: Duration) -> Result<Stamp, String> {
+fn moment_at(text: &str, now: Duration) -> anyhow::Result<Stamp> {
     let trimmed = text.trim();
     let millis = match duration(trimmed.strip_suffix(" ago").unwrap_or(trimmed)) {
         Some(age) => i128::try_from(now.saturating_sub(age).as_millis()).ok(),
         None => date_time(trimmed).map(|time| time.unix_timestamp_nanos() / 1_000_000),
     };
     let millis = millis.ok_or_else(|| {
-        format!(
+        anyhow!(
             "'{text}' is not a time like 2025-03-05T09:10:11Z or 2025-03-05 or 2025-03-05 09:10 \
              (UTC), nor a duration like 90m or 2d"
         )

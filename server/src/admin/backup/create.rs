@@ -3,12 +3,13 @@
 //! The objects that a record names are copied before the record. If one is gone, the record is read
 //! again: either it was deleted or changed meanwhile, or the site itself lacks the object.
 
+use super::Site;
 use super::format::{
     ENTRY_BYTES_MAX, FORMAT, Header, Trailer, Writer, is_object_name, is_storable,
 };
 use super::marker::{Marker, UNFINISHED};
 use super::verify::{Summary, Tally};
-use super::{Result, Site};
+use anyhow::{Context as _, Result, anyhow, bail};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;
@@ -70,7 +71,7 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
         backup.copy_tokens(tokens)?;
     }
     if self::cluster(site)?.0.id != cluster.id {
-        return Err("the store's data was replaced during the backup; run it again".to_owned());
+        bail!("the store's data was replaced during the backup; run it again");
     }
     backup.finish()
 }
@@ -78,16 +79,16 @@ pub(crate) fn create(site: &Site, tokens: Option<&[u8]>, output: impl Write) -> 
 fn cluster(site: &Site) -> Result<(ClusterRecord, Stamp)> {
     let found = site.read([cluster_key()])?;
     if Marker::of(&found).is_some() {
-        return Err(UNFINISHED.to_owned());
+        bail!(UNFINISHED);
     }
     let stored = found.records.get(&cluster_key()).ok_or_else(|| {
-        format!(
+        anyhow!(
             "the {} store holds no site; pass the servers' configuration with --config",
             site.store_kind()
         )
     })?;
     let cluster = stored.value.read();
-    let cluster = cluster.map_err(|_| "the record `cluster` of the store is damaged")?;
+    let cluster = cluster.map_err(|_| anyhow!("the record `cluster` of the store is damaged"))?;
     Ok((cluster, found.stamp))
 }
 
@@ -190,7 +191,7 @@ impl<W: Write> Backup<'_, W> {
             ));
             return Ok(true);
         }
-        let failed = |error| format!("cannot read {name} from the binary store: {error}");
+        let failed = |error| anyhow!("cannot read {name} from the binary store: {error}");
         let runtime = &self.site.runtime;
         let mut content = match runtime.block_on(self.site.binaries.get(name)) {
             Err(BinaryError::NotFound(_)) => return Ok(false),
@@ -252,8 +253,8 @@ impl<W: Write> Backup<'_, W> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn unwritten(error: io::Error) -> String {
-    format!("cannot write the backup: {error}")
+fn unwritten(error: io::Error) -> anyhow::Error {
+    anyhow!("cannot write the backup: {error}")
 }
 
 fn log_owner(record: &SavedRecord) -> Option<&str> {

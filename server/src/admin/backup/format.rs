@@ -13,7 +13,7 @@
 //! | `tokens` | the token file |
 //! | `end` | a [`Trailer`] as JSON; the last entry |
 
-use super::Result;
+use anyhow::{Result, anyhow, bail};
 use doyen_core::identity::ClusterId;
 use doyen_core::records::Rest;
 use doyen_core::records::restore::SavedRecord;
@@ -178,9 +178,9 @@ impl<'a> Reader<'a> {
     pub(super) fn open(input: impl Read + 'a) -> Result<(Self, Header)> {
         let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
         let first = input.fill_buf();
-        let first = first.map_err(|error| format!("cannot be read: {error}"))?;
+        let first = first.map_err(|error| anyhow!("cannot be read: {error}"))?;
         let input: Box<dyn BufRead> = match first.first() {
-            None => return Err("is empty, so it is not a backup".to_owned()),
+            None => bail!("is empty, so it is not a backup"),
             Some(&GZIP_MAGIC) => Box::new(BufReader::new(MultiGzDecoder::new(input))),
             Some(_) => Box::new(input),
         };
@@ -234,11 +234,11 @@ impl<'a> Reader<'a> {
         let number = line.strip_prefix(MAGIC);
         match number.and_then(|number| number.trim_end().parse().ok()) {
             Some(format @ 1..=FORMAT) => Ok(format),
-            Some(format) if format > FORMAT => Err(format!(
+            Some(format) if format > FORMAT => Err(anyhow!(
                 "has backup format {format}, and this release reads formats up to {FORMAT}: use \
                  the release that wrote it, or a newer one"
             )),
-            _ => Err("is not a backup that `doyen backup` wrote".to_owned()),
+            _ => Err(anyhow!("is not a backup that `doyen backup` wrote")),
         }
     }
 
@@ -295,32 +295,32 @@ impl<'a> Reader<'a> {
         serde_json::from_slice(bytes).map_err(|_| self.invalid("it is not the JSON of its kind"))
     }
 
-    fn failed(&self, error: &io::Error) -> String {
+    fn failed(&self, error: &io::Error) -> anyhow::Error {
         match error.kind() {
             ErrorKind::UnexpectedEof => self.cut_short(),
             ErrorKind::InvalidInput | ErrorKind::InvalidData => self.damaged(&error.to_string()),
-            _ => format!("cannot be read: {error}"),
+            _ => anyhow!("cannot be read: {error}"),
         }
     }
 
-    fn cut_short(&self) -> String {
-        format!(
+    fn cut_short(&self) -> anyhow::Error {
+        anyhow!(
             "is cut short after {} entries: the backup or a copy of it was interrupted; copy it \
              again, or use another backup",
             self.entries
         )
     }
 
-    fn damaged(&self, reason: &str) -> String {
-        format!(
+    fn damaged(&self, reason: &str) -> anyhow::Error {
+        anyhow!(
             "is damaged after {} entries ({reason}); copy it again, or use another backup",
             self.entries
         )
     }
 
     /// The checksum holds, so this was written on purpose.
-    fn invalid(&self, reason: &str) -> String {
-        format!(
+    fn invalid(&self, reason: &str) -> anyhow::Error {
+        anyhow!(
             "was not written by `doyen backup`: entry {} is invalid ({reason}); use another backup",
             self.entries
         )

@@ -1,7 +1,7 @@
 //! The fuzz target of the backup reader.
 
-use super::Result;
 use super::format::{Entry, Header, Reader, Trailer, Writer};
+use anyhow::Result;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::restore::{Callbacks, Restoration, StartContexts, Survey};
 use doyen_core::time::Stamp;

@@ -22,6 +22,3 @@ pub(crate) use create::create;
 pub(crate) use restore::{RestoreOptions, Restored, restore};
 pub(crate) use site::{Folders, Site};
 pub(crate) use verify::{Summary, Verified, verify};
-
-/// A failure, as a sentence for the operator.
-pub(crate) type Result<T> = std::result::Result<T, String>;

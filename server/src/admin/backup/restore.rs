@@ -3,11 +3,12 @@
 //! The [`Marker`] is written first and becomes the `cluster` record last, so the site is there whole
 //! or not at all. A run that finds the marker deletes the records of the run before and starts over.
 
+use super::Site;
 use super::format::{Entry, Reader};
 use super::marker::Marker;
 use super::progress::Progress;
 use super::verify::{Summary, Verified};
-use super::{Result, Site};
+use anyhow::{Result, anyhow, bail};
 use bytes::Bytes;
 use doyen_core::identity::ClusterId;
 use doyen_core::records::Rest;
@@ -74,7 +75,7 @@ pub(crate) fn restore(
                 .with(options.contexts, options.callbacks);
         let expired_jobs = target.copy(&mut reader, &mut restoration, options, &mut keep_tokens)?;
         if reader.checksum != verified.summary.checksum {
-            return Err(changed("has other content".to_owned()));
+            return Err(changed(anyhow!("has other content")));
         }
         let started_contexts = restoration.started_contexts().to_vec();
         for (key, value) in restoration.finish() {
@@ -88,14 +89,14 @@ pub(crate) fn restore(
             expired_jobs,
         })
     })();
-    restored.map_err(|error: String| {
-        format!("{error}\nThe site is half restored, and no server starts with it. Remove the cause, and run `doyen restore` again.")
+    restored.map_err(|error: anyhow::Error| {
+        anyhow!("{error}\nThe site is half restored, and no server starts with it. Remove the cause, and run `doyen restore` again.")
     })
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn changed(error: String) -> String {
-    format!("the backup was verified, but now it {error}")
+fn changed(error: anyhow::Error) -> anyhow::Error {
+    anyhow!("the backup was verified, but now it {error}")
 }
 
 /// What ZooKeeper has held, it can hold again.
@@ -103,10 +104,10 @@ fn check_limits(site: &Site, verified: &Verified) -> Result<()> {
     let (folder, records) = verified.survey.largest_folder();
     let is_new_to_it = site.store_kind() == "zookeeper" && verified.summary.store != "zookeeper";
     if is_new_to_it && records > FOLDER_RECORDS_MAX {
-        return Err(format!(
+        bail!(
             "the backup has {records} records in `{folder}`, and ZooKeeper takes \
              {FOLDER_RECORDS_MAX} in one folder; restore into PostgreSQL or the embedded store"
-        ));
+        );
     }
     Ok(())
 }
@@ -132,7 +133,7 @@ impl<'a> Target<'a> {
                 let claim = claim.put(cluster_key(), encode(&marker), stored.version);
                 (marker.restoring, claim, stored.version.next())
             }
-            (Some(stored), None) => return Err(occupied(site, stored)?),
+            (Some(stored), None) => bail!(occupied(site, stored)?),
             (None, _) => {
                 check_binary_store(site, options)?;
                 let restoring = ClusterId::new(Uuid::new_v4().to_string());
@@ -142,7 +143,7 @@ impl<'a> Target<'a> {
             }
         };
         if !site.commit(&claim)? {
-            return Err(TAKEN_OVER.to_owned());
+            bail!(TAKEN_OVER);
         }
         Ok(Self {
             site,
@@ -224,8 +225,8 @@ impl<'a> Target<'a> {
         }
         let _ = parts.blocking_send(None);
         let put = self.site.runtime.block_on(put);
-        let put = put.map_err(|error| error.to_string())?;
-        put.map_err(|error| format!("cannot write {name}: {error}"))?;
+        let put = put?;
+        put.map_err(|error| anyhow!("cannot write {name}: {error}"))?;
         progress.add_object();
         Ok(())
     }
@@ -262,11 +263,10 @@ impl<'a> Target<'a> {
             return Ok(());
         }
         let found = self.site.read([cluster_key()])?;
-        Err(match found.records.get(&cluster_key()) {
+        Err(anyhow!(match found.records.get(&cluster_key()) {
             Some(marker) if marker.version == self.fence => "the backup holds a record twice",
             _ => TAKEN_OVER,
-        }
-        .to_owned())
+        }))
     }
 
     /// Replaces the marker with a cluster that has no members yet.
@@ -285,7 +285,7 @@ impl<'a> Target<'a> {
         let transaction = Transaction::new(transaction_id(self.now, unique()));
         match (self.site).commit(&transaction.put(cluster_key(), encode(&cluster), self.fence))? {
             true => Ok(()),
-            false => Err(TAKEN_OVER.to_owned()),
+            false => Err(anyhow!(TAKEN_OVER)),
         }
     }
 }
@@ -324,7 +324,7 @@ fn check_binary_store(site: &Site, options: &RestoreOptions) -> Result<()> {
     if objects == 0 || options.reuses_binaries {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "the binary store already holds {objects} objects. Configure an empty one; or, if the site \
          that used it will never run again, pass --reuse-binaries. Nothing was written"
     ))

@@ -1,6 +1,6 @@
 //! The stores of a site as blocking calls, which wait for a store that fails over.
 
-use super::Result;
+use anyhow::{Result, anyhow, bail};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
     CommitOutcome, Operation, Query, ReadOutcome, Snapshot, Stored, Transaction,
@@ -11,6 +11,7 @@ use doyen_metadata::postgres::PostgresOptions;
 use doyen_metadata::zookeeper::ZooKeeperStore;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_support::retry::RetryPolicy;
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +91,7 @@ impl Site {
             (found.in_folder(folder)).try_for_each(|(key, stored)| see(key, stored))?;
             next = query.next_pages(&found);
             if next.is_none() && !found.more.is_empty() {
-                return Err(format!("the folder `{folder}` cannot be read to its end"));
+                bail!("the folder `{folder}` cannot be read to its end");
             }
         }
         Ok(())
@@ -107,10 +108,10 @@ impl Site {
             {
                 CommitOutcome::Committed { .. } => Ok(true),
                 CommitOutcome::Refused { .. } => Ok(false),
-                CommitOutcome::NotSent { reason } => Err(reason),
+                CommitOutcome::NotSent { reason } => Err(anyhow!(reason)),
                 CommitOutcome::Unknown => {
                     is_in_doubt = true;
-                    Err("a write was not answered".to_owned())
+                    Err(anyhow!("a write was not answered"))
                 }
             }
         })?;
@@ -130,24 +131,24 @@ impl Site {
 
     pub(super) fn object_names(&self) -> Result<Vec<String>> {
         let names = self.runtime.block_on(self.binaries.list());
-        names.map_err(|error| format!("cannot list the binary store: {error}"))
+        names.map_err(|error| anyhow!("cannot list the binary store: {error}"))
     }
 
     fn read_once(&self, query: &Query) -> Result<Snapshot> {
         match self.runtime.block_on(self.metadata.read(query.clone())) {
             ReadOutcome::Snapshot(found) => Ok(found),
-            ReadOutcome::Failed { reason } => Err(reason),
+            ReadOutcome::Failed { reason } => Err(anyhow!(reason)),
         }
     }
 
-    fn listed<E: ToString>(
+    fn listed<E: Display>(
         &self,
-        listing: impl Future<Output = std::result::Result<Vec<Key>, E>>,
+        listing: impl Future<Output = Result<Vec<Key>, E>>,
     ) -> Result<Vec<Key>> {
         let listing = async { tokio::time::timeout(LIST_TIMEOUT, listing).await };
         match self.runtime.block_on(listing) {
-            Ok(listed) => listed.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no list of its folders within {LIST_TIMEOUT:?}")),
+            Ok(listed) => listed.map_err(|error| anyhow!("{error}")),
+            Err(_) => Err(anyhow!("no list of its folders within {LIST_TIMEOUT:?}")),
         }
     }
 }
@@ -162,5 +163,5 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
             }
         })
     });
-    outcome.map_err(|reason| format!("the metadata store failed: {reason}"))
+    outcome.map_err(|reason| anyhow!("the metadata store failed: {reason}"))
 }

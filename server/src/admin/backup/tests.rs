@@ -187,7 +187,7 @@ fn backup_of(site: &Site) -> (Vec<u8>, Summary) {
 }
 
 /// Verifies `file`, and then restores what `second_pass` gives.
-fn restore_from(site: &Site, file: &[u8], second_pass: &[u8]) -> Result<Restored> {
+fn restore_from(site: &Site, file: &[u8], second_pass: &[u8]) -> anyhow::Result<Restored> {
     let options = RestoreOptions {
         contexts: StartContexts::default(),
         callbacks: Callbacks::default(),
@@ -279,7 +279,9 @@ fn a_restore_that_broke_off_anywhere_leaves_no_cluster_and_can_be_repeated() {
     restore_from(&whole.site(), &file, &file).unwrap();
     for length in (0..file.len()).step_by(7) {
         let new = World::default();
-        let error = restore_from(&new.site(), &file, &file[..length]).unwrap_err();
+        let error = restore_from(&new.site(), &file, &file[..length])
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("half restored") && new.cluster().is_none(),
             "{error}"
@@ -312,7 +314,8 @@ fn a_lost_answer_does_not_stop_a_restore_but_a_second_restore_does() {
         let (site, _) = World::default().disturbed(at, |world| world.store.lose_next_answer());
         restore_from(&site, &file, &file).unwrap();
         let (site, _) = World::default().disturbed(at, take_over);
-        let error = restore_from(&site, &file, &file).err().unwrap_or_default();
+        let error = restore_from(&site, &file, &file).err();
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
         assert_eq!(
             error.contains("another `doyen restore`"),
             at > 0,
@@ -347,7 +350,7 @@ fn a_file_that_is_cut_short_or_changed_at_any_byte_is_refused() {
     let (compressed, summary) = backup_of(&World::new().site());
     for file in [plain(&compressed), compressed] {
         for at in 1..file.len() {
-            let error = verify(&file[..at]).err().unwrap();
+            let error = verify(&file[..at]).err().unwrap().to_string();
             assert!(error.starts_with("is cut short"), "at {at}: {error}");
             let mut changed = file.clone();
             changed[at] ^= 0x10;
@@ -387,7 +390,7 @@ fn a_path_that_leads_elsewhere_is_refused_whatever_its_checksum() {
             let mut writer = Writer::new(&mut file, &header).unwrap();
             writer.entry(kind, bytes).unwrap();
             writer.finish(&Trailer::default()).unwrap();
-            let error = verify(&file[..]).err().unwrap();
+            let error = verify(&file[..]).err().unwrap().to_string();
             assert!(
                 error.contains("entry 2 is invalid"),
                 "{kind} {path}: {error}"

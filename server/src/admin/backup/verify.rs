@@ -1,8 +1,8 @@
 //! Checks a backup from its first byte to its last, and says what it holds.
 
-use super::Result;
 use super::format::{Entry, Header, Reader, Trailer};
 use super::progress::Progress;
+use anyhow::Result;
 use doyen_auth::tokens::timestamp;
 use doyen_core::records::restore::{Contents, Survey};
 use serde::Serialize;

@@ -3,7 +3,7 @@
 use super::finding::Finding;
 use super::network::is_free;
 use crate::client::connection::{ConnectionArgs, is_exposed};
-use crate::client::error::Error;
+use anyhow::anyhow;
 use doyen_config::Settings;
 use doyen_core::config::Strategy;
 use doyen_core::identity::{Address, Role};
@@ -50,7 +50,7 @@ struct Server {
     name: String,
     readiness: Readiness,
     clock: Option<Finding>,
-    cluster: Result<Cluster, String>,
+    cluster: anyhow::Result<Cluster>,
 }
 
 pub(super) async fn check(
@@ -101,11 +101,11 @@ async fn own_ports(
     let server = match (&is_http_free, own_url(settings, uses_tls)) {
         (Ok(false), Ok(url)) => ask(&url, args).await,
         (_, Err(why)) => Err(why),
-        _ => Err("not by the server of this configuration".to_owned()),
+        _ => Err(anyhow!("not by the server of this configuration")),
     };
     let server = server.and_then(|server| match &server.cluster {
         Ok(Cluster { view, .. }) if view.identity.address != *own => {
-            Err(format!("by the server {}", view.identity.address))
+            Err(anyhow!("by the server {}", view.identity.address))
         }
         _ => Ok(server),
     });
@@ -147,7 +147,7 @@ async fn own_ports(
     (findings, server.ok())
 }
 
-fn own_url(settings: &Settings, uses_tls: bool) -> Result<Url, String> {
+fn own_url(settings: &Settings, uses_tls: bool) -> anyhow::Result<Url> {
     let bind = settings.http.bind.as_str();
     let host = match bind.parse().ok().filter(IpAddr::is_unspecified) {
         None => bind,
@@ -158,14 +158,15 @@ fn own_url(settings: &Settings, uses_tls: bool) -> Result<Url, String> {
     };
     let scheme = if uses_tls { "https" } else { "http" };
     let url = format!("{scheme}://{}", Address::new(host, settings.http.port));
-    Url::parse(&url).map_err(|error| format!("{url}: {error}"))
+    Url::parse(&url).map_err(|error| anyhow!("{url}: {error}"))
 }
 
 /// The login is sent only to what has answered like one of our servers.
-async fn ask(url: &Url, args: &ConnectionArgs) -> Result<Server, String> {
-    let usage = |error: Error| error.to_string();
-    let login = args.authorization().map_err(usage)?;
-    let client = args.http_client(std::slice::from_ref(url)).map_err(usage)?;
+async fn ask(url: &Url, args: &ConnectionArgs) -> anyhow::Result<Server> {
+    let login = args.authorization().map_err(anyhow::Error::msg)?;
+    let client = args
+        .http_client(std::slice::from_ref(url))
+        .map_err(anyhow::Error::msg)?;
     let name = url.as_str().trim_end_matches('/').to_owned();
     let get = async |path: &str, login: Option<HeaderValue>| {
         let mut request = client.get(format!("{name}{path}"));
@@ -173,7 +174,7 @@ async fn ask(url: &Url, args: &ConnectionArgs) -> Result<Server, String> {
             request = request.header(AUTHORIZATION, login);
         }
         let response = request.timeout(REQUEST_TIMEOUT).send().await;
-        response.map_err(|error| format!("GET {path}: {}", root_cause(&error)))
+        response.map_err(|error| anyhow!("GET {path}: {}", root_cause(&error)))
     };
     let asked = SystemTime::now();
     let response = get("/readyz", None).await?;
@@ -183,16 +184,16 @@ async fn ask(url: &Url, args: &ConnectionArgs) -> Result<Server, String> {
     let status = response.status();
     let readiness = response.json::<Readiness>().await;
     let readiness =
-        readiness.map_err(|_| format!("GET /readyz: {status}, not Doyen's response"))?;
+        readiness.map_err(|_| anyhow!("GET /readyz: {status}, not Doyen's response"))?;
     if login.is_some() && is_exposed(url) {
         text::error(&format!("doyen: the login is sent unencrypted to {name}"));
     }
     let cluster = match get("/cluster", login).await {
         Ok(response) if response.status() == StatusCode::OK => {
             let cluster = response.json::<Cluster>().await;
-            cluster.map_err(|error| format!("GET /cluster: {}", root_cause(&error)))
+            cluster.map_err(|error| anyhow!("GET /cluster: {}", root_cause(&error)))
         }
-        Ok(response) => Err(format!("GET /cluster: {}", response.status())),
+        Ok(response) => Err(anyhow!("GET /cluster: {}", response.status())),
         Err(why) => Err(why),
     };
     Ok(Server {

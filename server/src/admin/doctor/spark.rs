@@ -1,6 +1,7 @@
 //! Checks Spark, Java and Python, as the driver of a context with default settings finds them.
 
 use super::finding::{Finding, Verdict};
+use anyhow::anyhow;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::spark::class_archive::{Sharing, Unusable};
@@ -143,7 +144,7 @@ fn class_archive(found: Result<Sharing, Unusable>) -> Finding {
 }
 
 /// Runs a program in a driver's environment, and returns its name with the first line it prints.
-async fn first_line(program: &Path, arguments: &[&str]) -> Result<String, String> {
+async fn first_line(program: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new(program);
     command
         .args(arguments)
@@ -155,12 +156,12 @@ async fn first_line(program: &Path, arguments: &[&str]) -> Result<String, String
         .output()
         .await;
     let name = program.display();
-    let output = output.map_err(|error| format!("cannot run {name}: {error}"))?;
+    let output = output.map_err(|error| anyhow!("cannot run {name}: {error}"))?;
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
     let line = cut(printed.lines().next().unwrap_or_default(), 200);
     match output.status.success() {
         true => Ok(format!("{name}: {line}")),
-        false => Err(format!("{name}: {line} ({})", output.status)),
+        false => Err(anyhow!("{name}: {line} ({})", output.status)),
     }
 }

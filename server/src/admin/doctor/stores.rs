@@ -4,6 +4,7 @@
 use super::finding::Finding;
 use super::folders::writable;
 use crate::admin::preflight;
+use anyhow::{anyhow, bail};
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_metadata::embedded;
 use doyen_metadata::postgres::{PlainConnection, PostgresOptions};
@@ -84,16 +85,16 @@ async fn s3(options: &S3Options) -> Result<(), BinaryError> {
     S3Binaries::open(options)?.page(None).await.map(drop)
 }
 
-async fn zookeeper(options: &ZooKeeperOptions) -> Result<String, String> {
+async fn zookeeper(options: &ZooKeeperOptions) -> anyhow::Result<String> {
     let connector = Client::connector()
         .with_session_timeout(options.session_timeout)
         .with_fail_eagerly();
     let client = options.connect(connector).await?;
     let place = format!("ZooKeeper at {}", options.servers);
     let dir = format!("/{}", options.dir.trim_matches('/'));
-    let failed = |error: zookeeper_client::Error| format!("{place}, reading {dir}: {error}");
+    let failed = |error: zookeeper_client::Error| anyhow!("{place}, reading {dir}: {error}");
     if client.check_stat("/").await.map_err(failed)?.is_none() {
-        return Err(format!("the chroot of {place} does not exist"));
+        bail!("the chroot of {place} does not exist");
     }
     let mark = format!("{}/doyen-store", dir.trim_end_matches('/'));
     match client.get_data(&mark).await {

@@ -12,7 +12,7 @@ const JAVA_HEADER: [u8; 4] = [0xAC, 0xED, 0x00, 0x05];
 pub fn import_java(bytes: &[u8]) {
     let json = match java::to_json(bytes) {
         Ok(json) => json,
-        Err(reason) => return assert!(reason.starts_with("it "), "{reason}"),
+        Err(error) => return assert!(error.to_string().starts_with("it "), "{error}"),
     };
     assert!(serde_json::from_str::<IgnoredAny>(&json).is_ok(), "{json}");
     if bytes.starts_with(&JAVA_HEADER) {

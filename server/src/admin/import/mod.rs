@@ -29,6 +29,7 @@ pub(crate) use jobs::JobRules;
 pub(crate) use report::Report;
 pub(crate) use rest::RestSource;
 
+use anyhow::anyhow;
 use contexts::Contexts;
 use doyen_config::predecessor::Predecessor;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -64,9 +65,9 @@ pub(crate) async fn run(
     request: Request,
     metadata: Arc<dyn MetaDataDao>,
     binaries: Arc<dyn BinaryDao>,
-) -> Result<Report, String> {
+) -> anyhow::Result<Report> {
     let imported = import(request, metadata, binaries).await;
-    imported.map_err(|(Error::Record(reason) | Error::Fatal(reason))| reason)
+    imported.map_err(|(Error::Record(reason) | Error::Fatal(reason))| anyhow!(reason))
 }
 
 async fn import(

@@ -6,6 +6,7 @@
 use super::source::{
     Error, Metadata, OldBinary, OldContext, OldJob, Result, binary_type, damaged, stamp,
 };
+use anyhow::{anyhow, bail};
 use async_trait::async_trait;
 use doyen_core::records::job::JobError;
 use doyen_core::time::Stamp;
@@ -58,24 +59,24 @@ impl RestSource {
         base: Url,
         login_file: Option<&Path>,
         ca_file: Option<&Path>,
-    ) -> std::result::Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         if !matches!(base.scheme(), "http" | "https") {
-            return Err("--from-url: expected http://HOST:PORT or https://HOST:PORT".to_owned());
+            bail!("--from-url: expected http://HOST:PORT or https://HOST:PORT");
         }
         if !base.username().is_empty() || base.password().is_some() {
-            return Err("--from-url: put the user and password into --from-login-file".to_owned());
+            bail!("--from-url: put the user and password into --from-login-file");
         }
         let trust = Trust::SystemAnd(ca_file.map(authorities).transpose()?.unwrap_or_default());
         let client = client::builder(trust, Proxy::FromEnvironment).timeout(TIMEOUT);
         let login = |file: &Path| {
             let text = named_file::read_text(file);
-            let text = text.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+            let text = text.map_err(|error| anyhow!("cannot read {}: {error}", file.display()))?;
             let line = text.lines().next().and_then(|line| line.split_once(':'));
             line.map(|(user, password)| (user.to_owned(), password.to_owned()))
-                .ok_or_else(|| format!("{}: expected a line USER:PASSWORD", file.display()))
+                .ok_or_else(|| anyhow!("{}: expected a line USER:PASSWORD", file.display()))
         };
         Ok(Self {
-            client: client.build().map_err(|error| error.to_string())?,
+            client: client.build().map_err(anyhow::Error::msg)?,
             base,
             login: login_file.map(login).transpose()?,
             reports: RefCell::default(),

@@ -136,11 +136,14 @@ async fn open_objects(source: BinarySource) -> Result<Option<(Box<dyn Objects>, 
         }
         BinarySource::Hdfs(options) => {
             let place = format!("HDFS ({})", options.dir);
-            let folder = HdfsFolder::open(options).await.map_err(Error::Fatal)?;
+            let folder = HdfsFolder::open(options)
+                .await
+                .map_err(|error| Error::Fatal(error.to_string()))?;
             (Folder::Hdfs(Box::new(folder)), place)
         }
         BinarySource::S3(options) => {
-            let folder = S3Folder::open(&options).map_err(Error::Fatal)?;
+            let folder =
+                S3Folder::open(&options).map_err(|error| Error::Fatal(error.to_string()))?;
             (Folder::S3(folder), options.location.to_string())
         }
         BinarySource::Local(path) => {
@@ -163,5 +166,7 @@ async fn converted_result(objects: &dyn Objects, id: &str) -> Result<Option<Stri
         }
         stored.extend_from_slice(&piece);
     }
-    java::to_json(&stored).map(Some).map_err(Error::Record)
+    java::to_json(&stored)
+        .map(Some)
+        .map_err(|error| Error::Record(error.to_string()))
 }

@@ -4,6 +4,7 @@ use super::data;
 use super::grants;
 use super::settings::Setting;
 use crate::client::connection::{ConnectionArgs, duration};
+use anyhow::{Context as _, anyhow};
 use clap::builder::PossibleValue;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use doyen_core::time::Stamp;
@@ -470,21 +471,21 @@ pub(crate) struct SqlArgs {
 }
 
 /// SQL may begin with a comment. One line that begins with a hyphen is a misspelt option.
-fn statements(text: &str) -> Result<String, String> {
+fn statements(text: &str) -> anyhow::Result<String> {
     match text.starts_with('-') && !text.contains(['\n', '\r']) {
-        true => Err("no such option".to_owned()),
+        true => Err(anyhow!("no such option")),
         false => Ok(text.to_owned()),
     }
 }
 
-fn parameter(text: &str) -> Result<(String, Value), String> {
+fn parameter(text: &str) -> anyhow::Result<(String, Value)> {
     let expected = "expected NAME=VALUE or NAME:TYPE=VALUE, e.g. day:date=2026-01-31";
-    let (name, value) = text.split_once('=').ok_or(expected)?;
+    let (name, value) = text.split_once('=').context(expected)?;
     let (name, kind) = name.split_once(':').unwrap_or((name, "string"));
     match (name, kind, value) {
-        ("", ..) => Err(expected.to_owned()),
+        ("", ..) => Err(anyhow!(expected)),
         (_, "null", "") => Ok((name.to_owned(), Value::Null)),
-        (_, "null", _) => Err(format!("a null has no value: write {name}:null=")),
+        (_, "null", _) => Err(anyhow!("a null has no value: write {name}:null=")),
         _ => Ok((name.to_owned(), json!({"type": kind, "value": value}))),
     }
 }
@@ -586,24 +587,24 @@ pub(crate) struct KillArgs {
 }
 
 /// A name or id that can be one segment of a URL's path.
-pub(super) fn name(text: &str) -> Result<String, String> {
+pub(super) fn name(text: &str) -> anyhow::Result<String> {
     match text {
-        "" | "." | ".." => Err("expected a name that is not empty, `.` or `..`".to_owned()),
+        "" | "." | ".." => Err(anyhow!("expected a name that is not empty, `.` or `..`")),
         _ => Ok(text.to_owned()),
     }
 }
 
-fn setting(text: &str) -> Result<(String, String), String> {
+fn setting(text: &str) -> anyhow::Result<(String, String)> {
     let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    let (key, value) = pair.ok_or("expected KEY=VALUE")?;
+    let (key, value) = pair.context("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
-fn idempotency_key(text: &str) -> Result<String, String> {
+fn idempotency_key(text: &str) -> anyhow::Result<String> {
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     if is_printable && !text.trim().is_empty() && text.len() <= 255 {
         Ok(text.to_owned())
     } else {
-        Err("expected 1 to 255 printable ASCII characters".to_owned())
+        Err(anyhow!("expected 1 to 255 printable ASCII characters"))
     }
 }

@@ -5,6 +5,7 @@ use super::output;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
+use anyhow::Context as _;
 use doyen_support::{script, text};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -98,9 +99,9 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
 }
 
 /// The file's name without its extension; of a wheel, the name of the distribution.
-fn default_name(path: &Path) -> Result<String, String> {
+fn default_name(path: &Path) -> anyhow::Result<String> {
     let stem = path.file_stem().and_then(|stem| stem.to_str());
-    let stem = stem.ok_or("the name is not valid UTF-8")?;
+    let stem = stem.context("the name is not valid UTF-8")?;
     match stem.split_once('-') {
         Some((distribution, _)) if extension(path) == "whl" => name(distribution),
         _ => name(stem),

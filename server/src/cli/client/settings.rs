@@ -3,6 +3,7 @@
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::message::Body;
+use anyhow::{Context as _, anyhow};
 use doyen_config::{Hidden, body_to_json, hidden_in_body};
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -21,13 +22,13 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
         match text.split_once('=') {
             Some((key, value)) if !key.trim().split('.').any(str::is_empty) => Ok(Self {
                 key: key.trim().to_owned(),
                 value: value.to_owned(),
             }),
-            _ => Err("expected KEY=VALUE, e.g. input.path=/data/a.csv".to_owned()),
+            _ => Err(anyhow!("expected KEY=VALUE, e.g. input.path=/data/a.csv")),
         }
     }
 
@@ -61,13 +62,13 @@ pub(super) fn body(file: Option<&Path>, settings: &[Setting], prefix: &str) -> R
 }
 
 /// The fields of a configuration, such that more can follow.
-fn without_braces(text: &str) -> Result<String, String> {
-    let json = body_to_json(text).map_err(|error| error.to_string())?;
+fn without_braces(text: &str) -> anyhow::Result<String> {
+    let json = body_to_json(text).map_err(anyhow::Error::msg)?;
     let fields = json.trim().strip_prefix('{');
     let fields = fields.and_then(|rest| rest.strip_suffix('}'));
-    let fields = fields.ok_or("expected an object of settings")?;
+    let fields = fields.context("expected an object of settings")?;
     // The server keeps those of Spark. They come first, so that they stay hidden from the job.
-    let mut hidden = hidden_in_body(text, None).map_err(|error| error.to_string())?;
+    let mut hidden = hidden_in_body(text, None).map_err(anyhow::Error::msg)?;
     hidden.sort_by_key(|hidden| Reverse(hidden.path.len()));
     let line = |Hidden { path, value }: &Hidden| {
         let path: Vec<String> = path.iter().map(|key| quoted(key)).collect();

@@ -43,7 +43,7 @@ fn take_one(count: &AtomicU32) -> bool {
 
 #[async_trait]
 impl FolderList for TestStore {
-    async fn subfolders(&self, folder: &Key) -> Result<Vec<Key>, String> {
+    async fn subfolders(&self, folder: &Key) -> anyhow::Result<Vec<Key>> {
         let model = self.model.lock().unwrap();
         let folders = model.records().filter_map(|(key, _)| key.folder());
         Ok(folders.filter(|found| found.is_in(folder)).collect())

@@ -4,6 +4,7 @@ use super::ini::{self, Item, Line};
 use super::objects::{Class, Object, Objects};
 use super::warnings::Warnings;
 use crate::{Permissions, check_name};
+use anyhow::bail;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use doyen_support::hex::hex;
 use sha2::{Digest, Sha256};
@@ -33,7 +34,7 @@ impl Stored {
         mut realm: Object,
         all: &Objects,
         warnings: &mut Warnings,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         if !realm.absorb("credentialsMatcher", Class::Sha256Matcher, all, warnings)? {
             return realm.finish().map(|()| Self::Plain);
         }
@@ -55,7 +56,7 @@ impl Stored {
 }
 
 impl User {
-    pub(super) fn of(line: &Line, stored: Stored, warnings: &mut Warnings) -> Result<Self, String> {
+    pub(super) fn of(line: &Line, stored: Stored, warnings: &mut Warnings) -> anyhow::Result<Self> {
         check_is_user(line)?;
         check_name(&line.key).map_err(|message| line.error(message))?;
         let mut items = items(line, warnings).into_iter();
@@ -98,7 +99,7 @@ impl User {
 
 /// Refuses a note, a damaged header, a comment in another syntax, and the rest of a wrapped line.
 /// The error leaves out the key, which may be a part of a password.
-fn check_is_user(line: &Line) -> Result<(), String> {
+fn check_is_user(line: &Line) -> anyhow::Result<()> {
     let begins = |text: &str, starts: [&str; 2]| starts.iter().any(|start| text.starts_with(start));
     if begins(&line.key, ["securityManager.", "iniRealm."])
         || begins(&line.value, ["org.apache.shiro.", "spark.jobserver."])
@@ -115,11 +116,11 @@ fn check_is_user(line: &Line) -> Result<(), String> {
             .key
             .starts_with(['/', '!', '-', '\'', '"', '<', '*', '%'])
     {
-        return Err(format!(
+        bail!(
             "{}: expected NAME = PASSWORD, ROLE, ...; a comment begins with #, a line is continued \
              with a backslash, and a space in a name needs one too",
             line.number
-        ));
+        );
     }
     Ok(())
 }

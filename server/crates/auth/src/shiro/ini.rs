@@ -3,6 +3,7 @@
 //! Shiro takes almost any line for an entry, so a slip there makes a user. Here it is an error.
 
 use super::warnings::Warnings;
+use anyhow::{anyhow, bail};
 use doyen_support::encoding;
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ pub(super) struct Line {
 }
 
 impl Line {
-    pub(super) fn error(&self, message: &str) -> String {
-        format!("{}: {}: {message}", self.number, self.key)
+    pub(super) fn error(&self, message: &str) -> anyhow::Error {
+        anyhow!("{}: {}: {message}", self.number, self.key)
     }
 
     pub(super) fn warn(&self, warnings: &mut Warnings, message: &str) {
@@ -36,7 +37,7 @@ impl Line {
     }
 }
 
-pub(super) fn parse(text: &str, warnings: &mut Warnings) -> Result<Vec<Line>, String> {
+pub(super) fn parse(text: &str, warnings: &mut Warnings) -> anyhow::Result<Vec<Line>> {
     let trimmed = encoding::trimmed_lines(text);
     let mut physical = (1..).zip(trimmed).filter(|(_, line)| !is_comment(line));
     let mut lines = Vec::new();
@@ -61,13 +62,13 @@ pub(super) fn parse(text: &str, warnings: &mut Warnings) -> Result<Vec<Line>, St
             }
             continue;
         }
-        encoding::check(first).map_err(|error| format!("{number}: {error}"))?;
+        encoding::check(first).map_err(|error| anyhow!("{number}: {error}"))?;
         let section = header.1;
-        let section = section.ok_or_else(|| format!("{}: {UNKNOWN_SECTION}", header.0))?;
+        let section = section.ok_or_else(|| anyhow!("{}: {UNKNOWN_SECTION}", header.0))?;
         first_headers.entry(section).or_insert(number);
         let joined = join(number, first, section, &mut physical)?;
         let (key, separator, value) =
-            split(&joined).ok_or_else(|| format!("{number}: expected KEY = VALUE"))?;
+            split(&joined).ok_or_else(|| anyhow!("{number}: expected KEY = VALUE"))?;
         let line = Line {
             number,
             section,
@@ -99,15 +100,13 @@ fn is_comment(text: &str) -> bool {
 }
 
 /// The section of a line that begins with `[`; `None` for an unknown name.
-fn section(number: usize, line: &str) -> Result<Option<Section>, String> {
+fn section(number: usize, line: &str) -> anyhow::Result<Option<Section>> {
     let parts = line[1..].split_once(']');
     let parts = parts.filter(|(_, rest)| rest.is_empty() || is_comment(rest.trim_start()));
     let (name, _) = parts.unwrap_or((line, ""));
-    encoding::check(name).map_err(|error| format!("{number}: {error}"))?;
+    encoding::check(name).map_err(|error| anyhow!("{number}: {error}"))?;
     if parts.is_none() {
-        return Err(format!(
-            "{number}: expected a header such as [users], alone on its line"
-        ));
+        bail!("{number}: expected a header such as [users], alone on its line");
     }
     Ok(match name.trim() {
         "main" => Some(Section::Main),
@@ -124,7 +123,7 @@ fn join<'a>(
     first: &str,
     section: Section,
     rest: &mut impl Iterator<Item = (usize, &'a str)>,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     let is_entry = |text: &str| {
         matches!(section, Section::Users | Section::Roles)
             && split(text).is_some_and(|(_, separator, value)| {
@@ -139,13 +138,13 @@ fn join<'a>(
         let next =
             next.filter(|(_, next)| !(next.is_empty() || next.starts_with('[') || is_entry(next)));
         last = next.ok_or_else(|| {
-            format!(
+            anyhow!(
                 "{}: the line ends with a backslash, but no continuation follows: remove it, or \
                  put a password in double quotes",
                 last.0
             )
         })?;
-        encoding::check(last.1).map_err(|error| format!("{}: {error}", last.0))?;
+        encoding::check(last.1).map_err(|error| anyhow!("{}: {error}", last.0))?;
         line.push_str(last.1);
     }
     Ok(line)

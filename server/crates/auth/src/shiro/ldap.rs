@@ -61,7 +61,7 @@ impl LdapRealm {
         mut object: Object,
         all: &Objects,
         warnings: &mut Warnings,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         object.absorb("contextFactory", Class::LdapContextFactory, all, warnings)?;
         let line = object.require("contextFactory.url")?;
         let urls: Option<Vec<Url>> = line.value.split_whitespace().map(server_url).collect();
@@ -258,7 +258,7 @@ impl Account {
 }
 
 impl GroupCheck {
-    fn of(object: &mut Object) -> Result<Self, String> {
+    fn of(object: &mut Object) -> anyhow::Result<Self> {
         let line = object.require(&environment("ldap.allowedGroups"))?;
         if line.value.contains('"') {
             return Err(

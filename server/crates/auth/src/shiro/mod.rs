@@ -42,7 +42,7 @@ impl Content for Shiro {
 
 impl Shiro {
     /// `grants` has the roles that the configuration defines.
-    pub(super) fn parse(text: &str, grants: &Grants) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, grants: &Grants) -> anyhow::Result<Self> {
         let (mut shiro, mut objects) = (Self::default(), Objects::new());
         let mut warnings = Warnings::default();
         // The last line of each name.
@@ -93,7 +93,7 @@ impl Shiro {
     }
 
     /// Without its header, the line of a role is a user whose password is a misspelt permission.
-    fn refuse_roles_among(&self, lines: &[Line], grants: &Grants) -> Result<(), String> {
+    fn refuse_roles_among(&self, lines: &[Line], grants: &Grants) -> anyhow::Result<()> {
         let held: BTreeSet<&String> = self.users.values().flat_map(|user| &user.roles).collect();
         let is_role = |line: &&Line| {
             let own = self.users.get(&line.key).map(|user| &user.roles);

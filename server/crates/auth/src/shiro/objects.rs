@@ -2,6 +2,8 @@
 //!
 //! Doyen knows a few classes. Any other class or property is an error, because it might restrict logins.
 
+use anyhow::Context as _;
+
 use super::ini::{self, Line};
 use super::warnings::Warnings;
 use std::collections::BTreeMap;
@@ -48,9 +50,9 @@ impl Object {
         self.properties.remove(property)
     }
 
-    pub(super) fn require(&mut self, property: &str) -> Result<Line, String> {
+    pub(super) fn require(&mut self, property: &str) -> anyhow::Result<Line> {
         let missing = format!("{}: {}.{property} is not set", self.number, self.name);
-        self.take(property).ok_or(missing)
+        self.take(property).context(missing)
     }
 
     /// Takes over the properties of the object that `property = $name` refers to.
@@ -60,7 +62,7 @@ impl Object {
         class: Class,
         all: &Objects,
         warnings: &mut Warnings,
-    ) -> Result<bool, String> {
+    ) -> anyhow::Result<bool> {
         let Some(line) = self.take(property) else {
             return Ok(false);
         };
@@ -81,7 +83,7 @@ impl Object {
 
     /// # Errors
     /// A property is left that may affect who can log in.
-    pub(super) fn finish(self) -> Result<(), String> {
+    pub(super) fn finish(self) -> anyhow::Result<()> {
         match self
             .properties
             .iter()
@@ -131,7 +133,7 @@ impl Objects {
         ])
     }
 
-    pub(super) fn add(&mut self, mut line: Line, warnings: &mut Warnings) -> Result<(), String> {
+    pub(super) fn add(&mut self, mut line: Line, warnings: &mut Warnings) -> anyhow::Result<()> {
         let Some((name, property)) = line.key.split_once('.') else {
             return self.define(&line, warnings);
         };
@@ -161,7 +163,7 @@ impl Objects {
         Ok(())
     }
 
-    fn define(&mut self, line: &Line, warnings: &mut Warnings) -> Result<(), String> {
+    fn define(&mut self, line: &Line, warnings: &mut Warnings) -> anyhow::Result<()> {
         let class = Class::named(&line.value).ok_or_else(|| {
             line.error(
                 "this class is not supported; Doyen has JndiLdapRealm, DefaultLdapRealm, \
@@ -189,7 +191,7 @@ impl Objects {
     }
 
     /// The realms that are in use, in order. Warns of the objects that are not.
-    pub(super) fn realms(&self, warnings: &mut Warnings) -> Result<Vec<Object>, String> {
+    pub(super) fn realms(&self, warnings: &mut Warnings) -> anyhow::Result<Vec<Object>> {
         let is_realm = |object: &Object| {
             matches!(
                 object.class,

@@ -3,7 +3,7 @@
 use super::*;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-fn parse(text: &str) -> Result<Shiro, String> {
+fn parse(text: &str) -> anyhow::Result<Shiro> {
     Shiro::parse(text, &Grants::default())
 }
 
@@ -110,7 +110,7 @@ fn what_is_not_understood_is_refused_without_its_value() {
             "3: r.other: this property is not supported",
         ),
     ] {
-        let error = parse(&text).err().unwrap();
+        let error = format!("{:#}", parse(&text).err().unwrap());
         assert!(
             error.starts_with(expected) && !error.contains("hunter2"),
             "{error}"
@@ -174,7 +174,7 @@ fn a_slip_is_an_error_and_not_a_user() {
         ("bob = x, \\\n hunter2\0", "4: the text is not valid UTF-8"),
     ] {
         let error = parse(&format!("[users]\neve = pw\n{slip}")).err();
-        let error = error.unwrap_or_else(|| panic!("{slip}"));
+        let error = format!("{:#}", error.unwrap_or_else(|| panic!("{slip}")));
         assert!(
             error.starts_with(expected) && !error.contains("hunter2"),
             "{slip}: {error}"

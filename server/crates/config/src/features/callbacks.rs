@@ -96,7 +96,7 @@ pub(super) fn read(context: &mut Context<'_>) -> CallbackSettings {
 impl CallbackSettings {
     pub(super) fn verify(&self, context: &mut Context<'_>) {
         if let Some(Err(why)) = self.secret_file.as_deref().map(Signer::read) {
-            context.refuse(SECRET_FILE, why);
+            context.refuse(SECRET_FILE, why.to_string());
         }
     }
 }

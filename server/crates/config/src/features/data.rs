@@ -98,7 +98,7 @@ impl JobDefaults {
 impl DataSettings {
     pub(super) fn verify(&self, context: &mut Context<'_>) {
         if let Some(Err(why)) = self.ca_file.as_deref().map(authorities) {
-            context.refuse(CA_FILE, why);
+            context.refuse(CA_FILE, why.to_string());
         }
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn read(context: &mut Context<'_>) -> Option<String> {
 /// Looks the account up, as a starting server does.
 pub(super) fn verify(name: Option<&str>, context: &mut Context<'_>) {
     if let Some(Err(error)) = name.map(EngineUser::find) {
-        context.refuse(KEY, error);
+        context.refuse(KEY, error.to_string());
     }
 }
 

@@ -92,7 +92,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
 pub(crate) fn s3(context: &mut Context<'_>, url_key: &str) -> S3Options {
     let url = context.values.maybe_text(url_key).unwrap_or_default();
     let location = Location::parse(&url).unwrap_or_else(|reason| {
-        context.refuse(url_key, reason);
+        context.refuse(url_key, reason.to_string());
         Location::default()
     });
     let region = context.values.text(REGION);
@@ -119,10 +119,10 @@ pub(crate) fn s3(context: &mut Context<'_>, url_key: &str) -> S3Options {
         shared_file(context, CA_FILE),
     );
     if let Err(reason) = options.certificates() {
-        context.refuse_on_host(CA_FILE, reason);
+        context.refuse_on_host(CA_FILE, reason.to_string());
     }
     if let Err(reason) = options.check_proxy() {
-        context.refuse_on_host(url_key, reason);
+        context.refuse_on_host(url_key, reason.to_string());
     }
     options
 }
@@ -168,7 +168,7 @@ fn credentials(context: &mut Context<'_>) -> Credentials {
         );
         context.refuse(CREDENTIALS_FILE, message);
     } else if let Err(reason) = credentials.check() {
-        context.refuse_on_host(key, reason);
+        context.refuse_on_host(key, reason.to_string());
     }
     credentials
 }

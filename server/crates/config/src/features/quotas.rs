@@ -79,7 +79,7 @@ impl QuotaSettings {
         let names = logins.names_at_start();
         for role in self.roles.keys() {
             if let Err(why) = names.check_role(role) {
-                context.refuse(ROLES, why);
+                context.refuse(ROLES, why.to_string());
             }
         }
         for user in self.users.keys() {

@@ -122,10 +122,13 @@ impl TlsSettings {
             && let Err(error) = Https::open(https)
         {
             let is_pem = matches!(https.identity, Identity::Pem { .. });
-            context.refuse(if is_pem { CERTIFICATE } else { KEYSTORE }, error);
+            context.refuse(
+                if is_pem { CERTIFICATE } else { KEYSTORE },
+                error.to_string(),
+            );
         }
         if let Some(Err(error)) = self.cluster.as_ref().map(ClusterTlsSettings::open) {
-            context.refuse(CLUSTER_CERTIFICATE, error);
+            context.refuse(CLUSTER_CERTIFICATE, error.to_string());
         }
     }
 }

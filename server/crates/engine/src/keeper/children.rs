@@ -149,7 +149,7 @@ impl Children {
             .env(CHILD, &spec.child)
             .current_dir(&spec.directory)
             .process_group(0);
-        doyen_auth::engine_user::switch(&mut command)?;
+        doyen_auth::engine_user::switch(&mut command).map_err(|error| error.to_string())?;
         command.stdout(match spec.output {
             ChildOutput::Both => Stdio::from(output_end.try_clone().map_err(say("no pipe"))?),
             ChildOutput::ErrorOnly => Stdio::null(),

@@ -151,7 +151,10 @@ impl Shared {
         let publishing = tokio::spawn(async move {
             loop {
                 if let Err(reason) = this.publisher.publish().await {
-                    tracing::debug!(reason, "cannot store progress and named objects");
+                    tracing::debug!(
+                        reason = reason.to_string(),
+                        "cannot store progress and named objects"
+                    );
                 }
                 sleep(INSPECT_INTERVAL).await;
             }

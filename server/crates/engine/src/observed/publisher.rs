@@ -2,12 +2,13 @@
 
 use crate::driver_launcher::DriverLauncher;
 use crate::held;
+use anyhow::Context as _;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::IntentNumber;
+use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::status::{
     ObjectList, ObjectsRecord, Progress, ProgressRecord, objects_key, progress_key,
 };
-use doyen_stores::logs::{SharedStores, StoreResult};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -56,7 +57,7 @@ impl Publisher {
     }
 
     /// One round. It touches the store only if something changed, or there are objects to drop.
-    pub(super) async fn publish(&self) -> StoreResult<()> {
+    pub(super) async fn publish(&self) -> anyhow::Result<()> {
         let mut progress = self.progress.lock().await;
         let key = objects_key(&self.stores.layout, &self.context);
         let has_none = held(&self.objects).as_ref().is_some_and(|o| o.total == 0);
@@ -72,7 +73,7 @@ impl Publisher {
             None => (Some(ObjectList::default()), BTreeSet::new()),
         };
         let now = self.launcher.inspect(&to_drop).await;
-        let now = now.ok_or("the JVM does not respond")?;
+        let now = now.context("the JVM does not respond")?;
         if list.as_ref() != Some(&now.named) || !to_drop.is_empty() {
             held(&self.objects).take();
             let record = (now.named.total > 0).then(|| ObjectsRecord {
@@ -90,7 +91,7 @@ impl Publisher {
         Ok(())
     }
 
-    async fn write_progress(&self, jobs: &BTreeMap<JobId, Progress>) -> StoreResult<()> {
+    async fn write_progress(&self, jobs: &BTreeMap<JobId, Progress>) -> anyhow::Result<()> {
         let key = progress_key(&self.stores.layout, &self.context);
         let stored = self.stores.read::<ProgressRecord>(&key).await?;
         if (stored.as_ref()).is_some_and(|stored| stored.value.attempt > self.attempt) {

@@ -6,13 +6,13 @@
 use super::{Publication, Reports};
 use crate::driver_launcher::DriverLauncher;
 use crate::settings::Settings;
+use anyhow::Context as _;
 use doyen_core::identity::{Address, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::layout::cluster_key;
 use doyen_runtime::transport::Encryption;
-use doyen_stores::logs::StoreResult;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
 use doyen_support::net::host::is_loopback;
 use doyen_support::net::tunnel::{self, HANDSHAKE_TIMEOUT, Offer, Tunnel, TunnelKey};
@@ -81,7 +81,10 @@ impl Relay {
         let key = loop {
             match publish(publication, &record).await {
                 Ok(key) => break Arc::new(key),
-                Err(reason) => tracing::debug!(reason, "cannot store the Spark Connect port yet"),
+                Err(reason) => tracing::debug!(
+                    reason = reason.to_string(),
+                    "cannot store the Spark Connect port yet"
+                ),
             }
             sleep(PAUSE).await;
         };
@@ -169,12 +172,12 @@ fn source_towards(server: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Stores the record, unless a later attempt has stored its own. Returns this driver's key.
-async fn publish(publication: &Publication, record: &EndpointRecord) -> StoreResult<TunnelKey> {
+async fn publish(publication: &Publication, record: &EndpointRecord) -> anyhow::Result<TunnelKey> {
     let Publication {
         stores, context, ..
     } = publication;
     let cluster = stores.read::<ClusterRecord>(&cluster_key()).await?;
-    let secret = cluster.ok_or("the store has no cluster")?.value.secret;
+    let secret = cluster.context("the store has no cluster")?.value.secret;
     let key = endpoint_key(&stores.layout, context);
     let stored = stores.read::<EndpointRecord>(&key).await?;
     if (stored.as_ref()).is_none_or(|stored| stored.value.attempt <= record.attempt) {

@@ -32,9 +32,14 @@ pub(super) async fn ship(
         match &outcome {
             Ok(true) if is_over => return,
             Err(reason) if ended.is_some_and(|ended| ended.elapsed() > CLOSE_TIMEOUT) => {
-                return tracing::warn!(reason, "the end of a log could not be stored");
+                return tracing::warn!(
+                    reason = reason.to_string(),
+                    "the end of a log could not be stored"
+                );
             }
-            Err(reason) if !was_failing => tracing::warn!(reason, "cannot store a log yet"),
+            Err(reason) if !was_failing => {
+                tracing::warn!(reason = reason.to_string(), "cannot store a log yet")
+            }
             _ => {}
         }
     }

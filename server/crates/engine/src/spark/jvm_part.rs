@@ -380,7 +380,9 @@ impl Library<'_> {
         );
         let refuse =
             |why: String| io::Error::other(format!("cannot fetch {shown}: {why}. {remedy}"));
-        let bytes = download(&url).await.map_err(refuse)?;
+        let bytes = download(&url)
+            .await
+            .map_err(|error| refuse(error.to_string()))?;
         let found = hex(&Sha256::digest(&bytes));
         if found != self.sha256 {
             let expected = self.sha256;

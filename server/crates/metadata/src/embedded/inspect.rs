@@ -3,6 +3,7 @@
 use super::folder::refuse_network_file_system;
 use super::link::hello;
 use super::{FORMAT, StoreError};
+use anyhow::{anyhow, bail};
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::os::fd::AsRawFd;
@@ -14,29 +15,29 @@ use tokio::time::timeout;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the store of a data directory, or why a server could not use it.
-pub async fn inspect(data_dir: &Path) -> Result<String, String> {
+pub async fn inspect(data_dir: &Path) -> anyhow::Result<String> {
     let path = data_dir.join("store");
     let existing = path.ancestors().find(|path| path.exists());
-    refuse_network_file_system(existing.unwrap_or(&path)).map_err(|error| error.to_string())?;
+    refuse_network_file_system(existing.unwrap_or(&path)).map_err(anyhow::Error::msg)?;
     let place = format!("the embedded store in {}", path.display());
     let folder = match File::open(&path) {
         Ok(folder) => folder,
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return Ok(format!("the first server creates {place}"));
         }
-        Err(error) => return Err(format!("{place}: {error}")),
+        Err(error) => bail!("{place}: {error}"),
     };
     // The path of a socket may have only 107 bytes.
     let socket = format!("/proc/self/fd/{}/socket", folder.as_raw_fd());
     let Ok(stream) = UnixStream::connect(socket).await else {
-        check_header(&path.join("meta.sqlite")).map_err(|error| error.to_string())?;
+        check_header(&path.join("meta.sqlite")).map_err(anyhow::Error::msg)?;
         return Ok(format!("{place} is not running; a server starts it"));
     };
     match timeout(HANDSHAKE_TIMEOUT, hello(stream)).await {
         Ok(Ok(Some(link))) => Ok(format!("{place} responds (pid {})", link.process.pid)),
         Ok(Ok(None)) => Ok(format!("{place} has just exited; a server starts it")),
-        Ok(Err(why)) => Err(format!("{place}: {why}")),
-        Err(_) => Err(format!("{place} sent nothing for {HANDSHAKE_TIMEOUT:?}")),
+        Ok(Err(why)) => Err(anyhow!("{place}: {why}")),
+        Err(_) => Err(anyhow!("{place} sent nothing for {HANDSHAKE_TIMEOUT:?}")),
     }
 }
 

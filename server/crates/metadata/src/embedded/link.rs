@@ -4,6 +4,7 @@ use super::folder::StoreFolder;
 use super::frame::{ANSWER_BYTES_MAX, Answer, PROTOCOL, take};
 use super::log::last_line;
 use super::process::{ProcessMark, is_runnable, waits_for_disk};
+use anyhow::{anyhow, bail};
 use bytes::BytesMut;
 use doyen_support::retry::{Retry, RetryPolicy};
 use doyen_support::rotated::append;
@@ -192,7 +193,7 @@ impl Dialler {
             }
             // It ended while it was dialled; nothing was sent.
             Ok(Ok(None)) => self.later("it ended".to_owned(), LOOK_AGAIN),
-            Ok(Err(reason)) => self.later(reason, PAUSE_MAX),
+            Ok(Err(error)) => self.later(error.to_string(), PAUSE_MAX),
             Ok(Ok(Some(link))) => {
                 self.silent = None;
                 self.is_second_look = false;
@@ -316,13 +317,13 @@ impl Dialler {
 }
 
 /// The store's first frame; `None` when it closed the connection, the reason when it refuses.
-pub(super) async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String> {
+pub(super) async fn hello(mut stream: UnixStream) -> anyhow::Result<Option<Link>> {
     let mut received = BytesMut::new();
     let answer = loop {
         match take(&mut received, ANSWER_BYTES_MAX) {
             Ok(Some(answer)) => break answer,
             Ok(None) => {}
-            Err(e) => return Err(e.to_string()),
+            Err(e) => bail!("{e}"),
         }
         match stream.read_buf(&mut received).await {
             Ok(0) | Err(_) => return Ok(None),
@@ -342,12 +343,12 @@ pub(super) async fn hello(mut stream: UnixStream) -> Result<Option<Link>, String
             watches_parts,
             received,
         })),
-        Answer::Hello { protocol, .. } => Err(format!(
+        Answer::Hello { protocol, .. } => Err(anyhow!(
             "the running `doyen store` speaks protocol {protocol}, this release {PROTOCOL}: \
              stop the processes of the other release"
         )),
-        Answer::Refused { reason } => Err(reason),
-        other => Err(format!("expected the store's handshake, got {other:?}")),
+        Answer::Refused { reason } => Err(anyhow!(reason)),
+        other => Err(anyhow!("expected the store's handshake, got {other:?}")),
     }
 }
 

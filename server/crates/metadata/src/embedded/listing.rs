@@ -3,6 +3,7 @@
 //! This reads the database beside the store process, which WAL allows. The running process may be of
 //! an older release, whose protocol has no such request.
 
+use anyhow::anyhow;
 use doyen_core::store::key::Key;
 use rusqlite::{Connection, OpenFlags};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ pub fn database(data_dir: &Path) -> PathBuf {
 }
 
 /// The folders with records, from `top` down. Blocks.
-pub fn folders(data_dir: &Path, top: &Key) -> Result<Vec<Key>, String> {
+pub fn folders(data_dir: &Path, top: &Key) -> anyhow::Result<Vec<Key>> {
     let path = database(data_dir);
     let list = || -> rusqlite::Result<Vec<Key>> {
         let connection = Connection::open_with_flags(&path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
@@ -29,5 +30,5 @@ pub fn folders(data_dir: &Path, top: &Key) -> Result<Vec<Key>, String> {
         rows.map(|folder| Ok(Key::new(folder?.trim_end_matches('/'))))
             .collect()
     };
-    list().map_err(|error| format!("reading `{}` failed: {error}", path.display()))
+    list().map_err(|error| anyhow!("reading `{}` failed: {error}", path.display()))
 }

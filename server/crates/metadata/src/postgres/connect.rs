@@ -1,6 +1,7 @@
 //! Finds the primary among the hosts of the URL, and sets up a connection to it.
 
 use super::tls::{Stream, Tls, own_options};
+use anyhow::{anyhow, bail};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Change;
 use futures_util::StreamExt;
@@ -48,7 +49,7 @@ impl Connection {
     pub(super) async fn to_primary(
         config: &Config,
         changes: &broadcast::Sender<Change>,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         let (hosts, tls) = (each_host(config)?, Tls::of(config)?);
         if let [(host, config)] = hosts.as_slice() {
             return Self::open(host, config, &tls, changes).await;
@@ -57,7 +58,7 @@ impl Connection {
         let attempt = async |index: usize| {
             let (host, config) = &hosts[index];
             let opened = timeout(limit, Self::open(host, config, &tls, changes)).await;
-            let late = |_| Err(format!("{host}: no answer within {limit:?}"));
+            let late = |_| Err(anyhow!("{host}: no answer within {limit:?}"));
             (index, opened.unwrap_or_else(late))
         };
         let mut attempts: FuturesUnordered<_> = (0..hosts.len()).map(attempt).collect();
@@ -65,11 +66,11 @@ impl Connection {
         let mut best = loop {
             match attempts.next().await {
                 Some((index, Ok(connection))) => break (index, connection),
-                Some((index, Err(error))) => errors.push((index, error)),
+                Some((index, Err(error))) => errors.push((index, error.to_string())),
                 None => {
                     errors.sort();
                     let errors: Vec<String> = errors.into_iter().map(|(_, text)| text).collect();
-                    return Err(errors.join("; "));
+                    bail!(errors.join("; "));
                 }
             }
         };
@@ -89,9 +90,9 @@ impl Connection {
         config: &Config,
         tls: &Tls,
         changes: &broadcast::Sender<Change>,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         let connected = tls.connect(config).await;
-        let (client, socket) = connected.map_err(|error| format!("{host}: {}", explain(&error)))?;
+        let (client, socket) = connected.map_err(|error| anyhow!("{host}: {}", explain(&error)))?;
         let (close, closed) = mpsc::channel(1);
         let test_notification = Arc::new(Notify::new());
         let notify = Arc::clone(&test_notification);
@@ -113,22 +114,21 @@ impl Connection {
 
     /// Refuses a server that cannot hold the store, overrides the defaults that would break it,
     /// creates what is missing, and listens for changes.
-    pub(super) async fn prepare(&self, store_call: Duration) -> Result<(), String> {
-        let failed = |error: Error| explain(&error);
+    pub(super) async fn prepare(&self, store_call: Duration) -> anyhow::Result<()> {
+        let failed = |error: Error| anyhow!(explain(&error));
         let encoding = text(&self.client, "SHOW server_encoding").await;
         let encoding = encoding.map_err(failed)?;
         // SQL_ASCII stores any bytes unchanged.
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
-            return Err(format!(
+            bail!(
                 "the database has the encoding {encoding}, which cannot hold every record; use one \
                  made with `createdb --encoding=UTF8 --template=template0`"
-            ));
+            );
         }
         if !self.receives_notifications().await.map_err(failed)? {
-            return Err(
+            bail!(
                 "LISTEN receives no notifications, as behind a pooler in transaction or statement \
                  mode; connect directly, or set PgBouncer's `pool_mode = session`"
-                    .to_owned(),
             );
         }
         // A statement that nobody waits for any more must not occupy the server.
@@ -173,15 +173,15 @@ pub(super) const SETTINGS: &str = "
         FROM pg_settings WHERE name IN ('lock_timeout', 'idle_session_timeout')";
 
 /// `HOST:PORT` of each host of the URL, with a configuration for that host alone.
-fn each_host(all: &Config) -> Result<Vec<(String, Config)>, String> {
+fn each_host(all: &Config) -> anyhow::Result<Vec<(String, Config)>> {
     let (hosts, addresses, ports) = (all.get_hosts(), all.get_hostaddrs(), all.get_ports());
     let count = hosts.len().max(addresses.len());
     let fits = |length: usize| length == 0 || length == count;
     if count == 0 || !fits(hosts.len()) || !fits(addresses.len()) {
-        return Err("the URL needs a host, and `hostaddr` for all hosts or for none".to_owned());
+        bail!("the URL needs a host, and `hostaddr` for all hosts or for none");
     }
     if ports.len() > 1 && !fits(ports.len()) {
-        return Err("the URL needs one port, or one for each host".to_owned());
+        bail!("the URL needs one port, or one for each host");
     }
     let of_host = |index: usize| {
         let mut config = without_hosts(all);
@@ -307,7 +307,7 @@ pub(super) fn explain(error: &Error) -> String {
 mod tests {
     use super::*;
 
-    fn hosts(url: &str) -> Result<Vec<(String, Config)>, String> {
+    fn hosts(url: &str) -> anyhow::Result<Vec<(String, Config)>> {
         each_host(&url.parse().unwrap())
     }
 
@@ -326,6 +326,11 @@ mod tests {
     #[test]
     fn ports_must_match_the_hosts() {
         assert_eq!(hosts("host=a,b port=7").unwrap()[1].0, "b:7");
-        assert!(hosts("host=a,b,c port=7,8").unwrap_err().contains("port"));
+        assert!(
+            hosts("host=a,b,c port=7,8")
+                .unwrap_err()
+                .to_string()
+                .contains("port")
+        );
     }
 }

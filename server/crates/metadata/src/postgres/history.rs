@@ -11,6 +11,7 @@
 //! this is a crash of all its processes, which it recovers from.
 
 use super::connect::{Connection, explain};
+use anyhow::{anyhow, bail};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio_postgres::{Client, Error};
@@ -74,21 +75,22 @@ impl History {
     ///
     /// # Errors
     /// Why this process must not use that server.
-    pub(super) async fn verify(&self, connection: &Connection) -> Result<i64, String> {
+    pub(super) async fn verify(&self, connection: &Connection) -> anyhow::Result<i64> {
         let client = &connection.client;
-        let failed = |error: Error| explain(&error);
+        let failed = |error: Error| anyhow!(explain(&error));
         let (run, found) = counts(client).await.map_err(failed)?;
         let before = self.observed().clone();
         let gap = |(run, seen): (&i64, &i64)| (*run, seen - found.get(run).unwrap_or(&0));
         let gaps = before.commits.iter().map(gap);
         let gaps: Vec<(i64, i64)> = gaps.filter(|(_, lost)| *lost > 0).collect();
         if !gaps.is_empty() && connection.timeline < before.timeline {
-            return Err(format!(
+            bail!(
                 "it is a former primary (timeline {}, after {} was in use) and lacks commits; stop \
                  it or make it a standby. If you went back to it on purpose, restart Doyen's servers \
                  and drivers",
-                connection.timeline, before.timeline
-            ));
+                connection.timeline,
+                before.timeline
+            );
         }
         for (run, lost) in &gaps {
             record_loss(client, *run, *lost).await.map_err(failed)?;
@@ -98,7 +100,7 @@ impl History {
         observed.report = status.report;
         if !gaps.is_empty() || status.losses > *observed.losses.get_or_insert(status.losses) {
             observed.is_rolled_back = true;
-            return Err("commits were lost".to_owned());
+            bail!("commits were lost");
         }
         observed.commits = found;
         observed.timeline = connection.timeline;

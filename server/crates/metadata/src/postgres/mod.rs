@@ -17,6 +17,7 @@ pub mod tls;
 pub use plain::PlainConnection;
 
 use super::line::{Dial, Line, Session};
+use anyhow::anyhow;
 use async_trait::async_trait;
 use connect::{Connection, explain, text};
 use doyen_core::store::content::Content;
@@ -55,11 +56,11 @@ pub struct PostgresOptions {
 }
 
 impl PostgresOptions {
-    async fn connect(&self, changes: &broadcast::Sender<Change>) -> Result<Connection, String> {
+    async fn connect(&self, changes: &broadcast::Sender<Change>) -> anyhow::Result<Connection> {
         let mut config = self.config.clone();
         if let Some(file) = &self.password_file {
             let password = named_file::read_text(file);
-            let password = password.map_err(|error| format!("{}: {error}", file.display()))?;
+            let password = password.map_err(|error| anyhow!("{}: {error}", file.display()))?;
             config.password(password.trim_end());
         }
         Connection::to_primary(&config, changes).await
@@ -93,7 +94,8 @@ impl Dial for PostgresOptions {
         &self,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        PostgresSession::open(self, Arc::default(), changes).await
+        let opened = PostgresSession::open(self, Arc::default(), changes).await;
+        opened.map_err(|error| error.to_string())
     }
 
     async fn redial(
@@ -101,7 +103,8 @@ impl Dial for PostgresOptions {
         previous: &PostgresSession,
         changes: &broadcast::Sender<Change>,
     ) -> Result<(PostgresSession, JoinHandle<String>), String> {
-        PostgresSession::open(self, Arc::clone(&previous.history), changes).await
+        let opened = PostgresSession::open(self, Arc::clone(&previous.history), changes).await;
+        opened.map_err(|error| error.to_string())
     }
 }
 
@@ -111,15 +114,15 @@ impl PostgresSession {
         options: &PostgresOptions,
         history: Arc<History>,
         changes: &broadcast::Sender<Change>,
-    ) -> Result<(Self, JoinHandle<String>), String> {
+    ) -> anyhow::Result<(Self, JoinHandle<String>)> {
         let connection = options.connect(changes).await?;
-        let at_host = |reason: String| format!("{}: {reason}", connection.host);
+        let at_host = |error: anyhow::Error| anyhow!("{}: {error}", connection.host);
         let prepared = connection.prepare(options.store_call).await;
         prepared.map_err(at_host)?;
         let run = history.verify(&connection).await.map_err(at_host)?;
         let value = async |query| {
             let value = text(&connection.client, query).await;
-            value.map_err(|error| at_host(explain(&error)))
+            value.map_err(|error| at_host(anyhow!(explain(&error))))
         };
         let store_id = value("SELECT id FROM doyen_store").await?;
         let has_fsync = value("SHOW fsync").await? != "off";

@@ -4,10 +4,12 @@
 //! of its `options`, and are taken off before a connection is made. That way no copy of a configuration
 //! can lose them and connect without the checks that were asked for.
 
+use anyhow::{anyhow, bail};
 use doyen_support::net::tls::verifier::Verifier;
 use doyen_support::net::tls::{pem, provider};
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_postgres::config::SslMode;
@@ -35,11 +37,12 @@ pub(super) struct Tls {
 ///
 /// # Errors
 /// That of `parse`, or a hint that begins with `: `.
-pub fn parse_with(
+pub fn parse_with<E: Display>(
     text: &str,
-    parse: impl Fn(&str) -> Result<Config, String>,
-) -> Result<Config, String> {
+    parse: impl Fn(&str) -> Result<Config, E>,
+) -> anyhow::Result<Config> {
     const NAMES: [&str; 4] = ["sslmode", "sslrootcert", "sslcert", "sslkey"];
+    let parse = |text: &str| parse(text).map_err(|error| anyhow!("{error}"));
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
     let (start, pairs, separator) = match text.split_once('?') {
         Some((base, query)) if is_url => (format!("{base}?"), query, "&"),
@@ -68,7 +71,7 @@ pub fn parse_with(
     if !taken.is_empty() {
         let options = format!("{}{MARK}{taken}", config.get_options().unwrap_or_default());
         config.options(options);
-        Tls::of(&config).map_err(|error| format!(": {error}"))?;
+        Tls::of(&config).map_err(|error| anyhow!(": {error}"))?;
     }
     Ok(config)
 }
@@ -81,7 +84,7 @@ pub(super) fn own_options(config: &Config) -> Option<&str> {
 
 impl Tls {
     /// Reads the files that a configuration names. That is done for each connection, so they can be renewed.
-    pub(super) fn of(config: &Config) -> Result<Self, String> {
+    pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
         let carried = config.get_options().and_then(|all| all.split_once(MARK));
         let carried = carried.map_or("", |(_, parameters)| parameters);
         let given: BTreeMap<_, _> = form_urlencoded::parse(carried.as_bytes()).collect();
@@ -101,30 +104,27 @@ impl Tls {
             "prefer" => (SslMode::Prefer, Some(SslMode::Disable)),
             "require" | "verify-ca" | "verify-full" => (SslMode::Require, None),
             _ => {
-                return Err(
-                    "sslmode must be disable, allow, prefer, require, verify-ca or verify-full"
-                        .to_owned(),
-                );
+                bail!("sslmode must be disable, allow, prefer, require, verify-ca or verify-full");
             }
         };
         let file = |name: &str, default: &str| match given.get(name) {
             _ if mode == "disable" => Ok(None),
             // Drivers have a working directory of their own.
-            Some(path) if !path.starts_with('/') => Err(format!("{name} must be an absolute path")),
+            Some(path) if !path.starts_with('/') => Err(anyhow!("{name} must be an absolute path")),
             Some(path) => Ok(Some(PathBuf::from(&**path))),
             None => Ok(default_file(default)),
         };
         let roots = match is_system {
             true if mode == "verify-full" => Some(pem::system_roots()),
-            true => return Err("sslrootcert=system needs sslmode=verify-full".to_owned()),
+            true => bail!("sslrootcert=system needs sslmode=verify-full"),
             false => file("sslrootcert", "root.crt")?
                 .map(|file| pem::read_roots(&file))
                 .transpose()?,
         };
         if roots.is_none() && mode.starts_with("verify") {
-            return Err(format!(
+            bail!(
                 "sslmode={mode} needs sslrootcert=FILE, sslrootcert=system or ~/.postgresql/root.crt"
-            ));
+            );
         }
         let verifier = Verifier {
             roots,
@@ -181,19 +181,18 @@ fn client_config(
     verifier: Verifier,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
-) -> Result<ClientConfig, String> {
+) -> anyhow::Result<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
+        .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match (certificate, key) {
         (Some(certificate), Some(key)) => builder
             .with_client_auth_cert(pem::certificates(&certificate)?, pem::key(&key)?)
             .map_err(|error| {
-                format!("cannot use {} and its key: {error}", certificate.display())
+                anyhow!("cannot use {} and its key: {error}", certificate.display())
             })?,
-        (Some(_), None) => return Err("sslcert needs sslkey".to_owned()),
+        (Some(_), None) => bail!("sslcert needs sslkey"),
         (None, _) => builder.with_no_client_auth(),
     };
     // PostgreSQL requires it with `sslnegotiation=direct`.

@@ -8,6 +8,7 @@
 //! admit both.
 
 use super::{ZooKeeperError, ZooKeeperOptions};
+use anyhow::anyhow;
 use doyen_support::encoding::trimmed_lines;
 use doyen_support::named_file;
 use doyen_support::net::tls::pem;
@@ -51,22 +52,22 @@ pub struct Tls {
 impl ZooKeeperOptions {
     /// Opens a session with our login and TLS settings.
     #[doc(hidden)]
-    pub async fn connect(&self, mut connector: Connector) -> Result<Client, String> {
+    pub async fn connect(&self, mut connector: Connector) -> anyhow::Result<Client> {
         if let Some(login) = &self.login {
-            connector = login.apply(connector).map_err(|error| error.to_string())?;
+            connector = login.apply(connector).map_err(anyhow::Error::msg)?;
         }
         let servers = &self.servers;
         let connected = match &self.tls {
             Some(tls) => {
-                let options = tls.options().map_err(|error| error.to_string())?;
+                let options = tls.options().map_err(anyhow::Error::msg)?;
                 connector.with_tls(options).secure_connect(servers).await
             }
             None => connector.connect(servers).await,
         };
         connected.map_err(|error| match error {
-            Error::NoHosts | Error::Timeout => self.nobody(),
-            Error::AuthFailed => format!("ZooKeeper at {servers} refuses the credentials"),
-            other => format!("ZooKeeper at {servers}: {other}"),
+            Error::NoHosts | Error::Timeout => anyhow!(self.nobody()),
+            Error::AuthFailed => anyhow!("ZooKeeper at {servers} refuses the credentials"),
+            other => anyhow!("ZooKeeper at {servers}: {other}"),
         })
     }
 

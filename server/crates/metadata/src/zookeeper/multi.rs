@@ -3,6 +3,7 @@
 use super::clock;
 use super::node::{CLOCK, encode};
 use super::session::{Link, OTHER_USER, QUOTA};
+use anyhow::{Context as _, anyhow};
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{CommitOutcome, Operation, Transaction, Version};
 use doyen_core::time::Stamp;
@@ -175,12 +176,11 @@ fn add(
     writer: &mut MultiWriter<'_>,
     transaction: &Transaction,
     operation: &Operation,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let path = link.root.record(operation.key());
     let options = CreateMode::Persistent.with_acls(link.acls());
     let data = |value: &str| {
-        encode(&transaction.id, value)
-            .ok_or_else(|| "the transaction's id has more than one line".to_owned())
+        encode(&transaction.id, value).context("the transaction's id has more than one line")
     };
     let added = match operation {
         Operation::Check { version, .. } => writer.add_check_version(&path, number(*version)?),
@@ -195,12 +195,12 @@ fn add(
             writer.add_delete(&path, version.map(number).transpose()?)
         }
     };
-    added.map_err(|error| error.to_string())
+    added.map_err(anyhow::Error::msg)
 }
 
 /// A version as ZooKeeper counts it; negative ones would mean "any".
-fn number(version: Version) -> Result<i32, String> {
-    i32::try_from(version.0).map_err(|_| format!("version {} is over the limit", version.0))
+fn number(version: Version) -> anyhow::Result<i32> {
+    i32::try_from(version.0).map_err(|_| anyhow!("version {} is over the limit", version.0))
 }
 
 impl Plan {
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_version_that_would_mean_any_is_refused() {
-        assert_eq!(number(Version(7)), Ok(7));
+        assert_eq!(number(Version(7)).unwrap(), 7);
         assert!(number(Version(u32::MAX)).is_err());
     }
 }

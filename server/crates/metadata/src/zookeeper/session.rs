@@ -13,6 +13,7 @@ use super::view::{Events, View};
 use super::watchers::Watchers;
 use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
 use crate::refusal::Refusal;
+use anyhow::{anyhow, bail};
 use doyen_core::store::transaction::Change;
 use doyen_support::retry::RetryPolicy;
 use serde::{Deserialize, Serialize};
@@ -157,7 +158,7 @@ impl Session {
                         None => return,
                     }
                 }
-                Ok(Err(reason)) => reason,
+                Ok(Err(error)) => error.to_string(),
                 Err(_) => format!(
                     "ZooKeeper at {} does not answer within {} s",
                     self.options.servers,
@@ -226,7 +227,7 @@ impl Session {
         let _ = self.changes.send(change);
     }
 
-    async fn connect(&self, silence: Duration) -> Result<(Client, Watchers, String), String> {
+    async fn connect(&self, silence: Duration) -> anyhow::Result<(Client, Watchers, String)> {
         let connector = Client::connector()
             .with_session_timeout(self.options.session_timeout)
             .with_connection_timeout(silence)
@@ -254,15 +255,15 @@ impl Session {
     }
 
     /// Sets the watches, makes what must be there, and learns the store's id and time.
-    async fn prepare(&self, client: &Client) -> Result<(Watchers, String), String> {
+    async fn prepare(&self, client: &Client) -> anyhow::Result<(Watchers, String)> {
         let watchers = Watchers::set(client, &self.options.watched, &self.root);
         let watchers = watchers.await.map_err(|error| match error {
-            Error::Unimplemented => format!(
+            Error::Unimplemented => anyhow!(
                 "ZooKeeper at {} is older than 3.6: it has no recursive watches, which Doyen \
                      needs; upgrade it to 3.6 or later",
                 self.options.servers
             ),
-            other => self.trouble("watching", &other),
+            other => anyhow!(self.trouble("watching", &other)),
         })?;
         if self.root.path() != "/" {
             let options = CreateMode::Persistent.with_acls(acls(self.options.login.is_some()));
@@ -276,18 +277,18 @@ impl Session {
                 made => made,
             };
             made.map_err(|error| match error {
-                Error::NoNode => format!(
+                Error::NoNode => anyhow!(
                     "the chroot of `{}` does not exist in ZooKeeper: create it, or correct \
                      `spark.jobserver.zookeeperdao.connection-string`",
                     self.options.servers
                 ),
-                other => self.trouble("creating", &other),
+                other => anyhow!(self.trouble("creating", &other)),
             })?;
         }
         let store_id = self.store_id(client).await?;
         self.ask_time(client)
             .await
-            .map_err(|error| self.trouble("writing into", &error))?;
+            .map_err(|error| anyhow!(self.trouble("writing into", &error)))?;
         Ok((watchers, store_id))
     }
 
@@ -305,7 +306,7 @@ impl Session {
     }
 
     /// Reads the store's id; the first process that comes makes it.
-    async fn store_id(&self, client: &Client) -> Result<String, String> {
+    async fn store_id(&self, client: &Client) -> anyhow::Result<String> {
         let path = self.root.own(STORE);
         let data = match client.get_data(&path).await {
             Err(Error::NoNode) => {
@@ -326,16 +327,16 @@ impl Session {
             }
             other => other.map(|(data, stat)| (data, Some(stat))),
         };
-        let (data, _) = data.map_err(|error| self.trouble("reading", &error))?;
+        let (data, _) = data.map_err(|error| anyhow!(self.trouble("reading", &error)))?;
         let mark: StoreMark = serde_json::from_slice(&data)
-            .map_err(|error| format!("node {path} of ZooKeeper is not Doyen's: {error}"))?;
+            .map_err(|error| anyhow!("node {path} of ZooKeeper is not Doyen's: {error}"))?;
         if mark.format > FORMAT {
-            return Err(format!(
+            bail!(
                 "the store in {} of ZooKeeper has format {}, and this release knows formats up to \
                  {FORMAT}: run the release that made it, or a newer one",
                 self.root.path(),
                 mark.format
-            ));
+            );
         }
         Ok(mark.id)
     }
@@ -395,7 +396,7 @@ impl Session {
                             view.end();
                             view = self.here(&client, &id, &events);
                         }
-                        Ok(Err(reason)) => return Some(reason),
+                        Ok(Err(error)) => return Some(error.to_string()),
                         Err(_) => return Some("ZooKeeper has not answered since the reconnect".to_owned()),
                     },
                     Noted::Over(reason) => return Some(reason),

@@ -97,7 +97,9 @@ async fn request_drop(
                 return Err(Error::unavailable(text));
             }
             let written = stores.write(&key, Some(found.version), Some(&record));
-            written.await.map_err(Error::StoreUnavailable)?;
+            written
+                .await
+                .map_err(|error| Error::StoreUnavailable(error.to_string()))?;
         }
         Ok(Some(key))
     };

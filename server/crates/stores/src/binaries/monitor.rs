@@ -1,5 +1,6 @@
 //! Whether a remote binary store is reachable, remembered so that `/readyz` need not wait for it.
 
+use anyhow::anyhow;
 use doyen_runtime::store::{BinaryError, Reach};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -35,7 +36,7 @@ impl Monitor {
                     Ok(outcome) => monitor.observe(&outcome),
                     Err(_) => {
                         let place = &monitor.place;
-                        monitor.record(Err(format!("{place}: no answer within {PROBE_TIMEOUT:?}")));
+                        monitor.record(Err(anyhow!("{place}: no answer within {PROBE_TIMEOUT:?}")));
                     }
                 }
                 drop(monitor);
@@ -47,12 +48,12 @@ impl Monitor {
     /// Records the outcome of a request.
     pub(super) fn observe<T>(&self, outcome: &Result<T, BinaryError>) {
         self.record(match outcome {
-            Err(BinaryError::Backend(error)) => Err(error.to_string()),
+            Err(BinaryError::Backend(error)) => Err(anyhow!("{error}")),
             _ => Ok(()),
         });
     }
 
-    fn record(&self, outcome: Result<(), String>) {
+    fn record(&self, outcome: anyhow::Result<()>) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let was_reached = *last == Some(Reach::Reached);
         match &outcome {
@@ -64,8 +65,8 @@ impl Monitor {
         }
         *last = Some(match (outcome, &*last) {
             (Ok(()), _) => Reach::Reached,
-            (Err(reason), None | Some(Reach::NotYet(_))) => Reach::NotYet(reason),
-            (Err(reason), Some(_)) => Reach::Lost(reason),
+            (Err(reason), None | Some(Reach::NotYet(_))) => Reach::NotYet(reason.to_string()),
+            (Err(reason), Some(_)) => Reach::Lost(reason.to_string()),
         });
     }
 

@@ -1,6 +1,6 @@
 //! Deletes what drivers published, as [`ReportCleanup`] decides.
 
-use super::{SharedStores, StoreResult, transaction_id};
+use super::{SharedStores, transaction_id};
 use doyen_core::jobs::retention::ReportCleanup;
 use doyen_support::task_runner::{request_of_storage, run_task};
 use std::time::Duration;
@@ -10,8 +10,9 @@ pub async fn clean_shard(
     stores: &SharedStores,
     shard: u8,
     retention: Duration,
-) -> StoreResult<usize> {
+) -> anyhow::Result<usize> {
     let mut cleanup = ReportCleanup::new(stores.layout.clone(), shard, retention, transaction_id());
     let perform = |request| request_of_storage(&*stores.binaries, &|| true, request);
-    run_task(&mut cleanup, &stores.metadata, perform).await
+    let outcome = run_task(&mut cleanup, &stores.metadata, perform).await;
+    outcome.map_err(anyhow::Error::msg)
 }

@@ -3,8 +3,9 @@
 //! New output is first stored in the record itself. When that is too much, the last segment is
 //! replaced by a longer one, until it is full. So a log that grows slowly leaves few objects.
 
+use super::SharedStores;
 use super::log::{LineIndex, LogRecord, SEGMENT_BYTES, count_line_feeds, note};
-use super::{SharedStores, StoreResult};
+use anyhow::bail;
 use bytes::Bytes;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::reports::Segment;
@@ -82,7 +83,7 @@ impl LogWriter {
         &mut self,
         mut next: impl FnMut() -> Vec<u8>,
         close: bool,
-    ) -> StoreResult<bool> {
+    ) -> anyhow::Result<bool> {
         if self.open.is_empty() {
             self.open = next();
         }
@@ -97,7 +98,7 @@ impl LogWriter {
         }
         let dry = self.store_segments(next, close).await;
         // Also without the binary store, readers get the beginning and learn that there is more.
-        self.write_record(close && dry == Ok(true)).await?;
+        self.write_record(close && matches!(dry, Ok(true))).await?;
         dry
     }
 
@@ -105,7 +106,7 @@ impl LogWriter {
         self.stores.layout.log(&self.owner)
     }
 
-    async fn read_record(&mut self) -> StoreResult<()> {
+    async fn read_record(&mut self) -> anyhow::Result<()> {
         let found = self.stores.read::<LogRecord>(&self.key()).await?;
         self.version = Some(found.as_ref().map(|found| found.version));
         let exists = found.is_some();
@@ -138,7 +139,7 @@ impl LogWriter {
         &mut self,
         mut next: impl FnMut() -> Vec<u8>,
         close: bool,
-    ) -> StoreResult<bool> {
+    ) -> anyhow::Result<bool> {
         let mut is_dry = false;
         for _ in 0..READS_PER_ROUND_MAX {
             while self.open.len() >= SEGMENT_BYTES {
@@ -166,7 +167,7 @@ impl LogWriter {
     }
 
     /// Stores the first `length` bytes of `open` as the last segment.
-    async fn store_open(&mut self, length: usize) -> StoreResult<()> {
+    async fn store_open(&mut self, length: usize) -> anyhow::Result<()> {
         let segment = Segment::new(
             self.attempt,
             self.open_start,
@@ -176,8 +177,8 @@ impl LogWriter {
         let name = segment.object(&self.owner);
         let put = self.stores.binaries.put(&name, content.boxed());
         match timeout(OBJECT_TIMEOUT, put).await {
-            Ok(stored) => stored.map_err(|error| error.to_string())?,
-            Err(_) => return Err("the binary store did not respond in time".into()),
+            Ok(stored) => stored.map_err(anyhow::Error::msg)?,
+            Err(_) => bail!("the binary store did not respond in time"),
         };
         if self.open_stored > 0 {
             self.obsolete.extend(self.segments.pop());
@@ -196,7 +197,7 @@ impl LogWriter {
         Ok(())
     }
 
-    async fn write_record(&mut self, closed: bool) -> StoreResult<()> {
+    async fn write_record(&mut self, closed: bool) -> anyhow::Result<()> {
         let (stored, tail) = self.open.split_at(self.open_stored);
         let tail_start = self.open_start + self.open_stored as u64;
         let record = LogRecord {

@@ -21,6 +21,7 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 
+use anyhow::anyhow;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::content::Record;
 use doyen_core::store::key::Key;
@@ -30,9 +31,6 @@ use doyen_core::store::transaction::{
 use doyen_core::store::{Versioned, decode, encode};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use std::sync::Arc;
-
-/// A store operation; the error is its reason, for logs.
-pub type StoreResult<T> = Result<T, String>;
 
 /// The shared stores of one cluster.
 #[derive(Clone)]
@@ -55,18 +53,18 @@ impl SharedStores {
         }
     }
 
-    async fn query(&self, query: Query) -> StoreResult<Snapshot> {
+    async fn query(&self, query: Query) -> anyhow::Result<Snapshot> {
         match self.metadata.read(query).await {
             ReadOutcome::Snapshot(found) => Ok(found),
-            ReadOutcome::Failed { reason } => Err(reason),
+            ReadOutcome::Failed { reason } => Err(anyhow!(reason)),
         }
     }
 
-    pub async fn read<T: Record>(&self, key: &Key) -> StoreResult<Option<Versioned<T>>> {
+    pub async fn read<T: Record>(&self, key: &Key) -> anyhow::Result<Option<Versioned<T>>> {
         let found = self.query(Query::keys([key.clone()])).await?;
         let stored = found.records.get(key);
         let record = stored.map(|stored| decode(key, "a driver's report", stored));
-        record.transpose().map_err(|error| error.to_string())
+        record.transpose().map_err(anyhow::Error::msg)
     }
 
     /// Creates, replaces or deletes a record, if it is still in the version `read` (`None`: absent).
@@ -76,7 +74,7 @@ impl SharedStores {
         key: &Key,
         read: Option<Version>,
         record: Option<&T>,
-    ) -> StoreResult<Option<Version>> {
+    ) -> anyhow::Result<Option<Version>> {
         let (empty, key) = (Transaction::new(transaction_id()), key.clone());
         let (transaction, version) = match (read, record.map(encode)) {
             (None, None) => return Ok(None),
@@ -86,9 +84,9 @@ impl SharedStores {
         };
         match self.metadata.commit(transaction).await {
             CommitOutcome::Committed { .. } => Ok(version),
-            CommitOutcome::Refused { .. } => Err("the record was changed meanwhile".into()),
-            CommitOutcome::Unknown => Err("the store did not respond in time".into()),
-            CommitOutcome::NotSent { reason } => Err(reason),
+            CommitOutcome::Refused { .. } => Err(anyhow!("the record was changed meanwhile")),
+            CommitOutcome::Unknown => Err(anyhow!("the store did not respond in time")),
+            CommitOutcome::NotSent { reason } => Err(anyhow!(reason)),
         }
     }
 }

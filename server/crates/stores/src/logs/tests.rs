@@ -27,7 +27,7 @@ fn writer(stores: &SharedStores, attempt: u64) -> LogWriter {
     LogWriter::new(stores.clone(), JOB.into(), IntentNumber(attempt), 1 << 20)
 }
 
-async fn ship(writer: &mut LogWriter, output: &[u8], close: bool) -> StoreResult<bool> {
+async fn ship(writer: &mut LogWriter, output: &[u8], close: bool) -> anyhow::Result<bool> {
     let mut output = output.to_vec();
     writer.ship(|| std::mem::take(&mut output), close).await
 }
@@ -50,7 +50,7 @@ async fn stored(stores: &SharedStores) -> (LogRecord, Vec<u8>) {
 async fn an_empty_log_needs_no_store() {
     let (stores, metadata) = stores();
     metadata.set_away(true);
-    assert_eq!(ship(&mut writer(&stores, 1), b"", true).await, Ok(true));
+    assert!(ship(&mut writer(&stores, 1), b"", true).await.unwrap());
 }
 
 #[tokio::test]
@@ -68,9 +68,9 @@ async fn a_log_keeps_its_end_in_few_objects_also_when_answers_are_lost() {
         if round % 2 == 0 {
             metadata.lose_next_answer();
             ship(&mut writer, &output, false).await.unwrap_err();
-            assert_eq!(ship(&mut writer, b"", false).await, Ok(true));
+            assert!(ship(&mut writer, b"", false).await.unwrap());
         } else {
-            assert_eq!(ship(&mut writer, &output, false).await, Ok(true));
+            assert!(ship(&mut writer, &output, false).await.unwrap());
         }
         let (log, bytes) = stored(&stores).await;
         assert_eq!(log.end(), all.len() as u64);
@@ -91,7 +91,7 @@ async fn a_later_attempt_continues_the_log_and_shuts_the_earlier_one_out() {
     ship(&mut first, b"one", false).await.unwrap();
     ship(&mut second, b"two", true).await.unwrap();
     ship(&mut first, b"late", true).await.unwrap_err();
-    assert_eq!(ship(&mut first, b"", true).await, Ok(true));
+    assert!(ship(&mut first, b"", true).await.unwrap());
     ship(&mut writer(&stores, 3), b"three", true).await.unwrap();
     assert_eq!(
         String::from_utf8(stored(&stores).await.1).unwrap(),
@@ -108,13 +108,19 @@ async fn a_log_is_deleted_after_its_job_and_not_before() {
         .unwrap();
     let job = stores.layout.done(&JobId::new(JOB));
     let version = stores.write(&job, None, Some(&0)).await.unwrap();
-    assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(0));
+    assert_eq!(
+        clean_shard(&stores, SHARD, Duration::ZERO).await.unwrap(),
+        0
+    );
 
     assert_eq!(stores.binaries.list().await.unwrap().len(), 2);
 
     stores.write::<u8>(&job, version, None).await.unwrap();
-    assert_eq!(clean_shard(&stores, SHARD, Duration::ZERO).await, Ok(1));
+    assert_eq!(
+        clean_shard(&stores, SHARD, Duration::ZERO).await.unwrap(),
+        1
+    );
     assert!(stores.binaries.list().await.unwrap().is_empty());
     let key = stores.layout.log(JOB);
-    assert_eq!(stores.read::<LogRecord>(&key).await, Ok(None));
+    assert_eq!(stores.read::<LogRecord>(&key).await.unwrap(), None);
 }

@@ -2,10 +2,11 @@
 //! is allocated here is bounded by a multiple of [`PIECE_BYTES_MAX`].
 
 use super::PIECE_BYTES_MAX;
+use anyhow::{Context as _, anyhow};
 use arrow_array::RecordBatch;
 use arrow_buffer::Buffer;
 use arrow_ipc::Message;
-use arrow_schema::{DataType, TimeUnit};
+use arrow_schema::{ArrowError, DataType, TimeUnit};
 use flatbuffers::VerifierOptions;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,55 +24,54 @@ const TABLES_MAX: usize = 100_000;
 ///
 /// # Errors
 /// What is wrong with the piece.
-pub fn decode(piece: Vec<u8>, rows: u64) -> Result<RecordBatch, String> {
+pub fn decode(piece: Vec<u8>, rows: u64) -> anyhow::Result<RecordBatch> {
     let piece = Buffer::from_vec(piece);
     let (first, schema_end) = message(&piece, 0)?;
-    let schema = first.header_as_schema().ok_or("it has no schema")?;
-    let schema = arrow_ipc::convert::try_fb_to_schema(schema).map_err(|error| error.to_string())?;
+    let schema = first.header_as_schema().context("it has no schema")?;
+    let schema = arrow_ipc::convert::try_fb_to_schema(schema).map_err(anyhow::Error::msg)?;
     (schema.fields().iter()).try_for_each(|field| check_type(field.data_type()))?;
     let (second, body_start) = message(&piece, schema_end)?;
-    let batch = second.header_as_record_batch().ok_or("it has no batch")?;
+    let batch = second.header_as_record_batch().context("it has no batch")?;
     let body = piece.slice(body_start);
     check_sizes(&batch, body.len() as u64, rows)?;
     let (schema, version) = (Arc::new(schema), second.version());
     let read = |columns: Option<&[usize]>| {
         let (schema, dictionaries) = (Arc::clone(&schema), HashMap::new());
         arrow_ipc::reader::read_record_batch(&body, batch, schema, &dictionaries, columns, &version)
-            .map_err(|error| error.to_string())
     };
     read(None).map_err(|error| {
-        let is_not_utf8 = |error: &str| error.contains("UTF8");
+        let is_not_utf8 = |error: &ArrowError| error.to_string().contains("UTF8");
         let mut columns = (schema.fields().iter().enumerate()).take_while(|_| is_not_utf8(&error));
         match columns.find(|(at, _)| read(Some(&[*at])).is_err_and(|why| is_not_utf8(&why))) {
-            Some((_, column)) => format!(
+            Some((_, column)) => anyhow!(
                 "the column {} has a string that is not UTF-8: cast it to binary in the query",
                 column.name()
             ),
-            None => error.clone(),
+            None => anyhow!("{error}"),
         }
     })
 }
 
 /// The message at this offset, and where its body begins.
-fn message(piece: &[u8], at: usize) -> Result<(Message<'_>, usize), String> {
+fn message(piece: &[u8], at: usize) -> anyhow::Result<(Message<'_>, usize)> {
     let framed = || {
         let rest = piece.get(at..)?.strip_prefix(&CONTINUATION)?;
         let (length, rest) = rest.split_first_chunk()?;
         rest.get(..usize::try_from(u32::from_le_bytes(*length)).ok()?)
     };
-    let bytes = framed().ok_or("it is cut off, or is not Arrow")?;
+    let bytes = framed().context("it is cut off, or is not Arrow")?;
     let limits = VerifierOptions {
         max_tables: TABLES_MAX,
         max_apparent_size: MESSAGE_BYTES_MAX,
         ..VerifierOptions::default()
     };
     let message = arrow_ipc::root_as_message_with_opts(&limits, bytes);
-    let message = message.map_err(|error| format!("its schema or header is invalid: {error}"))?;
+    let message = message.map_err(|error| anyhow!("its schema or header is invalid: {error}"))?;
     Ok((message, at + 8 + bytes.len()))
 }
 
 /// Admits the types that [`super::values`] can write.
-fn check_type(data_type: &DataType) -> Result<(), String> {
+fn check_type(data_type: &DataType) -> anyhow::Result<()> {
     match data_type {
         DataType::Null
         | DataType::Boolean
@@ -92,24 +92,24 @@ fn check_type(data_type: &DataType) -> Result<(), String> {
         DataType::Struct(fields) => {
             (fields.iter()).try_for_each(|field| check_type(field.data_type()))
         }
-        other => Err(format!("it has values of the unknown type {other}")),
+        other => Err(anyhow!("it has values of the unknown type {other}")),
     }
 }
 
-fn check_sizes(batch: &arrow_ipc::RecordBatch<'_>, body: u64, rows: u64) -> Result<(), String> {
+fn check_sizes(batch: &arrow_ipc::RecordBatch<'_>, body: u64, rows: u64) -> anyhow::Result<()> {
     let add = |sum: u64, size: i64| sum.checked_add(u64::try_from(size).ok()?);
     let buffers = batch.buffers().into_iter().flatten();
     let bytes = buffers.map(|buffer| buffer.length()).try_fold(0, add);
     let nodes = batch.nodes().into_iter().flatten();
     let values = nodes.map(|node| node.length()).try_fold(rows, add);
     if u64::try_from(batch.length()) != Ok(rows) {
-        Err(format!("it has {} rows, not {rows}", batch.length()))
+        Err(anyhow!("it has {} rows, not {rows}", batch.length()))
     } else if batch.compression().is_some() {
-        Err("it is compressed".to_owned())
+        Err(anyhow!("it is compressed"))
     } else if bytes.is_none_or(|bytes| bytes > body) {
-        Err("its buffers are larger than its body".to_owned())
+        Err(anyhow!("its buffers are larger than its body"))
     } else if values.is_none_or(|values| values > VALUES_MAX) {
-        Err(format!("it has more than {VALUES_MAX} values"))
+        Err(anyhow!("it has more than {VALUES_MAX} values"))
     } else {
         Ok(())
     }

@@ -94,12 +94,16 @@ fn text_comes_in_chunks_that_join_to_one_document() {
 
 #[test]
 fn a_small_piece_cannot_stand_for_unlimited_memory() {
-    let error = decode(piece(&nulls_in_one_row(1 << 30)), 1).unwrap_err();
+    let error = decode(piece(&nulls_in_one_row(1 << 30)), 1)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("values"), "{error}");
     let batch = decode(piece(&nulls_in_one_row(1 << 23)), 1).unwrap();
     let error = chunks(Format::Json, &batch).unwrap_err().to_string();
     assert!(error.contains("format=arrow"), "{error}");
-    let error = decode(piece(&column(UInt8Array::from(vec![1]))), 1).unwrap_err();
+    let error = decode(piece(&column(UInt8Array::from(vec![1]))), 1)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("unknown type"), "{error}");
 }
 
@@ -107,7 +111,12 @@ fn a_small_piece_cannot_stand_for_unlimited_memory() {
 #[test]
 fn a_damaged_piece_is_refused_or_has_as_many_rows_as_it_should() {
     let whole = piece(&column(StringArray::from(vec![Some("ab"), None])));
-    assert!(decode(whole.clone(), 3).unwrap_err().contains("not 3"));
+    assert!(
+        decode(whole.clone(), 3)
+            .unwrap_err()
+            .to_string()
+            .contains("not 3")
+    );
     let mut refused = 0;
     for at in 0..whole.len() {
         let changed = [0x00, 0x01, 0x7F, 0xFF].map(|byte| {

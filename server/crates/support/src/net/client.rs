@@ -2,6 +2,7 @@
 
 use super::tls::pem::authorities;
 use crate::errors::{has_cause, root_cause, with_causes};
+use anyhow::anyhow;
 use reqwest::{Certificate, Client, ClientBuilder, Response, redirect};
 use rustls::CertificateError;
 use std::path::{Path, PathBuf};
@@ -77,11 +78,11 @@ impl LazyClient {
         }
     }
 
-    pub async fn get(&self) -> Result<&Client, String> {
+    pub async fn get(&self) -> anyhow::Result<&Client> {
         let build = || async {
             let (ca_file, configure) = (self.ca_file.clone(), self.configure);
             let built = tokio::task::spawn_blocking(move || build(ca_file.as_deref(), configure));
-            built.await.map_err(|error| error.to_string())?
+            built.await?
         };
         self.client.get_or_try_init(build).await
     }
@@ -90,10 +91,10 @@ impl LazyClient {
 fn build(
     ca_file: Option<&Path>,
     configure: fn(ClientBuilder) -> ClientBuilder,
-) -> Result<Client, String> {
+) -> anyhow::Result<Client> {
     let own = ca_file.map(authorities).transpose();
-    let own = own.map_err(|why| format!("{CA_FILE}: {why}"))?;
-    for_web(own.unwrap_or_default(), configure).map_err(describe)
+    let own = own.map_err(|why| anyhow!("{CA_FILE}: {why}"))?;
+    for_web(own.unwrap_or_default(), configure).map_err(|error| anyhow!(describe(error)))
 }
 
 /// Why the body of a response was not read.

@@ -3,6 +3,7 @@
 use super::client::{self, BodyError, Proxy, Trust};
 use super::tls::verifier::Verifier;
 use super::tls::{pem, provider};
+use anyhow::{anyhow, bail};
 use reqwest::{StatusCode, redirect};
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
@@ -16,16 +17,16 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 const CA_BUNDLE: &str = "CURL_CA_BUNDLE";
 
 /// The content of an `http:`, `https:` or `file:` URL. The caller verifies its checksum.
-pub async fn download(url: &Url) -> Result<Vec<u8>, String> {
+pub async fn download(url: &Url) -> anyhow::Result<Vec<u8>> {
     match url.scheme() {
         "http" | "https" => get(url, proxy()).await,
         "file" => {
-            let path = url.to_file_path().map_err(|()| "expected file:///PATH")?;
-            tokio::fs::read(path)
-                .await
-                .map_err(|error| error.to_string())
+            let path = url
+                .to_file_path()
+                .map_err(|()| anyhow!("expected file:///PATH"))?;
+            Ok(tokio::fs::read(path).await?)
         }
-        _ => Err("expected an https:, http: or file: URL".to_owned()),
+        _ => Err(anyhow!("expected an https:, http: or file: URL")),
     }
 }
 
@@ -47,12 +48,12 @@ fn proxy() -> Proxy {
 }
 
 /// The system's authorities, and the bundle if it is needed.
-fn trust(reads_bundle: bool) -> Result<Trust, String> {
+fn trust(reads_bundle: bool) -> anyhow::Result<Trust> {
     let mut trusted = rustls_native_certs::load_native_certs().certs;
     if let Some(file) = std::env::var_os(CA_BUNDLE).filter(|file| reads_bundle && !file.is_empty())
     {
         trusted
-            .extend(pem::certificates(file.as_ref()).map_err(|why| format!("{CA_BUNDLE}: {why}"))?);
+            .extend(pem::certificates(file.as_ref()).map_err(|why| anyhow!("{CA_BUNDLE}: {why}"))?);
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
@@ -63,13 +64,18 @@ fn trust(reads_bundle: bool) -> Result<Trust, String> {
     };
     let config =
         ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let config = config.map_err(|error| error.to_string())?.dangerous();
+    let config = config?.dangerous();
     let config = config.with_custom_certificate_verifier(Arc::new(verifier));
     Ok(Trust::Custom(Box::new(config.with_no_client_auth())))
 }
 
-async fn get(url: &Url, proxy: Proxy) -> Result<Vec<u8>, String> {
-    let failed = |error| client::describe_with(error, "the file that SSL_CERT_FILE names");
+async fn get(url: &Url, proxy: Proxy) -> anyhow::Result<Vec<u8>> {
+    let failed = |error| {
+        anyhow!(client::describe_with(
+            error,
+            "the file that SSL_CERT_FILE names"
+        ))
+    };
     let trust = trust(url.scheme() == "https")?;
     let client = client::builder(trust, proxy).user_agent(client::USER_AGENT);
     let client = client.redirect(redirect::Policy::default()).referer(false);
@@ -77,12 +83,12 @@ async fn get(url: &Url, proxy: Proxy) -> Result<Vec<u8>, String> {
     let request = client.build().map_err(failed)?.get(url.clone());
     let mut response = request.send().await.map_err(failed)?;
     if response.status() != StatusCode::OK {
-        return Err(format!("the server answers {}", response.status()));
+        bail!("the server answers {}", response.status());
     }
     let body = client::read_body(&mut response, BYTES_MAX).await;
     body.map_err(|error| match error {
         BodyError::Transport(error) => failed(error),
-        BodyError::TooLarge(_) => error.to_string(),
+        BodyError::TooLarge(_) => anyhow!("{error}"),
     })
 }
 
@@ -99,7 +105,7 @@ mod tests {
             format!("HTTP/1.1 302 Found\r\nlocation: {target}\r\ncontent-length: 0\r\n\r\n");
         assert_eq!(fetch(&moved).await.unwrap(), b"jar");
         let missing = fetch("HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n").await;
-        assert!(missing.unwrap_err().contains("404"));
+        assert!(missing.unwrap_err().to_string().contains("404"));
         let truncated = fetch("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\njar").await;
         assert!(truncated.is_err());
     }

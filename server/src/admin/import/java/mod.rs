@@ -7,7 +7,7 @@
 mod stream;
 
 use serde_json::{Map, Value};
-use stream::{DEPTH_MAX, HEADER, Node, Object, damaged, too_deep, truncated, unsupported};
+use stream::{DEPTH_MAX, DecodeError, HEADER, Node, Object};
 
 /// The most JSON of one result, roughly. References let a small stream stand for any amount.
 const JSON_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -15,10 +15,10 @@ const JSON_BYTES_MAX: usize = 128 * 1024 * 1024;
 const VALUE_BYTES: usize = 16;
 
 /// The JSON text of a stored result; the error says why there is none.
-pub(super) fn to_json(stored: &[u8]) -> Result<String, String> {
+pub(super) fn to_json(stored: &[u8]) -> Result<String, DecodeError> {
     let node = match stored.strip_prefix(&HEADER) {
         Some(body) => stream::read(body)?,
-        None if HEADER.starts_with(stored) => return Err(truncated()),
+        None if HEADER.starts_with(stored) => return Err(DecodeError::Truncated),
         // A result that is a byte array is stored as it is.
         None => {
             let shown = |byte: &u8| Node::Text(byte.cast_signed().to_string().into());
@@ -44,16 +44,16 @@ struct Converter {
 }
 
 impl Converter {
-    fn convert(&mut self, node: &Node, depth: usize) -> Result<Value, String> {
+    fn convert(&mut self, node: &Node, depth: usize) -> Result<Value, DecodeError> {
         let text_bytes = if let Node::Text(text) = node {
             text.len()
         } else {
             0
         };
         let left = self.bytes_left.checked_sub(VALUE_BYTES + text_bytes);
-        self.bytes_left = left.ok_or("it is too large as JSON")?;
+        self.bytes_left = left.ok_or(DecodeError::TooLarge)?;
         if depth > DEPTH_MAX {
-            return Err(too_deep());
+            return Err(DecodeError::TooDeep);
         }
         let depth = depth + 1;
         Ok(match node {
@@ -68,21 +68,21 @@ impl Converter {
                 Shape::List(elements) => self.list(&elements, depth)?,
                 Shape::Map(entries) => self.map(&entries, depth)?,
             },
-            Node::Cycle => return Err("it contains itself".to_owned()),
-            Node::Class(_) => return Err(damaged()),
+            Node::Cycle => return Err(DecodeError::Cycle),
+            Node::Class(_) => return Err(DecodeError::Damaged),
         })
     }
 
-    fn list(&mut self, elements: &[Node], depth: usize) -> Result<Value, String> {
+    fn list(&mut self, elements: &[Node], depth: usize) -> Result<Value, DecodeError> {
         let values = elements.iter().map(|node| self.convert(node, depth));
         values.collect()
     }
 
-    fn map(&mut self, entries: &[Node], depth: usize) -> Result<Value, String> {
+    fn map(&mut self, entries: &[Node], depth: usize) -> Result<Value, DecodeError> {
         let mut map = Map::new();
         for entry in entries.chunks(2) {
             let [key, value] = entry else {
-                return Err(damaged());
+                return Err(DecodeError::Damaged);
             };
             let key = match key {
                 Node::Object(symbol) if &*symbol.class == "scala.Symbol" => field(symbol, "name")?,
@@ -91,7 +91,7 @@ impl Converter {
             let key = match self.convert(&key, depth)? {
                 Value::String(text) => text,
                 Value::Array(_) | Value::Object(_) => {
-                    return Err(unsupported("map with structured keys"));
+                    return Err(DecodeError::unsupported("map with structured keys"));
                 }
                 plain => plain.to_string(),
             };
@@ -101,7 +101,7 @@ impl Converter {
     }
 }
 
-fn shape(object: &Object) -> Result<Shape, String> {
+fn shape(object: &Object) -> Result<Shape, DecodeError> {
     let class = &*object.class;
     let same = |name| field(object, name).map(Shape::Same);
     let extra = || object.extra.clone();
@@ -128,9 +128,14 @@ fn shape(object: &Object) -> Result<Shape, String> {
                 field(object, "value").or_else(|_| field(object, "x"))?,
             ]),
             // The last object marks the end.
-            "immutable.List$SerializationProxy" => {
-                Shape::List(object.extra.split_last().ok_or_else(damaged)?.1.to_vec())
-            }
+            "immutable.List$SerializationProxy" => Shape::List(
+                object
+                    .extra
+                    .split_last()
+                    .ok_or(DecodeError::Damaged)?
+                    .1
+                    .to_vec(),
+            ),
             "immutable.Vector" => Shape::List(vector(object)?),
             "mutable.ArrayBuffer" => {
                 let (array, size) = (field(object, "array")?, index(object, "size0")?);
@@ -147,51 +152,54 @@ fn shape(object: &Object) -> Result<Shape, String> {
                     .map_while(|n| field(object, &format!("_{n}")).ok())
                     .collect(),
             ),
-            _ => return Err(unsupported(class)),
+            _ => return Err(DecodeError::unsupported(class)),
         },
     )
 }
 
 /// A field by its name in Scala, which may become `package$Class$$name` or, in a specialized
 /// subclass, `name$mcI$sp`. A subclass's field wins.
-fn field(object: &Object, name: &str) -> Result<Node, String> {
+fn field(object: &Object, name: &str) -> Result<Node, DecodeError> {
     let is_meant = |mangled: &str| {
         let own = mangled.rsplit("$$").next().unwrap_or(mangled);
         own.split('$').next() == Some(name)
     };
     let found = object.fields.iter().rfind(|(found, _)| is_meant(found));
-    let missing = || unsupported(&object.class);
+    let missing = || DecodeError::unsupported(&object.class);
     found.map(|(_, value)| value.clone()).ok_or_else(missing)
 }
 
-fn index(object: &Object, name: &str) -> Result<usize, String> {
+fn index(object: &Object, name: &str) -> Result<usize, DecodeError> {
     match field(object, name)? {
-        Node::Integer(value) => usize::try_from(value).map_err(|_| damaged()),
-        _ => Err(damaged()),
+        Node::Integer(value) => usize::try_from(value).map_err(|_| DecodeError::Damaged),
+        _ => Err(DecodeError::Damaged),
     }
 }
 
-fn element(array: &Node, at: usize) -> Result<Node, String> {
+fn element(array: &Node, at: usize) -> Result<Node, DecodeError> {
     match array {
-        Node::Array(elements) => elements.get(at).cloned().ok_or_else(damaged),
-        _ => Err(damaged()),
+        Node::Array(elements) => elements.get(at).cloned().ok_or(DecodeError::Damaged),
+        _ => Err(DecodeError::Damaged),
     }
 }
 
 /// A vector is a tree of arrays with 32 slots. `display<N>` is the node of height N on the way to
 /// the element `focus`, and may be newer than what its parent refers to.
-fn vector(object: &Object) -> Result<Vec<Node>, String> {
+fn vector(object: &Object) -> Result<Vec<Node>, DecodeError> {
     const BITS: u32 = 5;
     let focus = index(object, "focus")?;
     let displays = (0..6).map(|height| field(object, &format!("display{height}")));
     let displays = displays.collect::<Result<Vec<_>, _>>()?;
     let range = index(object, "startIndex")?..index(object, "endIndex")?;
     if range.len() > JSON_BYTES_MAX / VALUE_BYTES {
-        return Err("it is too large as JSON".to_owned());
+        return Err(DecodeError::TooLarge);
     }
     let find = |at: usize| {
         let height = (at ^ focus).checked_ilog2().unwrap_or(0) / BITS;
-        let top = displays.get(height as usize).ok_or_else(damaged)?.clone();
+        let top = displays
+            .get(height as usize)
+            .ok_or(DecodeError::Damaged)?
+            .clone();
         let mut slots = (0..=height).rev().map(|level| (at >> (level * BITS)) % 32);
         slots.try_fold(top, |node, slot| element(&node, slot))
     };
@@ -217,7 +225,7 @@ mod tests {
         for (expected, stored) in samples() {
             match (expected.strip_prefix('!'), to_json(&stored)) {
                 (None, Ok(json)) => assert_eq!(parse(&json), parse(expected)),
-                (Some(part), Err(error)) => assert!(error.contains(part), "{error}"),
+                (Some(part), Err(error)) => assert!(error.to_string().contains(part), "{error}"),
                 (_, outcome) => panic!("{expected}: {outcome:?}"),
             }
         }
@@ -243,14 +251,14 @@ mod tests {
             };
             stored.extend([&[0x75][..], &reference(0), &[0, 0, 0, 1], &element].concat());
         }
-        assert_eq!(to_json(&stored), Err(too_deep()));
+        assert_eq!(to_json(&stored), Err(DecodeError::TooDeep));
     }
 
     #[test]
     fn a_half_written_result_is_refused_and_a_damaged_one_does_not_panic() {
         for (_, stored) in samples() {
             for at in 0..stored.len() {
-                assert_eq!(to_json(&stored[..at]), Err(truncated()));
+                assert_eq!(to_json(&stored[..at]), Err(DecodeError::Truncated));
                 let mut damaged = stored.clone();
                 damaged[at] ^= 0x03;
                 let _ = to_json(&damaged);

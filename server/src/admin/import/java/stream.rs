@@ -24,6 +24,30 @@ const TC_ENUM: u8 = 0x7E;
 const SC_WRITE_METHOD: u8 = 0x01;
 const SC_EXTERNALIZABLE: u8 = 0x04;
 
+/// Why a stored value cannot be converted to JSON.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(in crate::admin::import) enum DecodeError {
+    #[error("it is truncated")]
+    Truncated,
+    #[error("it is damaged, or uses a part of Java serialization that is not supported")]
+    Damaged,
+    #[error("it is nested more than {DEPTH_MAX} deep")]
+    TooDeep,
+    #[error("it is too large as JSON")]
+    TooLarge,
+    #[error("it contains itself")]
+    Cycle,
+    #[error("it holds a {class}, which only the JVM can convert")]
+    Unsupported { class: String },
+}
+
+impl DecodeError {
+    pub(super) fn unsupported(class: &str) -> Self {
+        let class = class.to_owned();
+        Self::Unsupported { class }
+    }
+}
+
 /// A value of the stream. Cloning is cheap.
 #[derive(Clone)]
 pub(super) enum Node {
@@ -61,7 +85,7 @@ pub(super) struct Class {
 }
 
 /// The first object of a stream, given without its header.
-pub(super) fn read(bytes: &[u8]) -> Result<Node, String> {
+pub(super) fn read(bytes: &[u8]) -> Result<Node, DecodeError> {
     let mut reader = Reader {
         bytes,
         handles: Vec::new(),
@@ -79,7 +103,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn node(&mut self, depth: usize) -> Result<Node, String> {
+    fn node(&mut self, depth: usize) -> Result<Node, DecodeError> {
         self.reach(depth)?;
         let own_depth = depth;
         let depth = depth + 1;
@@ -88,7 +112,7 @@ impl<'a> Reader<'a> {
             TC_REFERENCE => {
                 let index = self.length::<4>()?.checked_sub(FIRST_HANDLE);
                 let node = index.and_then(|index| self.handles.get(index));
-                let (node, height) = node.cloned().ok_or_else(damaged)?;
+                let (node, height) = node.cloned().ok_or(DecodeError::Damaged)?;
                 // References can chain values to any depth, and dropping them is recursive too.
                 self.reach(own_depth + height)?;
                 Ok(node)
@@ -98,7 +122,7 @@ impl<'a> Reader<'a> {
             TC_CLASSDESC => self.with_handle(own_depth, |this| this.class(depth)),
             tag @ (TC_OBJECT | TC_ARRAY | TC_ENUM) => {
                 let Node::Class(class) = self.node(depth)? else {
-                    return Err(damaged());
+                    return Err(DecodeError::Damaged);
                 };
                 self.with_handle(own_depth, |this| match tag {
                     TC_OBJECT => this.object(&class, depth),
@@ -106,14 +130,14 @@ impl<'a> Reader<'a> {
                     _ => this.node(depth),
                 })
             }
-            _ => Err(damaged()),
+            _ => Err(DecodeError::Damaged),
         }
     }
 
-    fn reach(&mut self, depth: usize) -> Result<(), String> {
+    fn reach(&mut self, depth: usize) -> Result<(), DecodeError> {
         self.deepest = self.deepest.max(depth);
         match depth > DEPTH_MAX {
-            true => Err(too_deep()),
+            true => Err(DecodeError::TooDeep),
             false => Ok(()),
         }
     }
@@ -122,8 +146,8 @@ impl<'a> Reader<'a> {
     fn with_handle(
         &mut self,
         depth: usize,
-        read: impl FnOnce(&mut Self) -> Result<Node, String>,
-    ) -> Result<Node, String> {
+        read: impl FnOnce(&mut Self) -> Result<Node, DecodeError>,
+    ) -> Result<Node, DecodeError> {
         let handle = self.handles.len();
         self.handles.push((Node::Cycle, 0));
         let outside = std::mem::replace(&mut self.deepest, depth);
@@ -133,7 +157,7 @@ impl<'a> Reader<'a> {
         Ok(node)
     }
 
-    fn class(&mut self, depth: usize) -> Result<Node, String> {
+    fn class(&mut self, depth: usize) -> Result<Node, DecodeError> {
         let name = self.text::<2>()?;
         let _serial_version = self.take(8)?;
         let flags = self.byte()?;
@@ -149,7 +173,7 @@ impl<'a> Reader<'a> {
         let parent = match self.node(depth)? {
             Node::Class(parent) if parent.height < DEPTH_MAX => Some(parent),
             Node::Null => None,
-            _ => return Err(damaged()),
+            _ => return Err(DecodeError::Damaged),
         };
         Ok(Node::Class(Rc::new(Class {
             name,
@@ -160,9 +184,9 @@ impl<'a> Reader<'a> {
         })))
     }
 
-    fn object(&mut self, class: &Class, depth: usize) -> Result<Node, String> {
+    fn object(&mut self, class: &Class, depth: usize) -> Result<Node, DecodeError> {
         if class.flags & SC_EXTERNALIZABLE != 0 {
-            return Err(unsupported(&class.name));
+            return Err(DecodeError::unsupported(&class.name));
         }
         let mut object = Object {
             class: Rc::clone(&class.name),
@@ -183,15 +207,15 @@ impl<'a> Reader<'a> {
         Ok(Node::Object(Rc::new(object)))
     }
 
-    fn array(&mut self, class: &Class, depth: usize) -> Result<Node, String> {
+    fn array(&mut self, class: &Class, depth: usize) -> Result<Node, DecodeError> {
         // The name is `[` and the type code of the elements.
-        let code = *class.name.as_bytes().get(1).ok_or_else(damaged)?;
+        let code = *class.name.as_bytes().get(1).ok_or(DecodeError::Damaged)?;
         let elements = (0..self.length::<4>()?).map(|_| self.value(code, depth));
         elements.collect::<Result<_, _>>().map(Node::Array)
     }
 
     /// The objects up to the end of a block. Raw data between them, such as counts, is skipped.
-    fn annotation(&mut self, depth: usize) -> Result<Vec<Node>, String> {
+    fn annotation(&mut self, depth: usize) -> Result<Vec<Node>, DecodeError> {
         let mut nodes = Vec::new();
         loop {
             let before = self.bytes;
@@ -209,7 +233,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn value(&mut self, code: u8, depth: usize) -> Result<Node, String> {
+    fn value(&mut self, code: u8, depth: usize) -> Result<Node, DecodeError> {
         let text = |text: String| Node::Text(text.into());
         Ok(match code {
             b'Z' => Node::Boolean(self.byte()? != 0),
@@ -223,12 +247,12 @@ impl<'a> Reader<'a> {
             b'F' => Node::Float(f32::from_be_bytes(self.fixed()?).into()),
             b'D' => Node::Float(f64::from_be_bytes(self.fixed()?)),
             b'L' | b'[' => self.node(depth)?,
-            _ => return Err(damaged()),
+            _ => return Err(DecodeError::Damaged),
         })
     }
 
     /// A length of `N` bytes, then modified UTF-8: each UTF-16 unit in one to three bytes.
-    fn text<const N: usize>(&mut self) -> Result<Rc<str>, String> {
+    fn text<const N: usize>(&mut self) -> Result<Rc<str>, DecodeError> {
         let length = self.length::<N>()?;
         let mut units: Vec<u16> = Vec::new();
         for byte in self.take(length)?.iter().copied().map(u16::from) {
@@ -236,44 +260,31 @@ impl<'a> Reader<'a> {
                 (0x00..=0x7F, _) => units.push(byte),
                 (0x80..=0xBF, Some(unit)) => *unit = *unit << 6 | byte & 0x3F,
                 (0xC0..=0xEF, _) => units.push(byte & 0x1F),
-                _ => return Err(damaged()),
+                _ => return Err(DecodeError::Damaged),
             }
         }
         Ok(String::from_utf16_lossy(&units).into())
     }
 
-    fn length<const N: usize>(&mut self) -> Result<usize, String> {
+    fn length<const N: usize>(&mut self) -> Result<usize, DecodeError> {
         let bytes = self.take(N)?.iter();
         Ok(bytes.fold(0, |length, byte| length << 8 | usize::from(*byte)))
     }
 
-    fn byte(&mut self) -> Result<u8, String> {
+    fn byte(&mut self) -> Result<u8, DecodeError> {
         self.fixed().map(u8::from_be_bytes)
     }
 
-    fn fixed<const N: usize>(&mut self) -> Result<[u8; N], String> {
-        self.take(N)?.try_into().map_err(|_| damaged())
+    fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        self.take(N)?.try_into().map_err(|_| DecodeError::Damaged)
     }
 
-    fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
-        let (taken, rest) = self.bytes.split_at_checked(count).ok_or_else(truncated)?;
+    fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
+        let (taken, rest) = self
+            .bytes
+            .split_at_checked(count)
+            .ok_or(DecodeError::Truncated)?;
         self.bytes = rest;
         Ok(taken)
     }
-}
-
-pub(super) fn truncated() -> String {
-    "it is truncated".to_owned()
-}
-
-pub(super) fn damaged() -> String {
-    "it is damaged, or uses a part of Java serialization that is not supported".to_owned()
-}
-
-pub(super) fn too_deep() -> String {
-    format!("it is nested more than {DEPTH_MAX} deep")
-}
-
-pub(super) fn unsupported(class: &str) -> String {
-    format!("it holds a {class}, which only the JVM can convert")
 }

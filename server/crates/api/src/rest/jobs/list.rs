@@ -87,5 +87,5 @@ fn cursor(query: &Params) -> Result<Option<Uuid>, Failure> {
 
 fn time(query: &Params, name: &str) -> Result<Option<Stamp>, Failure> {
     let moment = query.get(name).map(typed_time::moment).transpose();
-    moment.map_err(|reason| reply::bad_parameter(name, &reason).into())
+    moment.map_err(|reason| reply::bad_parameter(name, &reason.to_string()).into())
 }

@@ -304,9 +304,10 @@ fn table(
 fn granted(list: &Value, roles: &BTreeMap<String, Permissions>) -> Result<Permissions, String> {
     let names = texts(list).ok_or("expected a list, e.g. [\"jobs\", \"contexts:read\"]")?;
     let of_name = |name| {
-        roles
-            .get(name)
-            .map_or_else(|| Permissions::parse(name), |role| Ok(*role))
+        roles.get(name).map_or_else(
+            || Permissions::parse(name).map_err(|error| error.to_string()),
+            |role| Ok(*role),
+        )
     };
     names.into_iter().map(of_name).collect()
 }

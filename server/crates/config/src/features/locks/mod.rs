@@ -85,7 +85,7 @@ impl Locks {
         let names = logins.names_at_start();
         for (name, role) in &self.roles {
             let problem = if access.logins.is_on() {
-                names.check_role(name).err()
+                names.check_role(name).err().map(|error| error.to_string())
             } else {
                 Some(
                     "roles need authentication: turn on a login, or use doyen.locks.default".into(),

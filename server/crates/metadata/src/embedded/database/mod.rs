@@ -3,6 +3,7 @@
 use super::StoreError;
 use super::frame::ANSWER_BYTES_MAX;
 use crate::split;
+use anyhow::anyhow;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::over_bounds;
 use doyen_core::store::transaction::{
@@ -126,7 +127,9 @@ impl Database {
         let stamp = self.tick();
         match self.find(query, stamp) {
             Ok(Ok(snapshot)) => ReadOutcome::Snapshot(snapshot),
-            Ok(Err(reason)) => ReadOutcome::Failed { reason },
+            Ok(Err(error)) => ReadOutcome::Failed {
+                reason: error.to_string(),
+            },
             Err(e) => ReadOutcome::Failed {
                 reason: format!("reading `{}` failed: {e}", self.path.display()),
             },
@@ -299,7 +302,7 @@ impl Database {
     }
 
     /// What the query finds, or why the answer would be too large.
-    fn find(&self, query: &Query, stamp: Stamp) -> rusqlite::Result<Result<Snapshot, String>> {
+    fn find(&self, query: &Query, stamp: Stamp) -> rusqlite::Result<anyhow::Result<Snapshot>> {
         let mut snapshot = Snapshot {
             stamp,
             ..Snapshot::default()
@@ -325,7 +328,7 @@ impl Database {
                 let (stored, name) = row?;
                 bytes += stored.value.len() + name.len();
                 if bytes > ANSWER_BYTES_MAX {
-                    return Ok(Err(format!(
+                    return Ok(Err(anyhow!(
                         "folder `{folder}` holds more than an answer of {ANSWER_BYTES_MAX} bytes"
                     )));
                 }

@@ -69,7 +69,9 @@ impl Poster {
             length += piece.len();
         }
         let content = message.open(&*self.binaries).await.map_err(unreadable)?;
-        let mut request = (self.client.get().await?.post(url))
+        let client = self.client.get().await.map_err(|error| error.to_string())?;
+        let mut request = client
+            .post(url)
             .header(CONTENT_TYPE, "application/json")
             .header(CONTENT_LENGTH, length)
             .header("webhook-id", job.as_str())

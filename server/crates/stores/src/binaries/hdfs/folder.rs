@@ -4,6 +4,7 @@ use super::HdfsOptions;
 use super::names::NameNodes;
 use super::store::{stream_of, there};
 use super::trouble::Trouble;
+use anyhow::anyhow;
 use doyen_runtime::store::{BinaryError, Content};
 
 pub struct HdfsFolder {
@@ -12,13 +13,13 @@ pub struct HdfsFolder {
 
 impl HdfsFolder {
     /// Fails unless the folder exists.
-    pub async fn open(options: HdfsOptions) -> Result<Self, String> {
-        let names = NameNodes::new(options).map_err(|error| error.to_string())?;
+    pub async fn open(options: HdfsOptions) -> anyhow::Result<Self> {
+        let names = NameNodes::new(options).map_err(anyhow::Error::msg)?;
         let (url, folder) = (&names.site.url, format!("{}/", names.site.folder));
         match there(names.status(&folder).await) {
             Ok(Some(_)) => Ok(Self { names }),
-            Ok(None) => Err(format!("{url}{folder} does not exist")),
-            Err(trouble) => Err(trouble.at(url, &folder).to_string()),
+            Ok(None) => Err(anyhow!("{url}{folder} does not exist")),
+            Err(trouble) => Err(anyhow!("{}", trouble.at(url, &folder))),
         }
     }
 

@@ -3,6 +3,7 @@
 //! so it is given the result instead of the files.
 
 use super::HdfsConfigError;
+use anyhow::anyhow;
 use doyen_support::encoding::{self, Encoding};
 use roxmltree::{Document, Node, ParsingOptions};
 use std::cell::OnceCell;
@@ -76,9 +77,9 @@ impl Properties {
     ///
     /// # Errors
     /// It holds a variable that could not be replaced.
-    pub(super) fn get(&self, name: &str) -> Result<Option<&str>, String> {
+    pub(super) fn get(&self, name: &str) -> anyhow::Result<Option<&str>> {
         match self.values.get(name) {
-            Some(value) if value.contains("${") => Err(format!(
+            Some(value) if value.contains("${") => Err(anyhow!(
                 "`{name}` is `{value}` in Hadoop's files, with a variable that is undefined or circular"
             )),
             value => Ok(value.map(String::as_str)),
@@ -167,11 +168,11 @@ impl Files<'_> {
                 format!("more than {FILES_MAX} files are included; does it include itself?");
             return Err(unreadable(path, reason));
         }
-        let text = decode(path).map_err(|reason| unreadable(path, reason))?;
+        let text = decode(path).map_err(|error| unreadable(path, error.to_string()))?;
         let entities = [const { OnceCell::<String>::new() }; ENTITIES_MAX];
         let folder = self.folder;
         let resolver = |_: Option<&str>, uri: &str| {
-            let file = locate(uri, folder, path)?;
+            let file = locate(uri, folder, path).map_err(|error| error.to_string())?;
             let text = decode(&file).map_err(|reason| format!("{}: {reason}", file.display()))?;
             let free = entities.iter().find(|entity| entity.get().is_none());
             let free = free.ok_or_else(|| format!("more than {ENTITIES_MAX} external entities"))?;
@@ -202,7 +203,7 @@ impl Files<'_> {
         let href = node.attribute("href").unwrap_or_default();
         let line = node.document().text_pos_at(node.range().start).row;
         let failed = |reason: String| unreadable(path, format!("line {line}: {reason}"));
-        let file = locate(href, self.folder, path).map_err(failed)?;
+        let file = locate(href, self.folder, path).map_err(|error| failed(error.to_string()))?;
         if file.is_file() {
             return self.read(&file);
         }
@@ -243,24 +244,24 @@ fn child<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'inp
 }
 
 /// Hadoop looks on its class path, which has the folder of the configuration, then beside the file.
-fn locate(reference: &str, folder: &Path, from: &Path) -> Result<PathBuf, String> {
+fn locate(reference: &str, folder: &Path, from: &Path) -> anyhow::Result<PathBuf> {
     if let Ok(url) = url::Url::parse(reference) {
         let file = url.to_file_path().ok().filter(|_| url.scheme() == "file");
         return file
-            .ok_or_else(|| format!("`{reference}` is not a local file: copy it to this host"));
+            .ok_or_else(|| anyhow!("`{reference}` is not a local file: copy it to this host"));
     }
     let in_folder = Some(folder.join(reference)).filter(|file| file.is_file());
     Ok(in_folder.unwrap_or_else(|| from.parent().unwrap_or(folder).join(reference)))
 }
 
 /// The text of a file in UTF-8, in UTF-16, or else in Latin-1.
-fn decode(path: &Path) -> Result<String, String> {
-    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+fn decode(path: &Path) -> anyhow::Result<String> {
+    let bytes = fs::read(path)?;
     let mut text = Encoding::of_file(&bytes).decode(&bytes);
     if encoding::check(&text).is_err() {
         text = Encoding::Latin1.decode(&bytes);
     }
-    encoding::check(&text)?;
+    encoding::check(&text).map_err(anyhow::Error::msg)?;
     Ok(text)
 }
 
@@ -283,7 +284,7 @@ mod tests {
         format!("<property><name>{name}</name><value>{value}</value></property>")
     }
 
-    fn read(files: &[(&str, &[u8])]) -> Result<Properties, String> {
+    fn read(files: &[(&str, &[u8])]) -> Result<Properties, HdfsConfigError> {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join("sub")).unwrap();
         for (name, bytes) in files {
@@ -294,7 +295,7 @@ mod tests {
             "EMPTY" => Some(String::new()),
             _ => None,
         };
-        Properties::read(folder.path(), &environment).map_err(|error| error.to_string())
+        Properties::read(folder.path(), &environment)
     }
 
     fn values(properties: &Properties) -> Vec<String> {
@@ -380,7 +381,9 @@ mod tests {
             ("http://localhost/a.xml", "not a local file"),
         ] {
             let text = file(&format!("<xi:include href='{href}'/>"));
-            let error = read(&[("core-site.xml", text.as_bytes())]).unwrap_err();
+            let error = read(&[("core-site.xml", text.as_bytes())])
+                .unwrap_err()
+                .to_string();
             assert!(
                 error.contains("core-site.xml") && error.contains(reason),
                 "{error}"

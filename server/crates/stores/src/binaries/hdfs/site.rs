@@ -3,6 +3,7 @@
 use super::properties::Properties;
 use super::{HdfsConfigError, HdfsOptions};
 use crate::binaries::environment::variable;
+use anyhow::{Context as _, anyhow, bail};
 use std::path::PathBuf;
 use url::Url;
 
@@ -39,35 +40,35 @@ impl Site {
             Some(folder) => Properties::read(&folder, &variable)?,
             None => Properties::default(),
         };
-        Self::of(&options.dir, properties).map_err(|reason| HdfsConfigError::Dir {
+        Self::of(&options.dir, properties).map_err(|error| HdfsConfigError::Dir {
             dir: options.dir.clone(),
-            reason,
+            reason: error.to_string(),
         })
     }
 
-    fn of(dir: &str, properties: Properties) -> Result<Self, String> {
+    fn of(dir: &str, properties: Properties) -> anyhow::Result<Self> {
         if dir.is_empty() {
-            return Err("nothing is set".to_owned());
+            bail!("nothing is set");
         }
         if dir.contains('<') {
-            return Err("it has a placeholder of the documentation".to_owned());
+            bail!("it has a placeholder of the documentation");
         }
         // Without a host it is a folder of Hadoop's default file system.
         let path = dir.strip_prefix("hdfs://").unwrap_or(dir);
         let dir = if path.starts_with('/') {
             let default = properties.get("fs.defaultFS")?;
             let default =
-                default.ok_or("it has no host, and no core-site.xml sets fs.defaultFS")?;
+                default.context("it has no host, and no core-site.xml sets fs.defaultFS")?;
             format!("{}{path}", default.trim_end_matches('/'))
         } else {
             dir.to_owned()
         };
         let place = dir.strip_prefix("hdfs://");
-        let place = place.ok_or_else(|| format!("only hdfs:// is supported, not {dir}"))?;
+        let place = place.ok_or_else(|| anyhow!("only hdfs:// is supported, not {dir}"))?;
         // Hadoop's paths are not percent-encoded, so only the part before them is a URL.
-        let (authority, folder) = place.split_once('/').ok_or("the folder is missing")?;
-        let url = Url::parse(&format!("hdfs://{authority}")).map_err(|error| error.to_string())?;
-        let host = url.host_str().ok_or("the host is missing")?;
+        let (authority, folder) = place.split_once('/').context("the folder is missing")?;
+        let url = Url::parse(&format!("hdfs://{authority}"))?;
+        let host = url.host_str().context("the host is missing")?;
         let service = service(authority, &properties)?;
         let folder = folder.trim_matches('/');
         let block = properties.get("dfs.blocksize")?.and_then(size);
@@ -100,7 +101,7 @@ fn hadoop_config_dir() -> Option<PathBuf> {
 }
 
 /// The NameNodes of a name service; `None` when this is the name of a host.
-fn service(name: &str, properties: &Properties) -> Result<Option<NameService>, String> {
+fn service(name: &str, properties: &Properties) -> anyhow::Result<Option<NameService>> {
     let Some(ids) = properties.get(&format!("dfs.ha.namenodes.{name}"))? else {
         return Ok(None);
     };
@@ -111,9 +112,7 @@ fn service(name: &str, properties: &Properties) -> Result<Option<NameService>, S
         }
     }
     if all.is_empty() {
-        return Err(format!(
-            "hdfs-site.xml has no dfs.namenode.rpc-address.{name}.ID"
-        ));
+        bail!("hdfs-site.xml has no dfs.namenode.rpc-address.{name}.ID");
     }
     Ok(Some((name.to_owned(), all)))
 }

@@ -3,6 +3,7 @@
 use super::proxy::Proxy;
 use super::{Location, S3Options};
 use crate::binaries::environment::variable;
+use anyhow::anyhow;
 use doyen_runtime::store::{BinaryError, Content};
 use doyen_support::errors::{has_cause, root_cause};
 use futures_util::{StreamExt, TryStreamExt};
@@ -32,7 +33,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Makes no request yet.
-    pub(super) fn open(options: &S3Options) -> Result<Self, String> {
+    pub(super) fn open(options: &S3Options) -> anyhow::Result<Self> {
         let endpoint = options.endpoint.as_deref();
         let mut client = ClientOptions::new()
             .with_timeout_disabled()
@@ -80,7 +81,7 @@ impl Bucket {
                 location,
                 proxy,
             }),
-            Err(error) => Err(format!("cannot create a client for {location}: {error}")),
+            Err(error) => Err(anyhow!("cannot create a client for {location}: {error}")),
         }
     }
 
@@ -167,13 +168,13 @@ impl Bucket {
 impl S3Options {
     /// Whether the variable that names the proxy, if any, can be understood.
     #[doc(hidden)]
-    pub fn check_proxy(&self) -> Result<(), String> {
+    pub fn check_proxy(&self) -> anyhow::Result<()> {
         Proxy::of(self.endpoint.as_deref(), variable).map(drop)
     }
 
     /// The certificates of `doyen.s3.ca-file`.
     #[doc(hidden)]
-    pub fn certificates(&self) -> Result<Vec<Certificate>, String> {
+    pub fn certificates(&self) -> anyhow::Result<Vec<Certificate>> {
         let Some(file) = &self.ca_file else {
             return Ok(Vec::new());
         };
@@ -181,7 +182,7 @@ impl S3Options {
         let converted = found.iter().map(|der| Certificate::from_der(der));
         converted
             .collect::<Result<_, _>>()
-            .map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))
+            .map_err(|error| anyhow!("{} has an invalid certificate: {error}", file.display()))
     }
 }
 

@@ -4,6 +4,7 @@
 //! [`Credentials::Role`] allows that: every other source installs its own provider.
 
 use crate::binaries::environment::variable;
+use anyhow::anyhow;
 use async_trait::async_trait;
 use doyen_support::encoding::trimmed_lines;
 use doyen_support::named_file;
@@ -55,7 +56,7 @@ pub enum Credentials {
 
 impl Credentials {
     /// Whether keys can be read now. Makes no request.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> anyhow::Result<()> {
         match self {
             Self::File { path, profile } => from_file(path, profile).map(drop),
             Self::Environment => from_environment().map(drop),
@@ -120,12 +121,12 @@ fn role_variable(name: &str) -> Option<String> {
 }
 
 /// Given half of a container's variables, `object_store` would take the role of its host instead.
-fn check_role(variable: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+fn check_role(variable: impl Fn(&str) -> Option<String>) -> anyhow::Result<()> {
     let is_set = |name| variable(name).is_some();
     let pairs = [(IDENTITY_FILE, ROLE_ARN), (FULL_URI, AUTHORIZATION_FILE)];
     let has_role = is_set(RELATIVE_URI) || pairs.iter().any(|&(a, b)| is_set(a) && is_set(b));
     match pairs.into_iter().find(|&(first, _)| is_set(first)) {
-        Some((first, second)) if !has_role => Err(format!(
+        Some((first, second)) if !has_role => Err(anyhow!(
             "the variable {first} is set without {second}: set both, or neither for the role of \
              the instance"
         )),
@@ -156,18 +157,18 @@ impl CredentialProvider for Keys {
     }
 }
 
-fn from_environment() -> Result<AwsCredential, String> {
-    keys(variable).map_err(|name| format!("the variable {name} is not set to a key"))
+fn from_environment() -> anyhow::Result<AwsCredential> {
+    keys(variable).map_err(|name| anyhow!("the variable {name} is not set to a key"))
 }
 
-fn from_file(path: &Path, profile: &str) -> Result<AwsCredential, String> {
+fn from_file(path: &Path, profile: &str) -> anyhow::Result<AwsCredential> {
     let shown = path.display();
     let text =
-        named_file::read_text(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        named_file::read_text(path).map_err(|error| anyhow!("cannot read {shown}: {error}"))?;
     let values = section(&text, profile);
     keys(|name| values.get(name).cloned()).map_err(|name| {
         let name = name.to_lowercase();
-        format!("{shown} has no line `{name} = KEY` under [{profile}]")
+        anyhow!("{shown} has no line `{name} = KEY` under [{profile}]")
     })
 }
 
@@ -210,11 +211,12 @@ mod tests {
     #[test]
     fn half_of_a_containers_role_does_not_select_the_role_of_its_host() {
         let check = |set: &[&str]| check_role(|name| set.contains(&name).then(String::new));
-        assert_eq!(check(&[]), Ok(()));
-        assert_eq!(check(&[IDENTITY_FILE, ROLE_ARN]), Ok(()));
-        assert_eq!(check(&[FULL_URI, RELATIVE_URI]), Ok(()));
-        assert!(check(&[IDENTITY_FILE]).unwrap_err().contains(ROLE_ARN));
-        assert!(check(&[FULL_URI]).unwrap_err().contains(AUTHORIZATION_FILE));
+        check(&[]).unwrap();
+        check(&[IDENTITY_FILE, ROLE_ARN]).unwrap();
+        check(&[FULL_URI, RELATIVE_URI]).unwrap();
+        let error = |set: &[&str]| check(set).unwrap_err().to_string();
+        assert!(error(&[IDENTITY_FILE]).contains(ROLE_ARN));
+        assert!(error(&[FULL_URI]).contains(AUTHORIZATION_FILE));
     }
 
     #[test]
@@ -226,7 +228,7 @@ mod tests {
         let keys = from_file(file.path(), "default").unwrap();
         let found = (&*keys.key_id, &*keys.secret_key, keys.token.as_deref());
         assert_eq!(found, ("A", "s=1", None));
-        let error = from_file(file.path(), "other").unwrap_err();
+        let error = from_file(file.path(), "other").unwrap_err().to_string();
         assert!(error.contains("`aws_access_key_id = KEY` under [other]"));
         assert!(!error.contains("hunter2"));
     }

@@ -7,7 +7,7 @@ use doyen_runtime::store::{BinaryError, Content};
 pub struct S3Folder(Bucket);
 
 impl S3Folder {
-    pub fn open(options: &S3Options) -> Result<Self, String> {
+    pub fn open(options: &S3Options) -> anyhow::Result<Self> {
         Bucket::open(options).map(Self)
     }
 

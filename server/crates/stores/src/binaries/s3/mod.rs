@@ -20,6 +20,7 @@ pub use folder::S3Folder;
 pub use store::S3Binaries;
 
 use super::environment::variable;
+use anyhow::{Context as _, anyhow, bail};
 use object_store::path::Path;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -109,17 +110,17 @@ impl Location {
     }
 
     /// Reads `s3://BUCKET/PREFIX`. The error does not quote the URL: old ones hold credentials.
-    pub fn parse(url: &str) -> Result<Self, String> {
-        let expected = || "expected s3://BUCKET or s3://BUCKET/PREFIX".to_owned();
+    pub fn parse(url: &str) -> anyhow::Result<Self> {
+        const EXPECTED: &str = "expected s3://BUCKET or s3://BUCKET/PREFIX";
         let rest = url.split_once("://").filter(|_| Self::is_s3(url));
-        let (_, rest) = rest.ok_or_else(expected)?;
+        let (_, rest) = rest.context(EXPECTED)?;
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
         if bucket.is_empty() || !bucket.chars().all(is_allowed) {
-            return Err(expected() + "; a host and port belong in doyen.s3.endpoint");
+            bail!("{EXPECTED}; a host and port belong in doyen.s3.endpoint");
         }
         let prefix = Path::parse(prefix)
-            .map_err(|_| expected() + "; no part of the prefix may be empty, `.` or `..`")?;
+            .map_err(|_| anyhow!("{EXPECTED}; no part of the prefix may be empty, `.` or `..`"))?;
         let bucket = bucket.to_owned();
         Ok(Self { bucket, prefix })
     }
@@ -159,7 +160,7 @@ mod tests {
             "s3://b/../p",
             "gs://b",
         ] {
-            let error = Location::parse(url).unwrap_err();
+            let error = Location::parse(url).unwrap_err().to_string();
             assert!(error.contains("s3://BUCKET") && !error.contains("hunter2"));
         }
     }

@@ -3,6 +3,7 @@
 //! A driver is given these variables privately, since a proxy's URL may hold a password. So the
 //! HTTP client cannot find them by itself.
 
+use anyhow::anyhow;
 use url::Url;
 
 const HTTP: [&str; 2] = ["HTTP_PROXY", "http_proxy"];
@@ -28,7 +29,7 @@ impl Proxy {
     pub(super) fn of(
         endpoint: Option<&str>,
         variable: impl Fn(&str) -> Option<String>,
-    ) -> Result<Option<Self>, String> {
+    ) -> anyhow::Result<Option<Self>> {
         let first = |names: [&'static str; 2]| {
             let (name, value) = names.into_iter().find_map(|n| Some((n, variable(n)?)))?;
             (!value.is_empty()).then_some((name, value))
@@ -40,7 +41,7 @@ impl Proxy {
         };
         let scheme = if value.contains("://") { "" } else { "http://" };
         let url = Url::parse(&format!("{scheme}{value}")).map_err(|_| {
-            format!("the variable {name} is no URL: expected http://[USER:PASSWORD@]HOST:PORT")
+            anyhow!("the variable {name} is no URL: expected http://[USER:PASSWORD@]HOST:PORT")
         })?;
         let own = first(NONE).map(|(_, hosts)| hosts).unwrap_or_default();
         let excludes = format!("{ALWAYS_DIRECT},{own}");
@@ -75,6 +76,7 @@ mod tests {
         assert_eq!(proxy.address(), "secure:3128");
         assert!(proxy.excludes.starts_with("169.254.") && proxy.excludes.ends_with(",.corp"));
         let error = Proxy::of(Some("http://minio"), variable).err().unwrap();
+        let error = format!("{error:#}");
         assert!(error.contains("ALL_PROXY") && !error.contains("hunter2"));
         assert!(Proxy::of(None, |_| None).unwrap().is_none());
     }

@@ -27,7 +27,7 @@ struct ClusterTls {
 }
 
 impl ClusterTlsSettings {
-    pub fn open(&self) -> Result<Arc<dyn Encryption>, String> {
+    pub fn open(&self) -> anyhow::Result<Arc<dyn Encryption>> {
         let mut files = self.identity.files();
         files.push(self.trust.file().to_owned());
         let settings = self.clone();
@@ -38,18 +38,16 @@ impl ClusterTlsSettings {
         }))
     }
 
-    fn sides(&self) -> Result<(TlsConnector, TlsAcceptor), String> {
+    fn sides(&self) -> anyhow::Result<(TlsConnector, TlsAcceptor)> {
         let (own, roots) = (self.identity.load()?, self.trust.load()?);
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
-        let clients = clients.build().map_err(|error| error.to_string())?;
+        let clients = clients.build()?;
         let client = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
-            .map_err(|error| error.to_string())?
+            .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::clone(&own) as _);
         let mut server = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
-            .map_err(|error| error.to_string())?
+            .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(own);
         // A resumed session would skip the check of a certificate that has expired since.

@@ -32,12 +32,12 @@ pub struct ClientCertificate {
 pub struct Https(Arc<Reloading<ServerConfig>>);
 
 impl Https {
-    pub fn open(settings: &HttpsSettings) -> Result<Self, String> {
+    pub fn open(settings: &HttpsSettings) -> anyhow::Result<Self> {
         Self::open_for(settings, b"http/1.1")
     }
 
     /// The same for a port that speaks this protocol, by its name in ALPN.
-    pub fn open_for(settings: &HttpsSettings, protocol: &'static [u8]) -> Result<Self, String> {
+    pub fn open_for(settings: &HttpsSettings, protocol: &'static [u8]) -> anyhow::Result<Self> {
         let mut files = settings.identity.files();
         files.extend(settings.clients.iter().map(|trust| trust.file().to_owned()));
         let settings = settings.clone();
@@ -69,7 +69,7 @@ impl Https {
     }
 }
 
-fn config(settings: &HttpsSettings, protocol: &[u8]) -> Result<ServerConfig, String> {
+fn config(settings: &HttpsSettings, protocol: &[u8]) -> anyhow::Result<ServerConfig> {
     let verifier = match &settings.clients {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(trust) => {
@@ -78,12 +78,11 @@ fn config(settings: &HttpsSettings, protocol: &[u8]) -> Result<ServerConfig, Str
             if !settings.requires_client_certificate {
                 builder = builder.allow_unauthenticated();
             }
-            builder.build().map_err(|error| error.to_string())?
+            builder.build()?
         }
     };
     let mut config = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
+        .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(settings.identity.load()?);
     config.alpn_protocols = vec![protocol.to_vec()];

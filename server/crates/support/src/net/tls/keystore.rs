@@ -1,6 +1,7 @@
 //! Certificates and keys in PKCS#12 files, as spark-jobserver's keystore and truststore.
 
 use super::pem;
+use anyhow::{anyhow, bail};
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::fmt;
@@ -20,13 +21,13 @@ impl Keystore {
     /// The first key, with its chain of certificates.
     pub(super) fn identity(
         &self,
-    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+    ) -> anyhow::Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         let store = self.open(Pkcs12ImportPolicy::Strict)?;
         let Some((_, entry)) = store.private_key_chain() else {
-            return Err(format!(
+            bail!(
                 "{} has no private key with a certificate",
                 self.file.display()
-            ));
+            );
         };
         let chain = entry
             .certs()
@@ -37,7 +38,7 @@ impl Keystore {
     }
 
     /// Every certificate in it.
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub(super) fn certificates(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         let store = self.open(Pkcs12ImportPolicy::Raw)?;
         let all = store.entries().flat_map(|(_, entry)| match entry {
             KeyStoreEntry::Certificate(certificate) => std::slice::from_ref(certificate),
@@ -48,23 +49,23 @@ impl Keystore {
             .map(|certificate| certificate.as_der().to_vec().into())
             .collect();
         if all.is_empty() {
-            return Err(format!("{} has no certificate", self.file.display()));
+            bail!("{} has no certificate", self.file.display());
         }
         Ok(all)
     }
 
-    fn open(&self, policy: Pkcs12ImportPolicy) -> Result<KeyStore, String> {
+    fn open(&self, policy: Pkcs12ImportPolicy) -> anyhow::Result<KeyStore> {
         let (bytes, shown) = (pem::read(&self.file)?, self.file.display());
         if JAVA_MAGIC.iter().any(|magic| bytes.starts_with(magic)) {
             let converted = self.file.with_extension("p12");
-            return Err(format!(
+            bail!(
                 "{shown} is a JKS file; convert it with `keytool -importkeystore -srckeystore {shown} \
                  -destkeystore {} -deststoretype PKCS12`",
                 converted.display()
-            ));
+            );
         }
         KeyStore::from_pkcs12(&bytes, &self.password, policy)
-            .map_err(|error| format!("{shown}: wrong password, or not a PKCS#12 file ({error})"))
+            .map_err(|error| anyhow!("{shown}: wrong password, or not a PKCS#12 file ({error})"))
     }
 }
 

@@ -1,13 +1,14 @@
 //! Certificates and keys in PEM files.
 
 use crate::{encoding, named_file};
+use anyhow::{anyhow, bail};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::Path;
 
-pub(super) fn read(file: &Path) -> Result<Vec<u8>, String> {
-    named_file::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
+    named_file::read(file).map_err(|error| anyhow!("cannot read {}: {error}", file.display()))
 }
 
 /// The text of a PEM file without byte order marks, and without the indentation that pasting adds.
@@ -17,53 +18,53 @@ pub fn decode(bytes: &[u8]) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-fn text(file: &Path) -> Result<String, String> {
+fn text(file: &Path) -> anyhow::Result<String> {
     Ok(decode(&read(file)?))
 }
 
 /// All certificates of a file; at least one.
-pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let shown = file.display();
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text(file)?.as_bytes()).collect();
     match found {
-        Ok(found) if found.is_empty() => Err(format!(
+        Ok(found) if found.is_empty() => Err(anyhow!(
             "{shown} has no `BEGIN CERTIFICATE` block; convert a DER file to PEM with `openssl x509 -inform der -in {shown}`"
         )),
         Ok(found) => Ok(found),
-        Err(error) => Err(format!("{shown} is not valid PEM: {error}")),
+        Err(error) => Err(anyhow!("{shown} is not valid PEM: {error}")),
     }
 }
 
 /// The same, as authorities for an HTTP client to trust.
-pub fn authorities(file: &Path) -> Result<Vec<reqwest::Certificate>, String> {
+#[cfg(feature = "server")]
+pub fn authorities(file: &Path) -> anyhow::Result<Vec<reqwest::Certificate>> {
     let found = certificates(file)?;
     roots(file, found.clone())?;
     let converted = found.iter().map(|der| reqwest::Certificate::from_der(der));
     converted
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))
+        .map_err(|error| anyhow!("{} has an invalid certificate: {error}", file.display()))
 }
 
 /// A client certificate and its key for an HTTP client, from one file or two.
-pub fn identity(first: &Path, second: Option<&Path>) -> Result<reqwest::Identity, String> {
+#[cfg(feature = "server")]
+pub fn identity(first: &Path, second: Option<&Path>) -> anyhow::Result<reqwest::Identity> {
     let pem = text(first)? + &second.map(text).transpose()?.unwrap_or_default();
     reqwest::Identity::from_pem(pem.as_bytes()).map_err(|_| {
         let second = second.map(|file| format!(" and {}", file.display()));
         let (first, second) = (first.display(), second.unwrap_or_default());
-        format!("{first}{second}: expected a PEM certificate and its unencrypted key")
+        anyhow!("{first}{second}: expected a PEM certificate and its unencrypted key")
     })
 }
 
-pub fn key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
+pub fn key(file: &Path) -> anyhow::Result<PrivateKeyDer<'static>> {
     let (text, shown) = (text(file)?, file.display());
     if text.contains("ENCRYPTED") {
-        return Err(format!(
-            "{shown} is encrypted; write the plain key with `openssl pkey -in {shown}`"
-        ));
+        bail!("{shown} is encrypted; write the plain key with `openssl pkey -in {shown}`");
     }
     // The parser's own message may quote a line of the key.
     PrivateKeyDer::from_pem_slice(text.as_bytes())
-        .map_err(|_| format!("{shown} has no valid `PRIVATE KEY` block"))
+        .map_err(|_| anyhow!("{shown} has no valid `PRIVATE KEY` block"))
 }
 
 /// The authorities that the system trusts; possibly none.
@@ -74,7 +75,7 @@ pub fn system_roots() -> RootCertStore {
 }
 
 /// The certificates of a file as trust anchors.
-pub fn read_roots(file: &Path) -> Result<RootCertStore, String> {
+pub fn read_roots(file: &Path) -> anyhow::Result<RootCertStore> {
     roots(file, certificates(file)?)
 }
 
@@ -82,16 +83,16 @@ pub fn read_roots(file: &Path) -> Result<RootCertStore, String> {
 pub(super) fn roots(
     file: &Path,
     certificates: Vec<CertificateDer<'static>>,
-) -> Result<RootCertStore, String> {
+) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
         let added = roots.add(certificate);
-        added.map_err(|error| format!("{} has an invalid certificate: {error}", file.display()))?;
+        added.map_err(|error| anyhow!("{} has an invalid certificate: {error}", file.display()))?;
     }
     Ok(roots)
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests {
     use super::*;
 
@@ -108,7 +109,7 @@ mod tests {
         let key = pasted("a.key", made.signing_key.serialize_pem());
         assert_eq!(read_roots(&certificate).unwrap().len(), 1);
         identity(&certificate, Some(&key)).unwrap();
-        let error = identity(&certificate, None).unwrap_err();
+        let error = identity(&certificate, None).unwrap_err().to_string();
         assert!(error.contains("a.pem: expected"), "{error}");
     }
 }

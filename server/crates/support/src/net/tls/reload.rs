@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// The files are looked at when a connection is made, but not more often than this.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-type Load<T> = Box<dyn Fn() -> Result<T, String> + Send + Sync>;
+type Load<T> = Box<dyn Fn() -> anyhow::Result<T> + Send + Sync>;
 /// Inode, length and time of the last change of each file.
 type Fingerprint = Vec<Option<(u64, u64, i64, i64)>>;
 
@@ -30,8 +30,8 @@ struct State<T> {
 impl<T> Reloading<T> {
     pub(super) fn new(
         files: Vec<PathBuf>,
-        load: impl Fn() -> Result<T, String> + Send + Sync + 'static,
-    ) -> Result<Self, String> {
+        load: impl Fn() -> anyhow::Result<T> + Send + Sync + 'static,
+    ) -> anyhow::Result<Self> {
         let loaded = fingerprint(&files);
         let state = State {
             value: Arc::new(load()?),
@@ -58,10 +58,10 @@ impl<T> Reloading<T> {
                         tracing::info!(files = ?self.files, "loaded new TLS certificates");
                         (state.value, state.loaded, state.error) = (Arc::new(value), found, None);
                     }
-                    Err(error) if state.error.as_ref() == Some(&error) => {}
+                    Err(error) if state.error == Some(error.to_string()) => {}
                     Err(error) => {
                         tracing::warn!("keeping the previous TLS certificates: {error}");
-                        state.error = Some(error);
+                        state.error = Some(error.to_string());
                     }
                 }
             }

@@ -2,6 +2,7 @@
 
 pub use super::keystore::Keystore;
 use super::{pem, provider};
+use anyhow::{anyhow, bail};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -32,11 +33,11 @@ impl Identity {
     }
 
     /// Reads it. A certificate that no peer would accept because of its dates is an error.
-    pub(super) fn load(&self) -> Result<Arc<SingleCertAndKey>, String> {
+    pub(super) fn load(&self) -> anyhow::Result<Arc<SingleCertAndKey>> {
         Ok(Arc::new(self.certified_key()?.into()))
     }
 
-    pub(super) fn certified_key(&self) -> Result<CertifiedKey, String> {
+    pub(super) fn certified_key(&self) -> anyhow::Result<CertifiedKey> {
         let (file, (chain, key)) = match self {
             Self::Pem { certificate, key } => (
                 certificate,
@@ -50,31 +51,29 @@ impl Identity {
         let shown = file.display();
         match CertifiedKey::from_der(chain, key, &provider()) {
             Ok(certified) => Ok(certified),
-            Err(rustls::Error::InconsistentKeys(_)) => Err(format!(
+            Err(rustls::Error::InconsistentKeys(_)) => Err(anyhow!(
                 "the private key does not belong to the first certificate of {shown}"
             )),
-            Err(error) => Err(format!("cannot use {shown} and its key: {error}")),
+            Err(error) => Err(anyhow!("cannot use {shown} and its key: {error}")),
         }
     }
 }
 
-fn check_dates(file: &Path, certificate: &CertificateDer<'_>) -> Result<(), String> {
+fn check_dates(file: &Path, certificate: &CertificateDer<'_>) -> anyhow::Result<()> {
     let shown = file.display();
     let parsed = x509_parser::parse_x509_certificate(certificate);
     let (_, parsed) =
-        parsed.map_err(|error| format!("{shown} has an invalid certificate: {error}"))?;
+        parsed.map_err(|error| anyhow!("{shown} has an invalid certificate: {error}"))?;
     let (validity, now) = (parsed.validity(), ASN1Time::now());
     if now > validity.not_after {
-        return Err(format!(
+        bail!(
             "the certificate in {shown} expired on {}; renew it",
             validity.not_after
-        ));
+        );
     }
     if now < validity.not_before {
         let from = validity.not_before;
-        return Err(format!(
-            "the certificate in {shown} is not valid before {from}; check this host's clock"
-        ));
+        bail!("the certificate in {shown} is not valid before {from}; check this host's clock");
     }
     Ok(())
 }
@@ -87,11 +86,11 @@ impl Trust {
         }
     }
 
-    pub(super) fn load(&self) -> Result<Arc<RootCertStore>, String> {
+    pub(super) fn load(&self) -> anyhow::Result<Arc<RootCertStore>> {
         pem::roots(self.file(), self.certificates()?).map(Arc::new)
     }
 
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub(super) fn certificates(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         match self {
             Self::Pem(file) => pem::certificates(file),
             Self::Keystore(keystore) => keystore.certificates(),
