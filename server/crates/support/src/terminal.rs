@@ -5,6 +5,15 @@ use std::str::Chars;
 
 /// The text without escape sequences. Of a line that carriage returns rewrote, the last state is kept.
 pub fn readable(text: &str) -> String {
+    let plain = without_commands(text);
+    let lines = plain.split('\n');
+    let lines = lines.map(|line| line.rsplit('\r').find(|state| !state.is_empty()));
+    let lines: Vec<&str> = lines.map(Option::unwrap_or_default).collect();
+    lines.join("\n")
+}
+
+/// The text without escape sequences and control characters, except line ends and tabs.
+pub fn without_commands(text: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(text.len()), text.chars());
     while let Some(character) = rest.next() {
         match character {
@@ -14,10 +23,7 @@ pub fn readable(text: &str) -> String {
             _ => plain.push(character),
         }
     }
-    let lines = plain.split('\n');
-    let lines = lines.map(|line| line.rsplit('\r').find(|state| !state.is_empty()));
-    let lines: Vec<&str> = lines.map(Option::unwrap_or_default).collect();
-    lines.join("\n")
+    plain
 }
 
 /// The first line that is not blank, cut to so many characters.
@@ -29,11 +35,10 @@ pub fn headline(text: &str, characters: usize) -> String {
 /// Skips what follows an escape character (ECMA-48), but never a line break.
 fn skip_sequence(rest: &mut Chars<'_>) {
     let text = rest.as_str();
-    let line = text.split('\n').next().unwrap_or_default();
-    let mut characters = line.char_indices();
+    let mut characters = text.char_indices().take_while(|(_, c)| *c != '\n');
     let last = match characters.next() {
         Some((_, '[')) => characters.find(|(_, c)| ('@'..='~').contains(c)),
-        Some((_, ']')) => characters.find(|(at, c)| *c == '\x07' || line[..*at].ends_with('\x1b')),
+        Some((_, ']')) => characters.find(|(at, c)| *c == '\x07' || text[..*at].ends_with('\x1b')),
         Some((_, ' '..='/')) => characters.next(),
         other => other,
     };

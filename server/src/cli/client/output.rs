@@ -3,6 +3,7 @@
 use crate::client::error::Error;
 use comfy_table::ColumnConstraint;
 use doyen_support::terminal::readable;
+use doyen_support::terminal::without_commands;
 use doyen_support::text;
 use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal, Write};
@@ -21,7 +22,7 @@ pub(super) fn error_bytes(bytes: &[u8]) -> Result<bool, Error> {
 
 fn write(mut out: impl Write + IsTerminal, bytes: &[u8]) -> Result<bool, Error> {
     let written = if out.is_terminal() {
-        out.write_all(&for_terminal(bytes))
+        write_without_commands(&mut out, bytes)
     } else {
         out.write_all(bytes)
     };
@@ -32,22 +33,12 @@ fn write(mut out: impl Write + IsTerminal, bytes: &[u8]) -> Result<bool, Error> 
     }
 }
 
-/// Drops the sequences that set a colour or erase a line. Other commands of a terminal become `?`.
-fn for_terminal(mut bytes: &[u8]) -> Vec<u8> {
-    let mut safe = Vec::with_capacity(bytes.len());
-    while let Some((&byte, rest)) = bytes.split_first() {
-        if let Some(sequence) = bytes.strip_prefix(b"\x1b[")
-            && let Some(last) = sequence.iter().position(|b| !(b'0'..=b';').contains(b))
-            && b"mK".contains(&sequence[last])
-        {
-            bytes = &sequence[last + 1..];
-            continue;
-        }
-        let is_command = byte.is_ascii_control() && !b"\n\r\t".contains(&byte);
-        safe.push(if is_command { b'?' } else { byte });
-        bytes = rest;
-    }
-    safe
+/// A piece of a stream may begin or end within a character, so what is not UTF-8 passes as it is.
+fn write_without_commands(out: &mut impl Write, bytes: &[u8]) -> std::io::Result<()> {
+    bytes.utf8_chunks().try_for_each(|chunk| {
+        out.write_all(without_commands(chunk.valid()).as_bytes())?;
+        out.write_all(chunk.invalid())
+    })
 }
 
 /// Writes JSON as a server sent it, so that its numbers keep their digits.
@@ -151,7 +142,9 @@ mod tests {
 
     #[test]
     fn a_terminal_gets_neither_colour_codes_nor_commands() {
-        let written = b"\x1b[1;31mred\x1b[m\r\x1b[K\x1b[2J\x07\n\x1b[3";
-        assert_eq!(for_terminal(written), b"red\r?[2J?\n?[3");
+        let written = b"\x1b[1;31mred\x1b[m\r\x1b[K\x1b[2J\x07\n\x1b[3\n\xc3";
+        let mut shown = Vec::new();
+        write_without_commands(&mut shown, written).unwrap();
+        assert_eq!(shown, b"red\r\n[3\n\xc3");
     }
 }
