@@ -2,8 +2,8 @@
 
 use super::Identity;
 use anyhow::anyhow;
+use hashlink::LruCache;
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ const ENTRIES_MAX: usize = 10_000;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Key([u8; 32]);
 
-type Entries = HashMap<Key, (Arc<Identity>, Instant)>;
+type Entries = LruCache<Key, (Arc<Identity>, Instant)>;
 
 pub(super) struct Cache {
     ttl: Duration,
@@ -28,14 +28,14 @@ impl Cache {
         Ok(Self {
             ttl,
             salt,
-            entries: Mutex::default(),
+            entries: Mutex::new(LruCache::new(ENTRIES_MAX)),
         })
     }
 
     /// A cache with the same settings and no entry.
     pub(super) fn emptied(&self) -> Self {
         Self {
-            entries: Mutex::default(),
+            entries: Mutex::new(LruCache::new(ENTRIES_MAX)),
             ..*self
         }
     }
@@ -51,24 +51,21 @@ impl Cache {
     }
 
     pub(super) fn get(&self, key: Key) -> Option<Arc<Identity>> {
-        let entries = self.lock();
+        let mut entries = self.lock();
         let (identity, until) = entries.get(&key)?;
         (Instant::now() < *until).then(|| Arc::clone(identity))
     }
 
     pub(super) fn has_user(&self, name: &str) -> bool {
         let (entries, now, name) = (self.lock(), Instant::now(), name.to_lowercase());
-        let mut valid = entries.values().filter(|(_, until)| now < *until);
-        valid.any(|(identity, _)| identity.name.as_str().to_lowercase() == name)
+        let mut valid = entries.iter().filter(|(_, (_, until))| now < *until);
+        valid.any(|(_, (identity, _))| identity.name.as_str().to_lowercase() == name)
     }
 
     /// Keeps a login, but no longer than `valid_for`.
     pub(super) fn insert(&self, key: Key, identity: &Arc<Identity>, valid_for: Duration) {
-        let (mut entries, now) = (self.lock(), Instant::now());
-        if entries.len() >= ENTRIES_MAX {
-            entries.clear();
-        }
-        entries.insert(key, (Arc::clone(identity), now + self.ttl.min(valid_for)));
+        let until = Instant::now() + self.ttl.min(valid_for);
+        self.lock().insert(key, (Arc::clone(identity), until));
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {

@@ -9,8 +9,8 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use doyen_service::Error;
 use doyen_support::lock::lock;
+use hashlink::LruCache;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -94,18 +94,25 @@ fn stale(mut response: Response, age: Duration) -> Response {
     response
 }
 
-/// Answers by resource; the one that was written longest ago goes first.
+/// Answers by resource; the one that the store gave longest ago goes first.
 #[derive(Default)]
 pub(crate) struct AnswerCache {
     inner: Mutex<Inner>,
 }
 
-#[derive(Default)]
 struct Inner {
-    answers: BTreeMap<String, (Bytes, Instant)>,
-    /// Resources in the order in which they came.
-    order: VecDeque<String>,
+    /// Its limits are kept by [`AnswerCache::remember`], which counts the bytes of what it evicts.
+    answers: LruCache<String, (Bytes, Instant)>,
     bytes: usize,
+}
+
+impl Default for Inner {
+    fn default() -> Self {
+        Self {
+            answers: LruCache::new_unbounded(),
+            bytes: 0,
+        }
+    }
 }
 
 impl AnswerCache {
@@ -122,36 +129,27 @@ impl AnswerCache {
             *at = Instant::now();
             return;
         }
-        inner.remove(resource);
-        inner.order.retain(|one| one != resource);
+
         inner.bytes += resource.len() + answer.len();
-        inner
-            .answers
-            .insert(resource.to_owned(), (answer, Instant::now()));
-        inner.order.push_back(resource.to_owned());
+        let entry = (answer, Instant::now());
+        if let Some((replaced, _)) = inner.answers.insert(resource.to_owned(), entry) {
+            inner.bytes -= resource.len() + replaced.len();
+        }
         while inner.answers.len() > ANSWERS_MAX || inner.bytes > ALL_BYTES_MAX {
-            let Some(oldest) = inner.order.pop_front() else {
+            let Some((oldest, (evicted, _))) = inner.answers.remove_lru() else {
                 break;
             };
-            inner.remove(&oldest);
+            inner.bytes -= oldest.len() + evicted.len();
         }
     }
 
     /// The last answer of a resource, and when it was read.
     pub(crate) fn last(&self, resource: &str) -> Option<(Bytes, Instant)> {
-        self.lock().answers.get(resource).cloned()
+        self.lock().answers.peek(resource).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         lock(&self.inner)
-    }
-}
-
-impl Inner {
-    fn remove(&mut self, resource: &str) {
-        if let Some((answer, _)) = self.answers.remove(resource) {
-            self.bytes -= resource.len() + answer.len();
-        }
     }
 }
 
@@ -175,7 +173,12 @@ mod tests {
         assert!(cache.last("/large/0").is_none() && cache.last("/large/19").is_some());
         cache.remember("/huge", Bytes::from(vec![b' '; ANSWER_BYTES_MAX + 1]));
         assert!(cache.last("/huge").is_none());
+        cache.remember("/large/19", Bytes::from_static(b"{}"));
         let inner = cache.lock();
-        assert_eq!(inner.order.len(), inner.answers.len());
+        let sizes = inner
+            .answers
+            .iter()
+            .map(|(resource, (answer, _))| resource.len() + answer.len());
+        assert_eq!(inner.bytes, sizes.sum::<usize>());
     }
 }

@@ -16,6 +16,7 @@ use crate::refusal::Refusal;
 use anyhow::{anyhow, bail};
 use doyen_core::store::transaction::Change;
 use doyen_support::retry::RetryPolicy;
+use hashlink::LruCache;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -88,27 +89,32 @@ const fn acls(is_closed: bool) -> Acls<'static> {
 }
 
 /// Folders that were seen; they may be gone since.
-#[derive(Debug, Default)]
-pub(super) struct Folders(Mutex<BTreeSet<String>>);
+#[derive(Debug)]
+pub(super) struct Folders(Mutex<LruCache<String, ()>>);
+
+impl Default for Folders {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(FOLDERS_MAX)))
+    }
+}
 
 impl Folders {
     pub(super) fn knows(&self, path: &str) -> bool {
-        self.set().contains(path)
+        self.set().get(path).is_some()
     }
 
     pub(super) fn learn(&self, path: &str) {
-        let mut set = self.set();
-        if set.len() >= FOLDERS_MAX {
-            set.clear();
-        }
-        set.insert(path.to_owned());
+        self.set().insert(path.to_owned(), ());
     }
 
     pub(super) fn forget(&self, paths: &BTreeSet<String>) {
-        self.set().retain(|path| !paths.contains(path));
+        let mut set = self.set();
+        for path in paths {
+            set.remove(path);
+        }
     }
 
-    fn set(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn set(&self) -> MutexGuard<'_, LruCache<String, ()>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

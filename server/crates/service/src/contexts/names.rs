@@ -15,7 +15,7 @@ use doyen_core::store::transaction::Query;
 use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use doyen_support::time::instant;
-use std::collections::BTreeMap;
+use hashlink::LruCache;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -25,17 +25,18 @@ pub(crate) const NO_CONTEXT: &str = "~";
 
 /// By name, the id and the creator of the context that last had it. A creator never changes, once a
 /// spare has got one. With the id at hand, a name and its context's grants take one read.
-#[derive(Default)]
-pub(crate) struct OwnerCache(Mutex<BTreeMap<String, (ContextId, Arc<str>)>>);
+pub(crate) struct OwnerCache(Mutex<LruCache<String, (ContextId, Arc<str>)>>);
+
+impl Default for OwnerCache {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(CACHED_MAX)))
+    }
+}
 
 impl OwnerCache {
     fn insert(&self, name: &str, id: &ContextId, creator: &str) -> Arc<str> {
         let creator = Arc::from(creator);
-        let mut known = lock(&self.0);
-        if known.len() >= CACHED_MAX && !known.contains_key(name) {
-            known.clear();
-        }
-        known.insert(name.to_owned(), (id.clone(), Arc::clone(&creator)));
+        lock(&self.0).insert(name.to_owned(), (id.clone(), Arc::clone(&creator)));
         creator
     }
 }

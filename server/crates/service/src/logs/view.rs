@@ -14,7 +14,8 @@ use doyen_stores::logs::log::{LogRecord, SEGMENT_BYTES};
 use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use futures_util::TryStreamExt;
-use std::collections::{BTreeMap, VecDeque};
+use hashlink::LruCache;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{OnceCell, Semaphore};
@@ -74,7 +75,7 @@ pub(super) type SharedView = tokio::sync::Mutex<Option<(Instant, Option<Arc<LogV
 pub(crate) struct LogCache {
     followed: Mutex<BTreeMap<String, Weak<SharedView>>>,
     /// The segments that were asked for last, by name.
-    segments: Mutex<VecDeque<(String, Arc<OnceCell<Bytes>>)>>,
+    segments: Mutex<LruCache<String, Arc<OnceCell<Bytes>>>>,
     reads: Semaphore,
 }
 
@@ -82,7 +83,7 @@ impl Default for LogCache {
     fn default() -> Self {
         Self {
             followed: Mutex::default(),
-            segments: Mutex::default(),
+            segments: Mutex::new(LruCache::new(SEGMENTS_CACHED)),
             reads: Semaphore::new(SEGMENT_READS_MAX),
         }
     }
@@ -100,12 +101,8 @@ impl LogCache {
 
     fn segment(&self, name: &str) -> Arc<OnceCell<Bytes>> {
         let mut segments = lock(&self.segments);
-        let known = segments.iter().position(|(known, _)| known == name);
-        let entry = known.and_then(|index| segments.remove(index));
-        let entry = entry.unwrap_or_else(|| (name.to_owned(), Arc::default()));
-        let cell = Arc::clone(&entry.1);
-        segments.push_front(entry);
-        segments.truncate(SEGMENTS_CACHED);
+        let cell = segments.peek(name).cloned().unwrap_or_default();
+        segments.insert(name.to_owned(), Arc::clone(&cell));
         cell
     }
 }
