@@ -1,17 +1,16 @@
 //! One search of all records that may reference a set of objects, one bounded read at a time.
 
 use crate::identity::ContextId;
-use crate::jobs::settings::ContextSettings;
 use crate::planted::planted;
 use crate::records::context::ContextRecord;
 use crate::records::data::DataSuspects;
 use crate::records::layout::Layout;
 use crate::records::orphans::Suspects;
 use crate::records::reports::{LogSegments, Segment};
+use crate::records::server_state::{ClassPathItem, ServerState};
 use crate::store::key::Key;
 use crate::store::transaction::{Query, Snapshot};
 use crate::store::{RecordError, decode};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The objects that no record has referenced so far, and the remaining reads.
@@ -41,10 +40,18 @@ enum Source {
 /// The uploaded jars in a context's class path. Its next restart needs them again.
 #[must_use]
 pub fn class_path_objects(context: &ContextRecord) -> Vec<String> {
-    let settings = ContextSettings::parse(&context.settings);
-    let entries = settings.get("doyen.class-path").and_then(Value::as_array);
-    let hashes = (entries.into_iter().flatten()).filter_map(|entry| entry.get("hash")?.as_str());
+    let state = ServerState::parse(&context.settings);
+    let hashes = state.class_path.iter().filter_map(ClassPathItem::object);
     hashes.map(str::to_owned).collect()
+}
+
+/// Why a search cannot tell which objects are unreferenced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SearchError {
+    #[error(transparent)]
+    Record(RecordError),
+    #[error("folder `{0}` cannot be read to its end")]
+    IncompleteFolder(Key),
 }
 
 impl ReferenceSearch {
@@ -101,21 +108,21 @@ impl ReferenceSearch {
     ///
     /// # Errors
     /// A record or folder cannot be read. It may reference any object, so nothing may be deleted.
-    pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), String> {
+    pub(super) fn see(&mut self, found: &Snapshot) -> Result<(), SearchError> {
         let Some((source, query)) = self.reads.pop_front() else {
             return Ok(());
         };
         match (query.next_pages(found), found.more.first()) {
             (Some(next), _) => {
-                planted!(SweepReadsOnePage => return self.strike(&source, found).map_err(|e| e.to_string()));
+                planted!(SweepReadsOnePage => return self.strike(&source, found).map_err(SearchError::Record));
                 self.reads.push_front((source.clone(), next));
             }
             (None, Some(folder)) => {
-                return Err(format!("folder `{folder}` cannot be read to its end"));
+                return Err(SearchError::IncompleteFolder(folder.clone()));
             }
             (None, None) => {}
         }
-        self.strike(&source, found).map_err(|e| e.to_string())
+        self.strike(&source, found).map_err(SearchError::Record)
     }
 
     /// The objects that no record references.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! StartEngine ─> keeper ─> engine child ─> EngineReady ... EngineEnded
-//! StartJob    ─> JobRunning ─> JobFinished | JobFailed | JobKilled
+//! StartJob    ─> JobRunning ─> JobFinished | JobFailed | JobExited | JobKilled
 //!             └> JobRefused | JobFailed | JobKilled
 //! ```
 
@@ -23,7 +23,6 @@ use super::spark::{ConnectService, SparkEngine, Submitter};
 use super::{application, environment, held, job_defaults, process_engine};
 use async_trait::async_trait;
 use doyen_config::context_settings::restart;
-use doyen_config::context_settings::spare::MISS_SETTING;
 use doyen_core::identity::JobId;
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
@@ -376,7 +375,7 @@ impl Shared {
             }
             // An executable's argument may begin like an application's class.
             (None, None)
-                if application::is_application(job) && application::Spec::is_in(&files.config) =>
+                if job.kind().is_application() && application::Spec::is_in(&files.config) =>
             {
                 JobEnd::loading_failed(
                     "an application needs Spark, and this context has doyen.engine=process",
@@ -467,7 +466,9 @@ async fn start_spark(
     }
     if let Some(reason) = base
         .settings
-        .text(MISS_SETTING)
+        .state()
+        .spare_miss
+        .as_ref()
         .filter(|_| base.context.attempt() == 1)
     {
         tracing::info!("{reason}");
@@ -494,6 +495,7 @@ fn report_of(job: &JobRecord, end: JobEnd) -> EffectReport {
     match end {
         JobEnd::Refused(refusal) => EffectReport::JobRefused { job, refusal },
         JobEnd::Failed(error) => EffectReport::JobFailed { job, error },
+        JobEnd::Exited(code, error) => EffectReport::JobExited { job, code, error },
         JobEnd::Killed(rung) => EffectReport::JobKilled {
             job,
             rung: rung.into(),

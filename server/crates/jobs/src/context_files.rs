@@ -1,9 +1,10 @@
 //! The files of a session's context that lie in the binary store. They are entries of its
-//! `doyen.class-path`, which keeps them from the sweep.
+//! class path, which keeps them from the sweep.
 
 use crate::application::{Resource, check_name};
+use doyen_core::records::server_state::ClassPathItem;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::json;
 
 const JARS: &str = "spark.jars";
 pub const ARCHIVES: &str = "spark.archives";
@@ -42,7 +43,7 @@ impl StoredFile {
     }
 
     /// `None` for a jar, which is an entry like any other.
-    pub fn of(entry: &Value) -> Option<Self> {
-        (Self::deserialize(entry).ok()).filter(|file| file.setting != JARS)
+    pub fn of(entry: &ClassPathItem) -> Option<Self> {
+        (Self::deserialize(json!(entry)).ok()).filter(|file| file.setting != JARS)
     }
 }

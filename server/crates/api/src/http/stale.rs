@@ -129,7 +129,6 @@ impl AnswerCache {
             *at = Instant::now();
             return;
         }
-
         inner.bytes += resource.len() + answer.len();
         let entry = (answer, Instant::now());
         if let Some((replaced, _)) = inner.answers.insert(resource.to_owned(), entry) {

@@ -20,7 +20,7 @@ pub(super) async fn ship(
     let mut ended: Option<Instant> = None;
     let mut outcome = Ok(true);
     loop {
-        if outcome != Ok(false) {
+        if !matches!(outcome, Ok(false)) {
             tokio::select! {
                 biased;
                 _ = &mut over, if ended.is_none() => ended = Some(Instant::now()),

@@ -5,14 +5,12 @@ use crate::application::check_name;
 use crate::base::EngineBase;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_jobs::context_files::{ARCHIVES, StoredFile};
-use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Fetches them into the working folder; returns their paths by Spark's settings.
 pub(super) async fn fetch(base: &EngineBase) -> Result<BTreeMap<String, String>, JobError> {
-    let entries = (base.settings.get("doyen.class-path")).and_then(Value::as_array);
-    let files: Vec<StoredFile> =
-        (entries.into_iter().flatten().filter_map(StoredFile::of)).collect();
+    let entries = base.settings.state().class_path.iter();
+    let files: Vec<StoredFile> = entries.filter_map(StoredFile::of).collect();
     let mut lists = BTreeMap::<String, Vec<String>>::new();
     for mut file in files {
         check_name(&file.file).map_err(failed)?;
