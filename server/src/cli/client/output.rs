@@ -2,8 +2,7 @@
 
 use crate::client::error::Error;
 use comfy_table::ColumnConstraint;
-use doyen_support::terminal::readable;
-use doyen_support::terminal::without_commands;
+use doyen_support::terminal::{readable, without_commands};
 use doyen_support::text;
 use serde_json::Value;
 use std::io::{ErrorKind, IsTerminal, Write};

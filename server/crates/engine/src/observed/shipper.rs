@@ -38,7 +38,7 @@ pub(super) async fn ship(
                 );
             }
             Err(reason) if !was_failing => {
-                tracing::warn!(reason = reason.to_string(), "cannot store a log yet")
+                tracing::warn!(reason = reason.to_string(), "cannot store a log yet");
             }
             _ => {}
         }

@@ -42,7 +42,7 @@ pub fn parse_with<E: Display>(
     parse: impl Fn(&str) -> Result<Config, E>,
 ) -> anyhow::Result<Config> {
     const NAMES: [&str; 4] = ["sslmode", "sslrootcert", "sslcert", "sslkey"];
-    let parse = |text: &str| parse(text).map_err(|error| anyhow!("{error}"));
+    let parse = |text: &str| parse(text).map_err(|error| anyhow!("{error:#}"));
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
     let (start, pairs, separator) = match text.split_once('?') {
         Some((base, query)) if is_url => (format!("{base}?"), query, "&"),
