@@ -146,7 +146,7 @@ impl Children {
             .env(CHILD, &spec.child)
             .current_dir(&spec.directory)
             .process_group(0);
-        doyen_auth::engine_user::switch(&mut command).map_err(|error| anyhow!("{error:#}"))?;
+        doyen_auth::engine_user::switch(&mut command)?;
         command.stdout(match spec.output {
             ChildOutput::Both => Stdio::from(output_end.try_clone().context("no pipe")?),
             ChildOutput::ErrorOnly => Stdio::null(),

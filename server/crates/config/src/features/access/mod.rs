@@ -306,7 +306,7 @@ fn granted(list: &Value, roles: &BTreeMap<String, Permissions>) -> anyhow::Resul
     let names = texts(list).context("expected a list, e.g. [\"jobs\", \"contexts:read\"]")?;
     let of_name = |name| match roles.get(name) {
         Some(role) => Ok(*role),
-        None => Permissions::parse(name).map_err(anyhow::Error::msg),
+        None => Permissions::parse(name),
     };
     names.into_iter().map(of_name).collect()
 }

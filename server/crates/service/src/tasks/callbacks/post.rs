@@ -71,17 +71,14 @@ impl Poster {
             length += piece.len();
         }
         let content = message.open(&*self.binaries).await.map_err(unreadable)?;
-        let mut request = (self
-            .client
-            .get()
-            .await
-            .map_err(|error| anyhow!(error))?
-            .post(url))
-        .header(CONTENT_TYPE, "application/json")
-        .header(CONTENT_LENGTH, length)
-        .header("webhook-id", job.as_str())
-        .header("webhook-timestamp", timestamp)
-        .body(reqwest::Body::wrap_stream(content));
+        let client = self.client.get().await?;
+        let mut request = client
+            .post(url)
+            .header(CONTENT_TYPE, "application/json")
+            .header(CONTENT_LENGTH, length)
+            .header("webhook-id", job.as_str())
+            .header("webhook-timestamp", timestamp)
+            .body(reqwest::Body::wrap_stream(content));
         if let Some(signature) = signer.finish() {
             request = request.header("webhook-signature", signature);
         }
