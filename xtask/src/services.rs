@@ -268,7 +268,7 @@ async fn tell(options: &Options, servers: &[Kept]) -> Outcome<Verdict> {
 
 /// What a server says of itself, or that it listens.
 async fn state(server: &Kept) -> Outcome<String> {
-    let address = server.listens().await.map_err(trouble)?;
+    let address = server.listens().await?;
     let mode = if server.name == "zookeeper" {
         zookeeper::mode(address).await
     } else {

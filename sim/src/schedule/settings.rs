@@ -294,7 +294,7 @@ mod tests {
             let plain = Config::new(Vec::new());
             let mut config = plain.clone();
             let setting = match name {
-                // Not part of `Config`; `tests/lab/strategies.rs` sets them.
+                // Not part of `Config`; `tests/sim/lab/strategies.rs` sets them.
                 STRATEGY | QUORUM_SIZE => continue,
                 "down-if-alone" => Setting::Switch(false),
                 name if TIMES.contains(&name) => Setting::Time(At::from_millis(123)),

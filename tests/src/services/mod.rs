@@ -55,12 +55,12 @@ impl Kept {
     ///
     /// # Errors
     /// Why not.
-    pub async fn listens(&self) -> Result<SocketAddr, String> {
+    pub async fn listens(&self) -> Outcome<SocketAddr> {
         let place = self.address.rsplit('/').next().unwrap_or_default();
         let place = place
             .parse()
-            .map_err(|_| format!("no address: {}", self.address))?;
-        listens(place).await.map_err(|error| error.to_string())?;
+            .map_err(|_| trouble(format!("no address: {}", self.address)))?;
+        listens(place).await?;
         Ok(place)
     }
 

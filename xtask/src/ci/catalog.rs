@@ -112,7 +112,7 @@ pub(super) fn declared_needs() -> Outcome<BTreeMap<String, Vec<Need>>> {
     Ok(declared)
 }
 
-/// `server/tests/store/life.rs` and `a` give `server::tests::store::life::a`.
+/// `tests/tests/jvm/jobs.rs` and `a` give `tests::tests::jvm::jobs::a`.
 fn source_path(file: &str, function: &str) -> String {
     let parts = file.trim_end_matches(".rs").split('/');
     let modules = parts.filter(|part| !["mod", "main", "lib"].contains(part));

@@ -9,7 +9,7 @@ use super::format::{
 };
 use super::marker::{Marker, UNFINISHED};
 use super::verify::{Summary, Tally};
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::jobs::retention::class_path_objects;
 use doyen_core::records::cluster::ClusterRecord;

@@ -73,7 +73,7 @@ impl ZooKeeperSource {
             .await;
         let dir = format!("/{}", options.dir.trim_matches('/'));
         let source = Self {
-            client: client.map_err(Error::Fatal)?,
+            client: client.map_err(|error| Error::Fatal(error.to_string()))?,
             dir: dir.trim_end_matches('/').to_owned(),
             place: format!("ZooKeeper at {}", options.servers),
         };

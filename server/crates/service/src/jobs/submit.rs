@@ -67,7 +67,7 @@ impl Callback {
 pub enum Target<'a> {
     Context(&'a str),
     /// In a context of its own, with these settings.
-    AdHoc(Layer),
+    AdHoc(Box<Layer>),
 }
 
 /// A submission that has reached core.

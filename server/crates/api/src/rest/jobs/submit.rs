@@ -64,7 +64,7 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
             Some(name) => Target::Context(name),
             None => {
                 let block = Layer::of_block(&parsed.settings)?.with_hidden(&parsed.hidden);
-                Target::AdHoc(block.over(Layer::of_query(settings())?))
+                Target::AdHoc(Box::new(block.over(Layer::of_query(settings())?)))
             }
         },
         key: parsed.key.take(),
