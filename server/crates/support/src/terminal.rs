@@ -32,15 +32,18 @@ pub fn headline(text: &str, characters: usize) -> String {
     cut(text.trim().lines().next().unwrap_or_default(), characters)
 }
 
-/// Skips what follows an escape character (ECMA-48), but never a line break.
+/// Skips what follows an escape character (ECMA-48), but never a line break, nor text that
+/// cannot be a part of the sequence.
 fn skip_sequence(rest: &mut Chars<'_>) {
     let text = rest.as_str();
     let mut characters = text.char_indices().take_while(|(_, c)| *c != '\n');
     let last = match characters.next() {
-        Some((_, '[')) => characters.find(|(_, c)| ('@'..='~').contains(c)),
+        Some((_, '[')) => characters
+            .find(|(_, c)| !(' '..='?').contains(c))
+            .filter(|(_, c)| ('@'..='~').contains(c)),
         Some((_, ']')) => characters.find(|(at, c)| *c == '\x07' || text[..*at].ends_with('\x1b')),
-        Some((_, ' '..='/')) => characters.next(),
-        other => other,
+        Some((_, ' '..='/')) => characters.next().filter(|(_, c)| c.is_ascii_graphic()),
+        other => other.filter(|(_, c)| c.is_ascii_graphic()),
     };
     let end = last.map_or(0, |(at, c)| at + c.len_utf8());
     *rest = text[end..].chars();
@@ -57,6 +60,9 @@ mod tests {
             ("10%\r100%\r\nnext\n", "100%\nnext\n"),
             ("\x1b]0;title\x07a\x1b]8;;http://h\x1b\\b", "ab"),
             ("cut \x1b[3\nnext\x1b", "cut [3\nnext"),
+            ("\x1b[3ошибка 7 Error", "[3ошибка 7 Error"),
+            ("10%\x1b[3\r20% done", "20% done"),
+            ("\x1bø\x1b(ø\x1b\x1b[0m.", "ø(ø."),
         ] {
             assert_eq!(readable(written), seen);
         }
