@@ -36,6 +36,32 @@ object Contexts {
   }
 }
 
+/** Stops Spark 4's `classic.SparkSession`. There, the inner import hides the outer. */
+object StopsClassic {
+  object Spark3 {
+    object classic {
+      type SparkSession = org.apache.spark.sql.SparkSession
+    }
+  }
+
+  import Spark3._
+
+  object Found {
+    import org.apache.spark.sql._
+
+    type Session = classic.SparkSession
+  }
+
+  def main(args: Array[String]): Unit = {
+    val spark = SparkSession.builder().getOrCreate().asInstanceOf[Found.Session]
+    // As on a thread that the application has not started, where the context does not guard itself.
+    spark.sparkContext.setLocalProperty("doyen.application", null)
+    spark.stop()
+    spark.close()
+    println(s"stopped ${spark.sparkContext.isStopped}")
+  }
+}
+
 object Throws {
   def main(args: Array[String]): Unit = throw new IllegalStateException("no input")
 }

@@ -125,6 +125,8 @@ async fn classes_in_a_shared_context(site: &Site) {
         by_reference["args"] = args;
         run(api, &by_reference).await.unwrap().has(6, &[]);
     }
+    let classic = run(api, &of_class("apps.StopsClassic")).await.unwrap();
+    classic.has(0, &["stopped false"]);
     let thrown = run(api, &of_class("apps.Throws")).await.unwrap();
     thrown.has(
         1,

@@ -68,6 +68,7 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
   private val Context = "org/apache/spark/SparkContext"
   private val JavaContext = "org/apache/spark/api/java/JavaSparkContext"
   private val Session = "org/apache/spark/sql/SparkSession"
+  private val ClassicSession = "org/apache/spark/sql/classic/SparkSession"
   private val Builder = Session + "$Builder"
   private val Conf = "Lorg/apache/spark/SparkConf;"
   private val Text = "Ljava/lang/String;"
@@ -104,7 +105,8 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
 
   private def rewritten(bytes: Array[Byte]): Option[Array[Byte]] = {
     val text = new String(bytes, "ISO-8859-1")
-    val words = Seq("exit", "halt") ++ Seq(Context, JavaContext, Session).filter(_ => sharesSpark)
+    val ofSpark = Seq(Context, JavaContext, Session, ClassicSession)
+    val words = Seq("exit", "halt") ++ ofSpark.filter(_ => sharesSpark)
     if (!words.exists(text.contains(_))) None
     else {
       val reader = new ClassReader(bytes)
@@ -189,7 +191,8 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
           // The object that was never initialised, and its duplicate.
           emit(POP2)
           call(if (owner == Context) "context" else "javaContext", s"()$AnyObject") && cast(owner)
-        case (Context | JavaContext | Session, "stop" | "close") if opcode != INVOKESTATIC =>
+        case (Context | JavaContext | Session | ClassicSession, "stop" | "close")
+            if opcode != INVOKESTATIC =>
           emit(List.fill(arguments.size + 1)(POP): _*) && call("stop", "()V")
         case (Builder, "getOrCreate") =>
           call("session", s"($AnyObject)$AnyObject") &&
