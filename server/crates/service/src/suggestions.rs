@@ -2,6 +2,7 @@
 //!
 //! Only names that the caller could list are compared, so a suggestion reveals nothing.
 
+use super::contexts::names::{self, Usage};
 use super::grants::SharedContexts;
 use super::{Error, Name, Service, binaries, contexts};
 use doyen_auth::Permission;
@@ -29,27 +30,39 @@ pub(super) struct RecentContexts {
     misses: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
-/// The nearest name that exists. `None` also if the names cannot be listed.
-pub async fn suggest(service: &Service, caller: &Caller, missing: &Name) -> Option<String> {
-    match missing {
-        Name::Binary(name) => {
-            let known = binaries::list(service, caller).await.ok()?;
-            nearest(name, known.into_keys().filter(|known| known != name))
-        }
-        Name::Context(name) => nearest_context(service, caller, name).await,
-    }
+/// The names in a request.
+#[derive(Default)]
+pub struct Names {
+    pub binaries: Vec<String>,
+    pub context: Option<String>,
 }
 
-async fn nearest_context(service: &Service, caller: &Caller, name: &str) -> Option<String> {
-    caller.require(Permission::ContextsRead).ok()?;
+/// A name that does not exist, with the nearest one that does.
+pub enum Unknown {
+    Binary(Option<String>),
+    Context(Option<String>),
+}
+
+/// `None` if the missing name is not among `names`, is in the caller's list, or the caller has none.
+pub async fn unknown(
+    service: &Service,
+    caller: &Caller,
+    names: &Names,
+    missing: &Name,
+) -> Option<Unknown> {
+    let name = match missing {
+        Name::Binary(name) if names.binaries.contains(name) => {
+            let known = binaries::list(service, caller).await.ok()?;
+            let is_listed = known.contains_key(name);
+            return (!is_listed).then(|| Unknown::Binary(nearest(name, known.into_keys())));
+        }
+        Name::Context(name) if names.context.as_ref() == Some(name) => name,
+        Name::Binary(_) | Name::Context(_) => return None,
+    };
     let misses = &service.recent_contexts.misses;
-    let miss = (caller.owner().to_owned(), name.to_owned());
+    let miss = (caller.owner().to_owned(), name.clone());
     let is_repeat = (lock(misses).get(&miss)).is_some_and(|at| at.elapsed() < MISS_REUSED_FOR);
-    let read = tokio::try_join!(
-        candidates(service, is_repeat),
-        SharedContexts::of(service, caller)
-    );
-    let (all, shared) = read.ok()?;
+    let unknown = unknown_context(service, caller, name, is_repeat).await?;
     if !is_repeat {
         let mut misses = lock(misses);
         misses.retain(|_, at| at.elapsed() < MISS_REUSED_FOR);
@@ -57,24 +70,54 @@ async fn nearest_context(service: &Service, caller: &Caller, name: &str) -> Opti
             misses.insert(miss, Instant::now());
         }
     }
-    let others = (all.iter().filter(|live| live.name != name))
-        .filter_map(|live| contexts::listed_name(live, caller, &shared))
-        .filter(|listed| *listed != name);
-    nearest(name, others.map(str::to_owned))
+    Some(unknown)
 }
 
-/// The live contexts.
-async fn candidates(service: &Service, is_repeat: bool) -> Result<Arc<[ContextRecord]>, Error> {
+async fn unknown_context(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    is_repeat: bool,
+) -> Option<Unknown> {
+    caller.require(Permission::ContextsRead).ok()?;
+    let read = tokio::try_join!(
+        candidates(service, is_repeat),
+        SharedContexts::of(service, caller)
+    );
+    let ((all, is_current), shared) = read.ok()?;
+    let known = all
+        .iter()
+        .filter_map(|live| Some((contexts::listed_name(live, caller, &shared)?, &live.name)));
+    let (same, others): (Vec<_>, Vec<_>) =
+        known.partition(|(listed, stored)| *listed == name || *stored == name);
+    let exists = match is_current {
+        true => !same.is_empty(),
+        false if is_repeat => false,
+        false => match names::find(service, caller, name, Usage::Read).await {
+            Ok((last, _)) => !last.state.is_final(),
+            Err(Error::NotFound(_) | Error::NotTheOwner(_)) => false,
+            Err(_) => return None,
+        },
+    };
+    let others = others.into_iter().map(|(listed, _)| listed.to_owned());
+    (!exists).then(|| Unknown::Context(nearest(name, others)))
+}
+
+/// The live contexts, and whether they were read just now.
+async fn candidates(
+    service: &Service,
+    is_repeat: bool,
+) -> Result<(Arc<[ContextRecord]>, bool), Error> {
     let recent = &service.recent_contexts.list;
     if let Some((at, all)) = &*lock(recent)
         && at.elapsed() < REUSED_FOR
         && (is_repeat || all.len() > CONTEXTS_READ_EACH_TIME_MAX)
     {
-        return Ok(Arc::clone(all));
+        return Ok((Arc::clone(all), false));
     }
     let all: Arc<[ContextRecord]> = contexts::all_live(service).await?.into();
     *lock(recent) = Some((Instant::now(), Arc::clone(&all)));
-    Ok(all)
+    Ok((all, true))
 }
 
 /// The name that differs least, by case, a slip or two, or the extension of its file.

@@ -80,6 +80,23 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
 }
 
 #[tokio::test]
+async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names() {
+    let site = Site::start("").await;
+    let bob = site.user("bob", &[]);
+    let carol = site.server.bearer(&site.tokens.add("carol", &["jobs"]));
+    for (query, code) in [
+        ("cp=missing", "unknown-binary"),
+        ("cp=team&context=missing", "unknown-context"),
+        ("cp=team&context=team", "unknown-context"),
+    ] {
+        let request = format!("POST /jobs?mainClass=m&{query}");
+        assert_eq!(expect(&bob, &request, 404).await.code(), code);
+        assert_eq!(expect(&carol, &request, 404).await.code(), "not-found");
+    }
+    site.alice.delete_context("team").await.unwrap();
+}
+
+#[tokio::test]
 async fn a_grantee_is_not_misled_and_learns_no_secret() {
     let site = Site::start("").await;
     let (alice, bob) = (&site.alice, site.user("bob", &[]));

@@ -3,7 +3,7 @@
 
 use axum::http::HeaderValue;
 use axum::response::Response;
-use doyen_service::{Error, Name};
+use doyen_service::Error;
 
 macro_rules! codes {
     ($($code:ident $name:literal $meaning:literal,)*) => {
@@ -40,8 +40,8 @@ codes! {
     SettingLocked "setting-locked" "a setting breaks a rule of the operator",
     QuotaExceeded "quota-exceeded" "a quota has no room",
     NotFound "not-found" "there is no such object, or it belongs to another user",
-    UnknownBinary "unknown-binary" "the same for a binary",
-    UnknownContext "unknown-context" "the same for a context",
+    UnknownBinary "unknown-binary" "the same for a binary that is not in the caller's list",
+    UnknownContext "unknown-context" "the same for a context that is not in the caller's list",
     Other "other" "any other error",
 }
 
@@ -58,11 +58,7 @@ impl ErrorCode {
             Error::QuotaExceeded(_) => Self::QuotaExceeded,
             Error::SettingLocked(_) => Self::SettingLocked,
             Error::Forbidden(_) => Self::MissingPermission,
-            Error::NotFound(missing) | Error::NotTheOwner(missing) => match missing.name {
-                Some(Name::Binary(_)) => Self::UnknownBinary,
-                Some(Name::Context(_)) => Self::UnknownContext,
-                None => Self::NotFound,
-            },
+            Error::NotFound(_) | Error::NotTheOwner(_) => Self::NotFound,
             _ => Self::Other,
         }
     }

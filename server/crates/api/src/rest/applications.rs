@@ -15,6 +15,7 @@ use doyen_core::records::orphans::UNNAMED_AFTER;
 use doyen_service::contexts::explain_missing;
 use doyen_service::jobs::application::{self, Application, Source};
 use doyen_service::jobs::submit::Taken;
+use doyen_service::suggestions::Names;
 use doyen_service::{Error, application_files};
 use doyen_support::allowance;
 use doyen_support::time::instant;
@@ -127,7 +128,13 @@ pub(super) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
     });
     let parsed = parsed.await?;
     let (posted, key) = parsed.value;
-    run(app, request, posted.into(), key).await
+    let names = Names {
+        binaries: [std::slice::from_ref(&posted.file), &posted.jars[..]].concat(),
+        context: posted.context.clone(),
+    };
+    let response = run(app, request, posted.into(), key).await;
+    let response = response.unwrap_or_else(reply::Failure::into_response);
+    Ok(super::suggestions::add_for(app, request, &names, response).await)
 }
 
 async fn run(
