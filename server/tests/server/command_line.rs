@@ -23,7 +23,7 @@ fn err(output: &Output) -> String {
 }
 
 fn testdata(name: &str) -> String {
-    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "src/config/testdata"]
+    let folder: PathBuf = [env!("CARGO_MANIFEST_DIR"), "crates/config/src/testdata"]
         .iter()
         .collect();
     folder.join(name).display().to_string()
