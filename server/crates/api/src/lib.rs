@@ -1,7 +1,7 @@
 //! The doors on the HTTP port: spark-jobserver's REST API with Doyen's additions, Livy's, and the console.
 //! The Spark Connect gateway is a door with a port of its own.
 //!
-//! A door parses a request, calls the service and words the result. It decides nothing.
+//! A door parses a request, calls the service and formats the result. It decides nothing.
 //!
 //! [`router`] makes the HTTP service, and [`serve`] runs the accept loop.
 //!

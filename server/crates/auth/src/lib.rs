@@ -7,7 +7,7 @@
 //! | JWT | [`oidc`] or [`keycloak`] |
 //! | client certificate | the TLS handshake |
 //!
-//! Nothing here knows a route; `http::access` decides what a user may do.
+//! Nothing here knows a route; `doyen_api::http::access` decides what a user may do.
 //!
 //! This crate is a part of the `doyen` program, not a library for users: its items may change in any
 //! release.

@@ -1,4 +1,5 @@
-//! What the service stores of jobs and contexts, and drivers read.
+//! Types that the service stores and drivers read: applications, statements, and a context's
+//! settings, files and warehouse.
 //!
 //! This crate is a part of the `doyen` program, not a library for users: its items may change in any
 //! release.

@@ -1,7 +1,7 @@
 //! The metadata stores: embedded, ZooKeeper and PostgreSQL.
 //!
-//! Use them as `doyen::store`. The package `doyen-metadata` is a part of that crate, and its hidden
-//! items may change in any release.
+//! Use them as `doyen::store`. Do not depend on the package `doyen-metadata` itself: it is a part
+//! of `doyen`, and its hidden items may change in any release.
 
 pub mod embedded;
 #[doc(hidden)]
@@ -19,9 +19,9 @@ use futures_util::stream::{self, StreamExt};
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 
-/// What a store tells from now on; whoever is too slow is told [`Change::Everything`]. A store says
-/// that when it is reached too; if it `is_here` already, it is said here. Subscribed first: one too
-/// many is harmless, one too few is not.
+/// A store's changes from now on. A subscriber that lags gets [`Change::Everything`]. A store also
+/// sends that when it connects, so the stream begins with it if the store `is_here` already. The
+/// subscription comes before that check: a duplicate is harmless, a missed change is not.
 fn watch(changes: &broadcast::Sender<Change>, is_here: impl FnOnce() -> bool) -> Changes {
     let events = BroadcastStream::new(changes.subscribe());
     let events = events.map(|event| event.unwrap_or(Change::Everything));

@@ -1,4 +1,4 @@
-//! What a caller can do, typed and free of HTTP.
+//! What a caller can do, typed and free of HTTP, and a server's background [`tasks`].
 //!
 //! A function that takes a [`Caller`](doyen_auth::caller::Caller) checks the permission and the
 //! owner itself, so a door cannot forget either. Writes of contexts and jobs go through the
