@@ -8,6 +8,7 @@
 //! ```
 
 mod application;
+mod application_files;
 pub mod class_archive;
 mod command;
 mod conf;

@@ -7,13 +7,11 @@
 //! | shared context | `doyen.host.SharedMain`, or a Python process as for any job | in the result file |
 
 mod client;
-mod files;
 mod outcome;
 mod own;
 mod shared;
 
 pub(crate) use client::Submitter;
-pub(super) use files::Located;
 pub(super) use own::OwnContext;
 
 use super::command::{Command, PlacedTask};

@@ -1,10 +1,10 @@
 //! What both deploy modes share of a context in which one application starts Spark itself.
 
-use super::files::{Located, spec_of};
 use crate::application::{SparkApplication, Spec};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::paths::tail_of;
+use crate::spark::application_files::{Located, spec_of};
 use crate::spark::conf::SparkConf;
 use crate::spark::installation::Installation;
 use crate::spark::python::Python;

@@ -1,12 +1,12 @@
 //! An application in a shared context: a job like any other, whose code is a `main` or a script.
 
-use super::files::{copy, spec_of, stored};
 use crate::application::{Resource, Spec};
 use crate::base::EngineBase;
 use crate::copies::{CopyForm, UsedCopy};
 use crate::files::url::Downloader;
 use crate::job::{JobControl, JobEnd, JobFiles, unless_over};
 use crate::result::RESULT_BYTES_MAX;
+use crate::spark::application_files::{copy, spec_of, stored};
 use crate::spark::command::{Attempt, CodeFile, Command, DataFile, DataSource, SharedTask};
 use crate::spark::{JAR, PACKAGE, SparkEngine, jvm_job};
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobRefusal};

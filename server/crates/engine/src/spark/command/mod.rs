@@ -3,7 +3,7 @@
 //! The readers are in `server/drivers`. Nothing here has `Debug`, since settings and code may hold
 //! secrets.
 
-use super::application::Located;
+use super::application_files::Located;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
 use doyen_jobs::statement::Kind;

@@ -51,7 +51,7 @@ pub(super) async fn copy(
 /// The URIs of an application in a context of its own. Stored files lie in the working folder under
 /// their own names, as they did beside the user's `spark-submit`, until this is dropped.
 #[derive(Default, Serialize)]
-pub(in crate::spark) struct Located {
+pub(super) struct Located {
     pub(super) file: String,
     pub(super) jars: Vec<String>,
     pub(super) py_files: Vec<String>,
