@@ -22,7 +22,7 @@ fn plain(text: &str) -> String {
 
 fn report(job: &JobRecord, duration: &str, status: &str, more: &str) -> String {
     format!(
-        r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","name":"com.acme.Count","kind":"job","title":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"{duration}","status":"{status}"{more}}}"#,
+        r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","kind":"job","title":"com.acme.Count","name":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"{duration}","status":"{status}"{more}}}"#,
         job.id, job.context
     )
 }

@@ -98,7 +98,7 @@ async fn an_asynchronous_job_is_202_started_whatever_it_has_become() {
         world.will_answer(Answer::JobAccepted(Box::new(one.clone())));
         let seen = world.send(SUBMIT, &[], r#"{"input":{"a":1}}"#).await;
         let body = format!(
-            r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","name":"com.acme.Count","kind":"job","title":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"Job not done yet","status":"STARTED"}}"#,
+            r#"{{"jobId":"{}","startTime":"2024-03-05T09:10:11.120Z","classPath":"com.acme.Count","kind":"job","title":"com.acme.Count","name":"com.acme.Count","user":"anonymous","binaries":[{{"name":"wordcount","sha256":"00"}}],"context":"etl","contextId":"{}","duration":"Job not done yet","status":"STARTED"}}"#,
             one.id, one.context
         );
         seen.is("5.4 async", 202, &body);

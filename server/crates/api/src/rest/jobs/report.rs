@@ -28,14 +28,14 @@ pub(crate) struct JobReport<'a> {
     start_time: String,
     /// The main class. A job of another `kind` than `job` has a marker here.
     class_path: &'a str,
-    /// `classPath`, or an executable with its argument.
-    #[schema(value_type = String)]
-    name: Cow<'a, str>,
     kind: JobKind,
     /// A short text for people: the class, an executable with its argument, an application's class or
     /// file, `SQL query` or `Livy statement`.
     #[schema(value_type = String)]
     title: Cow<'a, str>,
+    /// `classPath`, or an executable with its argument.
+    #[schema(value_type = String)]
+    name: Cow<'a, str>,
     /// Who submitted it.
     user: &'a str,
     /// Who killed it, or deleted its context before it had ended.
