@@ -3,8 +3,8 @@
 //! | credentials | checked by |
 //! | --- | --- |
 //! | token | [`tokens`] |
-//! | user and password | [`shiro`] or [`keycloak`] |
-//! | JWT | [`oidc`] or [`keycloak`] |
+//! | user and password | `shiro` or `keycloak` |
+//! | JWT | `oidc` or `keycloak` |
 //! | client certificate | the TLS handshake |
 //!
 //! Nothing here knows a route; `doyen_api::http::access` decides what a user may do.

@@ -1,8 +1,8 @@
 //! A driver's launcher that also publishes logs, progress and named objects ([`doyen_stores::logs`]).
 //!
 //! The report of a job's end is held back until its log and objects are stored, so a client that
-//! sees the end finds both. A slow store delays the report by [`HOLD_MAX`] at most, and that of an
-//! application by [`OUTPUT_HOLD_MAX`] more.
+//! sees the end finds both. A slow store delays the report by `HOLD_MAX` at most, and that of an
+//! application by `OUTPUT_HOLD_MAX` more.
 
 mod files;
 mod publisher;

@@ -60,7 +60,7 @@ pub enum Request {
 pub enum Answer {
     /// The first frame of a connection; events follow from here on.
     Hello {
-        /// See [`PROTOCOL`].
+        /// See `PROTOCOL`.
         protocol: u32,
         /// The store's id.
         store_id: String,

@@ -1,6 +1,6 @@
 //! Applications: a class with `main`, or a Python script, that runs as under `spark-submit`.
 //!
-//! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit`] makes a job of
+//! [`prepare`] checks one for a caller and fixes all that it will run with. [`submit()`] makes a job of
 //! that, at once or later and on any server. [`spark_application`] tells what became of it.
 
 use super::submit::{self, Checked, Submitted};

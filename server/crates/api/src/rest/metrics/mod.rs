@@ -1,4 +1,4 @@
-//! This server's metrics: `GET /metricz` in spark-jobserver's format, and [`prometheus`].
+//! This server's metrics: `GET /metricz` in spark-jobserver's format, and `prometheus`.
 
 mod configuration;
 mod exposition;

@@ -1,6 +1,6 @@
 //! Authentication, permissions and the audit log: keys and settings.
 //!
-//! Only [`AccessSettings::verify`] opens files. Drivers read the same configuration, perhaps on hosts without those files.
+//! Only `AccessSettings::verify` opens files. Drivers read the same configuration, perhaps on hosts without those files.
 
 mod keys;
 

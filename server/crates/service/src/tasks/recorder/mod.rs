@@ -1,7 +1,7 @@
 //! The flight recorder: writes the inputs of this server's state machine to a file.
 //!
-//! The host's task only copies each step into a queue ([`tap`]). A thread for each incarnation puts in
-//! the placeholders, compresses and writes ([`writer`]), so a slow or full disk ends the recording and
+//! The host's task only copies each step into a queue (`tap`). A thread for each incarnation puts in
+//! the placeholders, compresses and writes (`writer`), so a slow or full disk ends the recording and
 //! nothing else. The format is [`doyen_core::recording`].
 
 mod folder;
