@@ -72,7 +72,7 @@ fn filter_form(query: &Params) -> Markup {
         form id="filter" class="card fields" role="search" method="get" action="/console/jobs" {
             label {
                 "Name"
-                input type="search" name="name" placeholder="Class or binary" value=[query.get("name")];
+                input type="search" name="name" placeholder="Title or binary" value=[query.get("name")];
             }
             label {
                 "Status"
