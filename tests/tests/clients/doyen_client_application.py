@@ -3,7 +3,7 @@
 import unittest
 from pathlib import Path
 
-from doyen_client import Client, JobFailedError, RequestError
+from doyen_client import Client, Job, JobFailedError, RequestError
 
 
 class Application(unittest.TestCase):
@@ -22,6 +22,9 @@ class Application(unittest.TestCase):
         self.assertRaisesRegex(JobFailedError, "exit code 5", client.wait, first)
         job = client.job(first)
         self.assertEqual((job.exit_code, job.kind, job.title), (5, "application", "main.py"))
+        released = {name: job.raw[name] for name in job.raw if name not in ("kind", "title")}
+        released = Job.from_json({**released, "name": "tool run"})
+        self.assertEqual((released.kind, released.title), (None, "tool run"))
         self.assertIn("content ['-x']", "".join(client.job_log(first)))
         Path("a").write_text("changed")
         again = client.rerun(first)

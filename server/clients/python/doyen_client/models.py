@@ -143,8 +143,8 @@ class Job:
 
     @property
     def title(self) -> str:
-        """A short text for people. From servers up to 0.3.0, the main class."""
-        title: str = self.raw.get("title", self.main_class)
+        """A short text for people. From a server that sends none, its `name` or main class."""
+        title: str = self.raw.get("title", self.raw.get("name", self.main_class))
         return title
 
     @property
