@@ -22,8 +22,8 @@ class Application(unittest.TestCase):
         self.assertRaisesRegex(JobFailedError, "exit code 5", client.wait, first)
         job = client.job(first)
         self.assertEqual((job.exit_code, job.kind, job.title), (5, "application", "main.py"))
-        released = {name: job.raw[name] for name in job.raw if name not in ("kind", "title")}
-        released = Job.from_json({**released, "name": "tool run"})
+        fields = {name: job.raw[name] for name in job.raw if name not in ("kind", "title")}
+        released = Job.from_json({**fields, "name": "tool run"})
         self.assertEqual((released.kind, released.title), (None, "tool run"))
         self.assertIn("content ['-x']", "".join(client.job_log(first)))
         Path("a").write_text("changed")
