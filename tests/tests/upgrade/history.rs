@@ -180,9 +180,10 @@ async fn submit_once(api: &Api, key: &str) -> Value {
     id
 }
 
-/// A response without the fields that were added after release 0.1.0.
+/// A response without what was added after release 0.1.0: fields, and how a killed job ended.
 fn released_fields(response: &Value) -> Value {
     const ADDED: &[&str] = &["server", "user", "binaries", "sha256"];
+    const HOW_KILLED: &str = ": it ended when it was asked to (SIGTERM)";
     let mut response = response.clone();
     if let Some(fields) = response.as_object_mut() {
         // A context has always had its name.
@@ -190,6 +191,11 @@ fn released_fields(response: &Value) -> Value {
             fields.retain(|name, _| !["name", "kind", "title"].contains(&name.as_str()));
         }
         fields.retain(|name, _| !ADDED.contains(&name.as_str()));
+    }
+    if let Some(Value::String(message)) = response.pointer_mut("/result/message")
+        && let Some(released) = message.strip_suffix(HOW_KILLED)
+    {
+        message.truncate(released.len());
     }
     response
 }
