@@ -182,7 +182,14 @@ async fn submit_once(api: &Api, key: &str) -> Value {
 
 /// A response without what was added after release 0.1.0: fields, and how a killed job ended.
 fn released_fields(response: &Value) -> Value {
-    const ADDED: &[&str] = &["server", "user", "binaries", "sha256"];
+    const ADDED: &[&str] = &[
+        "server",
+        "user",
+        "binaries",
+        "sha256",
+        "endCause",
+        "endMessage",
+    ];
     const HOW_KILLED: &str = ": it ended when it was asked to (SIGTERM)";
     let mut response = response.clone();
     if let Some(fields) = response.as_object_mut() {
