@@ -22,6 +22,8 @@ mod purpose;
 #[doc(hidden)]
 pub mod quota;
 #[doc(hidden)]
+pub mod relay;
+#[doc(hidden)]
 pub mod retention;
 pub mod server;
 mod settings;

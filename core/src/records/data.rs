@@ -139,6 +139,12 @@ impl DataIndex {
     }
 }
 
+/// Whether an object of the binary store holds a data file.
+pub(crate) fn is_data_object(name: &str) -> bool {
+    let parts = name.split_once('-');
+    parts.is_some_and(|(hash, what)| hash.len() == 64 && what.starts_with(DATA_OBJECT))
+}
+
 /// Objects of data files that no record seen so far refers to: leftovers of a failed upload or
 /// deletion. The rules of [`crate::records::orphans`] apply to them.
 #[derive(Clone, Debug)]
@@ -148,10 +154,7 @@ impl DataSuspects {
     /// Begins with those of these objects that hold data files.
     #[must_use]
     pub fn of(objects: &[String]) -> Self {
-        let is_data = |name: &&String| {
-            let parts = name.split_once('-');
-            parts.is_some_and(|(hash, what)| hash.len() == 64 && what.starts_with(DATA_OBJECT))
-        };
+        let is_data = |name: &&String| is_data_object(name);
         Self(objects.iter().filter(is_data).cloned().collect())
     }
 

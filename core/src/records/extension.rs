@@ -21,6 +21,10 @@ impl<T: Serialize + DeserializeOwned> Extension<T> {
         Self(name, PhantomData)
     }
 
+    pub(super) const fn name(&self) -> &'static str {
+        self.0
+    }
+
     fn decode(&self, rest: &Rest) -> Result<Option<T>, serde_json::Error> {
         rest.get(self.0).map(T::deserialize).transpose()
     }

@@ -22,6 +22,8 @@ use std::fmt;
 
 /// The maximum number of grants for one object.
 pub const GRANTS_MAX: usize = 64;
+/// The user of what was made without a login.
+pub const ANONYMOUS: &str = "anonymous";
 /// The folder of [`ContextGrants`].
 pub(super) const CONTEXT_GRANTS: &str = RecordKind::ContextGrants.name();
 pub(super) const GRANTS: Extension<Grants> = Extension::new("grants");

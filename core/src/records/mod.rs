@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod context;
 pub mod data;
 mod decoders;
+mod driver_fields;
 mod exit_code;
 mod expired;
 mod extension;

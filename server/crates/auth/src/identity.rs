@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The owner of what was created without a login. No user may have this name.
-pub const ANONYMOUS: &str = "anonymous";
+pub const ANONYMOUS: &str = doyen_core::records::grants::ANONYMOUS;
 
 /// Names are stored in records and become part of the names of contexts.
 const NAME_BYTES_MAX: usize = 128;

@@ -1,0 +1,143 @@
+//! The order in which drivers' operations reach the store: leases first, then one of each driver in
+//! turn, within a window (rule V6).
+
+use crate::identity::Incarnation;
+use crate::input::Ticket;
+use crate::load::{Access, Window};
+use crate::time::Time;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// The writes of drivers' statuses that may be in flight beyond the window.
+const URGENT_MAX: usize = 16;
+
+/// Whose turn an operation waits for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Turn {
+    Urgent,
+    Of(Incarnation),
+}
+
+#[derive(Clone, Debug)]
+struct Waiting<T> {
+    item: T,
+    access: Access,
+    until: Time,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Queue<T> {
+    window: Window,
+    beyond_window: BTreeSet<Ticket>,
+    waiting: BTreeMap<Ticket, Waiting<T>>,
+    deadlines: BTreeSet<(Time, Ticket)>,
+    /// These may still name an operation that has expired.
+    urgent: VecDeque<Ticket>,
+    flows: BTreeMap<Incarnation, VecDeque<Ticket>>,
+    /// The drivers that have a flow, the next one first.
+    turns: VecDeque<Incarnation>,
+}
+
+impl<T> Queue<T> {
+    pub(super) fn new() -> Self {
+        Self {
+            window: Window::default(),
+            beyond_window: BTreeSet::new(),
+            waiting: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            urgent: VecDeque::new(),
+            flows: BTreeMap::new(),
+            turns: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn push(
+        &mut self,
+        ticket: Ticket,
+        turn: Turn,
+        access: Access,
+        until: Time,
+        item: T,
+    ) {
+        let line = match turn {
+            Turn::Urgent => &mut self.urgent,
+            Turn::Of(driver) => self.flows.entry(driver).or_insert_with(|| {
+                self.turns.push_back(driver);
+                VecDeque::new()
+            }),
+        };
+        drop_expired(line, &self.waiting);
+        line.push_back(ticket);
+        self.deadlines.insert((until, ticket));
+        let waiting = Waiting {
+            item,
+            access,
+            until,
+        };
+        self.waiting.insert(ticket, waiting);
+    }
+
+    /// The next operation that may be sent.
+    pub(super) fn pop(&mut self, now: Time) -> Option<(Ticket, T)> {
+        if self.waiting.is_empty() {
+            return None;
+        }
+        drop_expired(&mut self.urgent, &self.waiting);
+        let is_beyond = !self.urgent.is_empty() && self.beyond_window.len() < URGENT_MAX;
+        if !is_beyond && !self.window.has_room() {
+            return None;
+        }
+        let ticket = self.urgent.pop_front().or_else(|| self.next_in_turn())?;
+        let waiting = self.waiting.remove(&ticket)?;
+        self.deadlines.remove(&(waiting.until, ticket));
+        if is_beyond {
+            self.beyond_window.insert(ticket);
+        } else {
+            self.window.sent(now, ticket, waiting.access);
+        }
+        Some((ticket, waiting.item))
+    }
+
+    /// An operation that has waited for too long.
+    pub(super) fn pop_expired(&mut self, now: Time) -> Option<Ticket> {
+        self.deadline().filter(|until| *until <= now)?;
+        let (_, ticket) = self.deadlines.pop_first()?;
+        self.waiting.remove(&ticket);
+        Some(ticket)
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        has_responded: bool,
+        timeout: Duration,
+    ) {
+        self.beyond_window.remove(&ticket);
+        self.window.ended(now, ticket, has_responded, timeout);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.deadlines.first().map(|(until, _)| *until)
+    }
+
+    fn next_in_turn(&mut self) -> Option<Ticket> {
+        while let Some(driver) = self.turns.pop_front() {
+            let mut flow = self.flows.remove(&driver).unwrap_or_default();
+            drop_expired(&mut flow, &self.waiting);
+            let next = flow.pop_front();
+            if !flow.is_empty() {
+                self.flows.insert(driver, flow);
+                self.turns.push_back(driver);
+            }
+            if next.is_some() {
+                return next;
+            }
+        }
+        None
+    }
+}
+
+fn drop_expired<T>(line: &mut VecDeque<Ticket>, waiting: &BTreeMap<Ticket, T>) {
+    while (line.pop_front_if(|ticket| !waiting.contains_key(ticket))).is_some() {}
+}
