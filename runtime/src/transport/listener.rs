@@ -151,9 +151,10 @@ async fn serve(
         Err(failure) if failure.is_too_early() || failure.is_a_break() => {
             tracing::debug!(%from, "{failure}");
         }
-        Err(failure) => hub.quiet.warn(&format!(
-            "closed a connection from {from} to the cluster port: {failure}"
-        )),
+        Err(failure) => hub.quiet.warn_of(
+            &failure.to_string(),
+            &format!("closed a connection from {from} to the cluster port: {failure}"),
+        ),
     }
 }
 

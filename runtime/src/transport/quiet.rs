@@ -5,33 +5,48 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_secs(1);
+/// The different warnings within one pause.
+const CAUSES_MAX: usize = 4;
 
-/// Lets one warning through per second and counts the others.
+/// Lets one warning of a cause through per second, and counts the others. Peers redial once a
+/// second, so with one limit for all causes, one peer could hide another's warning for ever.
 #[derive(Debug, Default)]
 pub(crate) struct Quiet {
-    state: Mutex<(Option<Instant>, u64)>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    written: Vec<(String, Instant)>,
+    left_out: u64,
 }
 
 impl Quiet {
     /// Whether a warning may be written now: with the number of those left out since the last.
-    pub(crate) fn admit(&self) -> Option<u64> {
-        self.admit_at(Instant::now())
+    pub(crate) fn admit(&self, cause: &str) -> Option<u64> {
+        self.admit_at(Instant::now(), cause)
     }
 
-    fn admit_at(&self, now: Instant) -> Option<u64> {
+    fn admit_at(&self, now: Instant, cause: &str) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (last, left_out) = *state;
-        if last.is_some_and(|last| now.saturating_duration_since(last) < PAUSE) {
-            state.1 = left_out.saturating_add(1);
+        let written = &mut state.written;
+        written.retain(|(_, at)| now.saturating_duration_since(*at) < PAUSE);
+        if written.len() >= CAUSES_MAX || written.iter().any(|(known, _)| known == cause) {
+            state.left_out = state.left_out.saturating_add(1);
             return None;
         }
-        *state = (Some(now), 0);
-        Some(left_out)
+        written.push((cause.to_owned(), now));
+        Some(std::mem::take(&mut state.left_out))
     }
 
     /// Writes a warning, if one may be written.
     pub(crate) fn warn(&self, text: &str) {
-        if let Some(left_out) = self.admit() {
+        self.warn_of(text, text);
+    }
+
+    /// The same for a text that differs each time, as by a port.
+    pub(crate) fn warn_of(&self, cause: &str, text: &str) {
+        if let Some(left_out) = self.admit(cause) {
             tracing::warn!(left_out, "{text}");
         }
     }
@@ -45,12 +60,29 @@ mod tests {
     fn one_warning_a_second_and_the_next_one_tells_how_many_were_left_out() {
         let quiet = Quiet::default();
         let start = Instant::now();
-        assert_eq!(quiet.admit_at(start), Some(0));
-        assert_eq!(quiet.admit_at(start + Duration::from_millis(10)), None);
-        assert_eq!(quiet.admit_at(start + Duration::from_millis(20)), None);
+        let admit = |ms| quiet.admit_at(start + Duration::from_millis(ms), "garbage");
         assert_eq!(
-            quiet.admit_at(start + Duration::from_millis(1_001)),
-            Some(2)
+            [0, 10, 20, 1_001].map(admit),
+            [Some(0), None, None, Some(2)]
         );
+    }
+
+    #[test]
+    fn a_peer_that_redials_just_after_another_has_its_own_warning() {
+        let quiet = Quiet::default();
+        let start = Instant::now();
+        let admit = |ms, cause| quiet.admit_at(start + Duration::from_millis(ms), cause);
+        for ms in [0, 1_002, 2_004] {
+            assert_eq!(admit(ms, "it does not use TLS"), Some(0));
+            assert_eq!(admit(ms + 300, "invalid peer certificate"), Some(0));
+        }
+    }
+
+    #[test]
+    fn a_stranger_gains_little_by_varying_the_cause() {
+        let quiet = Quiet::default();
+        let now = Instant::now();
+        let written = (0..100).filter_map(|cause| quiet.admit_at(now, &cause.to_string()));
+        assert_eq!(written.count(), CAUSES_MAX);
     }
 }
