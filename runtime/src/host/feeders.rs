@@ -17,7 +17,7 @@ const WATCH_PAUSE: Duration = Duration::from_millis(500);
 const ID_PAUSE: Duration = Duration::from_millis(100);
 
 /// Follows the store's changes; sets the watch again when it ends.
-pub(super) async fn watch_store(metadata: Arc<dyn MetaDataDao>, changes: mpsc::Sender<Change>) {
+pub async fn watch_store(metadata: Arc<dyn MetaDataDao>, changes: mpsc::Sender<Change>) {
     loop {
         let mut stream = metadata.watch().await;
         while let Some(change) = stream.next().await {

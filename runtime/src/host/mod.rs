@@ -19,6 +19,8 @@ mod handle;
 mod task;
 
 pub use decider::Decider;
+#[doc(hidden)]
+pub use feeders::watch_store;
 pub use handle::HostHandle;
 
 use crate::beat::BeatThread;
@@ -26,6 +28,7 @@ use crate::clock::Clock;
 use crate::launcher::Launcher;
 use crate::platform::{JoinHandle, spawn};
 use crate::store::MetaDataDao;
+use crate::transport::attempts::Part;
 use crate::transport::{BindError, Encryption, Tls, Transport, TransportConfig};
 use doyen_core::identity::{Address, Identity, Incarnation, Role};
 use doyen_core::output::StopReason;
@@ -93,8 +96,21 @@ pub async fn start<D: Decider>(
 /// # Errors
 /// As [`start`].
 pub async fn start_with<D: Decider>(
+    parts: HostParts<D>,
+    encryption: Option<Arc<dyn Encryption>>,
+) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
+    start_as(parts, encryption, Part::None).await
+}
+
+/// The same for a process that has a part in drivers' store access through servers.
+///
+/// # Errors
+/// As [`start`].
+#[doc(hidden)]
+pub async fn start_as<D: Decider>(
     mut parts: HostParts<D>,
     encryption: Option<Arc<dyn Encryption>>,
+    part: Part,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
     let clock = Clock::start();
     let identity = match parts.incarnation {
@@ -109,7 +125,7 @@ pub async fn start_with<D: Decider>(
         identity: identity.clone(),
         role: parts.role,
     };
-    let transport = Transport::bind_with(config, Tls(encryption), events).await?;
+    let transport = Transport::bind_with(config, Tls(encryption), part, events).await?;
     let beat = BeatThread::start(&transport).map_err(StartError::Beat)?;
     let process = (parts.make)(identity.clone(), clock.now());
     let (task, inbox, handle) = task::Task::new(

@@ -48,6 +48,13 @@ pub trait MetaDataDao: Send + Sync + 'static {
     fn full_disk(&self) -> Option<String> {
         None
     }
+
+    /// How often the store is known to have lost commits; `None` while it cannot tell. A driver
+    /// that uses it through servers exits when this changes.
+    #[doc(hidden)]
+    fn losses(&self) -> Option<u64> {
+        Some(0)
+    }
 }
 
 /// Where binaries and large results lie, by name. Names are chosen by the caller: a content hash

@@ -7,6 +7,7 @@ use crate::platform::timeout;
 use bytes::{Buf, Bytes, BytesMut};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::wire::FRAME_BYTES_MAX;
 use doyen_core::wire::codec::{WireError, decode_beat, decode_message};
 use std::io;
@@ -33,13 +34,14 @@ pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
         mut reader,
         mut writer,
         peer,
+        attempt,
         ..
     } = connection;
     let token = held.token.clone();
     let end = tokio::select! {
         biased;
         () = token.cancelled() => Ok(()),
-        end = read(hub, &mut reader, &peer, held.life, held.proved) => end,
+        end = read(hub, &mut reader, &peer, attempt.as_ref(), held.life, held.proved) => end,
         end = write(&mut held.queue, &mut writer) => end,
     };
     if let Err(error) = end {
@@ -54,6 +56,7 @@ async fn read(
     hub: &Hub,
     reader: &mut Reader,
     peer: &Identity,
+    attempt: Option<&AttemptId>,
     life: Incarnation,
     proved: bool,
 ) -> io::Result<()> {
@@ -67,6 +70,10 @@ async fn read(
             }
         })?;
         match decode_message(&frame) {
+            Ok(message) if attempt.is_some_and(|attempt| !attempt.may_send(&message)) => {
+                let text = format!("{peer} sent a message other than its own heartbeat: dropped");
+                hub.quiet.warn(&text);
+            }
             Ok(message) if proved || passes_unproved(&message) => {
                 let from = peer.clone();
                 hub.tell(life, Input::Message { from, message }).await;

@@ -4,7 +4,7 @@
 //! thousand of them that dial at once take the processors from the servers that are failing over.
 
 use super::connection::{Connection, run};
-use super::encryption::Tls;
+use super::encryption::{Dialler, Tls};
 use super::handshake::dial;
 use super::hello::{Failure, HANDSHAKE_TIMEOUT, Lane};
 use super::hub::Hub;
@@ -165,9 +165,13 @@ async fn attempt_once(
         Err(error) => return Err(Attempt::Failed(error.into())),
     };
     hint.0 = stream.peer_addr().ok();
+    let dialler = match me.attempt {
+        Some(_) => Dialler::Attempt,
+        None => Dialler::Anybody,
+    };
     let shake = async {
         dial(
-            tls.dialled(address.host(), stream).await?,
+            tls.dialled(address.host(), stream, dialler).await?,
             me,
             address,
             lane,

@@ -7,10 +7,12 @@ use async_trait::async_trait;
 use std::fmt;
 use std::io::{self, Cursor};
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The first byte of a TLS handshake. That of the plain protocol is `D`.
 const TLS_HANDSHAKE: u8 = 0x16;
+/// Precedes the TLS handshake of a driver that has no certificate (rule V1).
+const WITHOUT_CERTIFICATE: u8 = b'A';
 
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
@@ -32,6 +34,20 @@ pub trait Encryption: Send + Sync + 'static {
 
     /// The server's side.
     async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>>;
+
+    /// The server's side towards a driver without a certificate, which then proves the credential
+    /// of its attempt. By default such drivers are refused.
+    async fn accept_attempt(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+        self.accept(stream).await
+    }
+}
+
+/// Whom the dialler of a connection may prove to be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialler {
+    Anybody,
+    /// It shows no certificate.
+    Attempt,
 }
 
 /// The encryption of a process, if it has any.
@@ -48,11 +64,15 @@ impl Tls {
         &self,
         host: &str,
         stream: TcpStream,
+        dialler: Dialler,
     ) -> Result<(ReadHalf, WriteHalf), Failure> {
-        let (read, write) = stream.into_split();
+        let (read, mut write) = stream.into_split();
         let Some(tls) = &self.0 else {
             return Ok((Box::new(read), Box::new(write)));
         };
+        if dialler == Dialler::Attempt {
+            write.write_all(&[WITHOUT_CERTIFICATE]).await?;
+        }
         let stream = Box::new(tokio::io::join(read, write));
         halves(tls.connect(host, stream).await)
     }
@@ -60,21 +80,26 @@ impl Tls {
     pub(super) async fn accepted(
         &self,
         stream: TcpStream,
-    ) -> Result<(ReadHalf, WriteHalf), Failure> {
+    ) -> Result<((ReadHalf, WriteHalf), Dialler), Failure> {
         let (mut read, write) = stream.into_split();
         let Some(tls) = &self.0 else {
-            return Ok((Box::new(read), Box::new(write)));
+            return Ok(((Box::new(read), Box::new(write)), Dialler::Anybody));
         };
         let first = read.read_u8().await.map_err(|_| Failure::Unanswered)?;
+        if first == WITHOUT_CERTIFICATE {
+            let stream = Box::new(tokio::io::join(read, write));
+            return Ok((halves(tls.accept_attempt(stream).await)?, Dialler::Attempt));
+        }
         let read = Cursor::new([first]).chain(read);
         if first == TLS_HANDSHAKE {
-            halves(tls.accept(Box::new(tokio::io::join(read, write))).await)
+            let stream = Box::new(tokio::io::join(read, write));
+            Ok((halves(tls.accept(stream).await)?, Dialler::Anybody))
         } else if tls.is_required() {
             Err(Failure::Rejected(
                 "it does not use TLS, which doyen.cluster-tls.mode requires".to_owned(),
             ))
         } else {
-            Ok((Box::new(read), Box::new(write)))
+            Ok(((Box::new(read), Box::new(write)), Dialler::Anybody))
         }
     }
 }

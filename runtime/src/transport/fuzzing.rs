@@ -15,6 +15,7 @@ use tokio::io::sink;
 pub fn handshake(bytes: &[u8]) {
     let me = Me {
         edition: 1,
+        attempt: None,
         tls: Default::default(),
         cluster_name: "c".to_owned(),
         store_id: Some("s".to_owned()),

@@ -1,7 +1,9 @@
 //! What the two sides of a connection say of themselves, and what makes one refuse the other.
 
 use super::me::Me;
-use doyen_core::identity::{Address, Identity, Incarnation, Role};
+use doyen_core::identity::{Address, ContextId, Identity, Incarnation, Role};
+use doyen_core::jobs::relay::AttemptId;
+use doyen_core::records::context::IntentNumber;
 use std::io;
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ pub(crate) enum Lane {
     Main,
     /// Beats, from the dialler.
     Beat,
+    /// The store access of an attempt.
+    Store,
 }
 
 /// Why a handshake failed.
@@ -85,7 +89,7 @@ pub(super) struct Hello {
     /// The dialler's name for the acceptor, HOST:PORT.
     #[prost(string, optional, tag = "8")]
     pub(super) dialled_as: Option<String>,
-    /// 1 main, 2 beat.
+    /// 1 main, 2 beat, 3 store.
     #[prost(uint32, tag = "9")]
     pub(super) lane: u32,
     #[prost(bytes = "vec", tag = "10")]
@@ -93,6 +97,11 @@ pub(super) struct Hello {
     /// Who settles splits: 0, the store, is all that there is yet.
     #[prost(uint32, tag = "11")]
     pub(super) arbitration: u32,
+    /// Only from a driver that proves the credential of its attempt: its context and intent.
+    #[prost(string, optional, tag = "12")]
+    pub(super) context: Option<String>,
+    #[prost(uint64, tag = "13")]
+    pub(super) intent: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -133,10 +142,23 @@ impl Hello {
             lane: match lane {
                 Lane::Main => 1,
                 Lane::Beat => 2,
+                Lane::Store => 3,
             },
             nonce,
             arbitration: 0,
+            context: me
+                .attempt
+                .as_ref()
+                .map(|attempt| attempt.context.to_string()),
+            intent: me.attempt.as_ref().map_or(0, |attempt| attempt.intent.0),
         })
+    }
+
+    /// The attempt that it claims to be.
+    pub(super) fn attempt(&self) -> Option<AttemptId> {
+        let context = ContextId::new(self.context.as_deref()?);
+        let driver = Incarnation(self.incarnation);
+        Some(AttemptId::new(context, IntentNumber(self.intent), driver))
     }
 
     pub(super) fn identity(&self) -> Result<Identity, Failure> {
@@ -155,10 +177,11 @@ impl Hello {
 pub(super) fn check(ours: &Hello, theirs: &Hello) -> Result<(), Failure> {
     let refuse = |reason: String| Err(Failure::Rejected(reason));
     let (us, them) = (ours.identity()?, theirs.identity()?);
-    for (what, our, their) in [
-        ("cluster name", &ours.cluster_name, &theirs.cluster_name),
-        ("store", &ours.store_id, &theirs.store_id),
-    ] {
+    let name = ("cluster name", &ours.cluster_name, &theirs.cluster_name);
+    // An attempt knows no store but its server's.
+    let have_stores = ours.context.is_none() && theirs.context.is_none();
+    let store = have_stores.then_some(("store", &ours.store_id, &theirs.store_id));
+    for (what, our, their) in std::iter::once(name).chain(store) {
         if our != their {
             return refuse(format!(
                 "{them} has the {what} `{their}`, but {us} has `{our}`"

@@ -1,6 +1,7 @@
 //! What all connections share: who this process is, where its events go, and the table of links.
 
 use super::TransportEvent;
+use super::attempts::AttemptPort;
 use super::me::Me;
 use super::quiet::Quiet;
 use super::table::{Direction, Link, Table, Taken};
@@ -42,6 +43,8 @@ pub(crate) struct Hub {
     pub(crate) root: CancellationToken,
     /// Warnings about garbage, refusals and caps.
     pub(crate) quiet: Quiet,
+    /// Where a server passes on the store access of drivers.
+    pub(crate) port: Option<AttemptPort>,
 }
 
 /// A link in the table, held by the task that runs it.
@@ -68,7 +71,11 @@ pub(crate) const fn passes_unproved(message: &Message) -> bool {
 }
 
 impl Hub {
-    pub(crate) fn new(me: Me, events: mpsc::Sender<TransportEvent>) -> Self {
+    pub(crate) fn new(
+        me: Me,
+        port: Option<AttemptPort>,
+        events: mpsc::Sender<TransportEvent>,
+    ) -> Self {
         let root = CancellationToken::new();
         Self {
             events,
@@ -79,6 +86,7 @@ impl Hub {
             closing: root.child_token(),
             root,
             quiet: Quiet::default(),
+            port,
         }
     }
 
@@ -240,7 +248,13 @@ impl Hub {
     }
 
     pub(crate) fn credentials(&self, credentials: Option<Credentials>) {
-        self.change(|me| me.credentials = credentials);
+        if let Some(port) = &self.port {
+            port.set_secret(credentials.as_ref().map(|own| own.secret.clone()));
+        }
+        // An attempt keeps its own: it reads the `cluster` record without the secret.
+        if self.me().attempt.is_none() {
+            self.change(|me| me.credentials = credentials);
+        }
     }
 
     /// Makes the set of dialled addresses this one; gives those that need a new task.

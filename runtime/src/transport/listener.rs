@@ -1,7 +1,9 @@
 //! Accepts connections, within bounds that a stranger cannot exceed.
 
+use super::attempts::{Accepted, StoreConnection};
 use super::connection::{Connection, run, run_beats};
 use super::dialler::is_driver;
+use super::encryption::Dialler;
 use super::handshake::accept;
 use super::hello::{Failure, HANDSHAKE_TIMEOUT, Lane};
 use super::hub::Hub;
@@ -18,8 +20,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Connections that servers made, beat lanes included: 16 of them, four times over.
 const SERVERS_MAX: usize = 128;
-/// Connections that drivers made: as many as there may be contexts, and some that are replaced.
-const DRIVERS_MAX: usize = 1_200;
+/// Connections that drivers made: for each context one for heartbeats, one for records, and some for
+/// objects.
+const DRIVERS_MAX: usize = 65_536;
 /// Connections that have proved nothing.
 const UNPROVED_MAX: usize = 64;
 /// What a member needs at most for that, on a busy machine.
@@ -121,7 +124,13 @@ async fn serve(
     let me = hub.me();
     let shake = async {
         prepare(&stream)?;
-        accept(me.tls.accepted(stream).await?, &me).await
+        let (halves, dialler) = me.tls.accepted(stream).await?;
+        let connection = accept(halves, &me).await?;
+        if dialler == Dialler::Attempt && connection.attempt.is_none() {
+            let reason = "it has neither a certificate nor a driver's credential";
+            return Err(Failure::Rejected(reason.to_owned()));
+        }
+        Ok(connection)
     };
     let shaken = tokio::select! {
         biased;
@@ -137,7 +146,7 @@ async fn serve(
             } else {
                 stranger
             };
-            let Some(_permit) = permits.take(&connection.peer) else {
+            let Some(permit) = permits.take(&connection.peer) else {
                 hub.quiet.warn(&format!(
                     "refused a connection of {}: at most {SERVERS_MAX} of servers and {DRIVERS_MAX} \
                      of drivers",
@@ -145,7 +154,7 @@ async fn serve(
                 ));
                 return;
             };
-            serve_established(&hub, connection, &until).await;
+            serve_established(&hub, connection, permit, &until).await;
         }
         // A starting process may dial before its first read, and drops a dial when it learns more.
         Err(failure) if failure.is_too_early() || failure.is_a_break() => {
@@ -158,8 +167,32 @@ async fn serve(
     }
 }
 
-async fn serve_established(hub: &Hub, connection: Connection, until: &CancellationToken) {
+async fn serve_established(
+    hub: &Hub,
+    connection: Connection,
+    permit: OwnedSemaphorePermit,
+    until: &CancellationToken,
+) {
     match connection.lane {
+        Lane::Store => {
+            let cluster = hub.me().credentials.as_ref().map(|own| own.cluster.clone());
+            if let (Some(port), Some(cluster), Some(attempt)) =
+                (&hub.port, cluster, connection.attempt)
+            {
+                let connection = StoreConnection {
+                    reader: connection.reader,
+                    writer: connection.writer,
+                };
+                let accepted = Accepted {
+                    cluster,
+                    attempt,
+                    connection,
+                    permit,
+                };
+                // Without a relay the connection is closed, and the driver tries another server.
+                let _ = port.accepted.send(accepted).await;
+            }
+        }
         Lane::Beat => run_beats(hub, connection, until).await,
         Lane::Main => {
             let (peer, proved, edition) = (

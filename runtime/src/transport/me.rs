@@ -2,6 +2,7 @@
 
 use super::encryption::Tls;
 use doyen_core::identity::{Identity, Role};
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::output::Credentials;
 
 /// One edition of what this process says of itself. Every change makes a new edition; a handshake
@@ -20,6 +21,8 @@ pub(crate) struct Me {
     pub(crate) role: Role,
     /// What to prove; `None` before a cluster is known.
     pub(crate) credentials: Option<Credentials>,
+    /// For a driver whose credentials are those of this attempt.
+    pub(crate) attempt: Option<AttemptId>,
     /// How its connections are encrypted.
     pub(crate) tls: Tls,
 }

@@ -4,6 +4,7 @@
 //! into one bounded channel in the order in which it happened. A peer that does not read is
 //! disconnected; a host that does not read makes the readers wait.
 
+pub mod attempts;
 mod connection;
 mod dialler;
 mod encryption;
@@ -26,8 +27,10 @@ pub(crate) use encryption::{ReadHalf, Tls, WriteHalf};
 pub(crate) use handshake::codec;
 pub(crate) use hello::Lane;
 pub(crate) use me::Me;
+pub use quiet::Quiet;
 
 use crate::platform::{JoinSet, spawn, watch};
+use attempts::Part;
 use doyen_core::identity::{Address, Identity, Incarnation, Role};
 use doyen_core::input::Input;
 use doyen_core::output::Credentials;
@@ -102,17 +105,23 @@ impl Transport {
         config: TransportConfig,
         events: mpsc::Sender<TransportEvent>,
     ) -> Result<Self, BindError> {
-        Self::bind_with(config, Tls::default(), events).await
+        Self::bind_with(config, Tls::default(), Part::None, events).await
     }
 
     pub(crate) async fn bind_with(
         config: TransportConfig,
         tls: Tls,
+        part: Part,
         events: mpsc::Sender<TransportEvent>,
     ) -> Result<Self, BindError> {
         let listener = match &config.listen {
             Some(address) => Some(socket::bind(address).await?),
             None => None,
+        };
+        let (port, attempt, credentials) = match part {
+            Part::None => (None, None, None),
+            Part::Server(port) => (Some(port), None, None),
+            Part::Driver(own) => (None, Some(own.attempt), Some(own.proof)),
         };
         let me = Me {
             edition: 0,
@@ -120,10 +129,11 @@ impl Transport {
             store_id: config.store_id,
             identity: config.identity,
             role: config.role,
-            credentials: None,
+            credentials,
+            attempt,
             tls,
         };
-        let hub = Arc::new(hub::Hub::new(me, events));
+        let hub = Arc::new(hub::Hub::new(me, port, events));
         if let Some(listener) = listener {
             spawn(listener::listen(hub.clone(), listener));
         }

@@ -1,5 +1,6 @@
 //! The proof of membership: an HMAC under the cluster's secret over both hellos.
 
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::records::cluster::Secret;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -13,10 +14,25 @@ pub(crate) enum Prover {
     Acceptor,
 }
 
+fn keyed(secret: &Secret) -> Hmac<Sha256> {
+    Hmac::new_from_slice(secret.0.as_bytes()).expect("HMAC-SHA256 takes keys of any length")
+}
+
+/// The secret of an attempt. It reveals neither the cluster's nor that of another attempt.
+#[must_use]
+pub fn attempt_secret(cluster: &Secret, attempt: &AttemptId) -> Secret {
+    let mut mac = keyed(cluster);
+    mac.update(b"doyen-attempt");
+    mac.update(&attempt.driver.0.to_be_bytes());
+    mac.update(&attempt.intent.0.to_be_bytes());
+    mac.update(attempt.context.as_str().as_bytes());
+    let mut secret = "doyen-attempt-".to_owned();
+    secret.extend((mac.finalize().into_bytes().iter()).map(|byte| format!("{byte:02x}")));
+    Secret(secret)
+}
+
 fn mac(secret: &Secret, prover: Prover, dialler: &[u8], acceptor: &[u8]) -> Hmac<Sha256> {
-    // HMAC takes keys of any length, so this cannot fail.
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret.0.as_bytes())
-        .expect("HMAC-SHA256 takes keys of any length");
+    let mut mac = keyed(secret);
     mac.update(b"doyen-handshake");
     mac.update(match prover {
         Prover::Dialler => b"dialler",

@@ -11,7 +11,7 @@ const CAUSES_MAX: usize = 4;
 /// Lets one warning of a cause through per second, and counts the others. Peers redial once a
 /// second, so with one limit for all causes, one peer could hide another's warning for ever.
 #[derive(Debug, Default)]
-pub(crate) struct Quiet {
+pub struct Quiet {
     state: Mutex<State>,
 }
 
@@ -23,7 +23,7 @@ struct State {
 
 impl Quiet {
     /// Whether a warning may be written now: with the number of those left out since the last.
-    pub(crate) fn admit(&self, cause: &str) -> Option<u64> {
+    pub fn admit(&self, cause: &str) -> Option<u64> {
         self.admit_at(Instant::now(), cause)
     }
 

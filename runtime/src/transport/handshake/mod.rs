@@ -14,10 +14,11 @@
 
 use super::hello::{Failure, Frame, Hello, Lane, check, check_dialled_as};
 use super::me::Me;
-use super::proof::{Prover, prove, verify};
+use super::proof::{Prover, attempt_secret, prove, verify};
 use crate::platform::timeout;
 use bytes::{Bytes, BytesMut};
 use doyen_core::identity::{Address, Identity};
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::wire::{FRAME_BYTES_MAX, PROTOCOL_VERSION};
 use prost::Message as _;
 use std::io;
@@ -41,6 +42,8 @@ pub(crate) struct Established<R, W> {
     pub(crate) lane: Lane,
     /// Whether membership was proved both ways; if not, neither side knows a cluster yet.
     pub(crate) proved: bool,
+    /// The peer has proved only the credential of this attempt.
+    pub(crate) attempt: Option<AttemptId>,
     /// The edition of [`Me`] that was said.
     pub(crate) edition: u64,
 }
@@ -258,7 +261,12 @@ where
     let our_bytes = frame.encode_to_vec();
     talk.send(true, &frame).await?;
     let proof = talk.receive_proof().await?;
-    let secret = me.credentials.as_ref().map(|c| &c.secret);
+    let attempt = theirs.attempt();
+    let secret = me.credentials.as_ref().map(|cluster| match &attempt {
+        Some(attempt) => attempt_secret(&cluster.secret, attempt),
+        None => cluster.secret.clone(),
+    });
+    let secret = secret.as_ref();
     if secret.is_some_and(|s| !verify(s, Prover::Dialler, &their_bytes, &our_bytes, &proof)) {
         let failure = unproved(me, &peer);
         return Err(talk.refuse(false, failure).await);
@@ -269,14 +277,19 @@ where
         ..Frame::default()
     };
     talk.send(false, &frame).await?;
-    Ok(established(talk, me, peer, lane))
+    Ok(Established {
+        attempt,
+        ..established(talk, me, peer, lane)
+    })
 }
 
 /// The acceptor's answer to a hello, or why there is none.
 fn welcome(me: &Me, theirs: &Hello) -> Result<(Hello, Lane, Identity), Failure> {
+    let attempt = theirs.attempt();
     let lane = match theirs.lane {
         1 => Lane::Main,
-        2 => Lane::Beat,
+        2 if attempt.is_none() => Lane::Beat,
+        3 if attempt.is_some() => Lane::Store,
         other => {
             return Err(Failure::Rejected(format!(
                 "unknown connection type {other}"
@@ -286,13 +299,18 @@ fn welcome(me: &Me, theirs: &Hello) -> Result<(Hello, Lane, Identity), Failure> 
     let ours = Hello::of(me, store_of(me)?, lane, None)?;
     check(&ours, theirs)?;
     check_dialled_as(theirs.dialled_as.as_deref().unwrap_or(""), &me.identity)?;
-    if lane == Lane::Beat && me.credentials.is_none() {
+    if (lane == Lane::Beat || attempt.is_some()) && me.credentials.is_none() {
         return Err(Failure::TooEarly(format!(
             "{} knows no cluster yet and accepts no heartbeats",
             me.identity
         )));
     }
-    Ok((ours, lane, theirs.identity()?))
+    let peer = theirs.identity()?;
+    if attempt.is_some_and(|attempt| attempt.identity() != peer) {
+        let reason = format!("a driver's credential does not prove {peer}");
+        return Err(Failure::Rejected(reason));
+    }
+    Ok((ours, lane, peer))
 }
 
 fn unproved(me: &Me, peer: &Identity) -> Failure {
@@ -311,6 +329,7 @@ fn established<R, W>(talk: Talk<R, W>, me: &Me, peer: Identity, lane: Lane) -> E
         peer,
         lane,
         proved: me.credentials.is_some(),
+        attempt: None,
         edition: me.edition,
     }
 }

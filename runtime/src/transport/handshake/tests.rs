@@ -17,6 +17,7 @@ fn pipe() -> (Half, Half) {
 pub(in crate::transport) fn me(port: u16) -> Me {
     Me {
         edition: 7,
+        attempt: None,
         tls: Default::default(),
         cluster_name: "c".into(),
         store_id: Some("s".into()),
@@ -245,4 +246,63 @@ async fn a_frame_too_long_for_a_handshake_ends_it() {
     let (failure, answer) = accept_bytes(&bytes).await;
     assert!(matches!(failure, Failure::Broken(_)), "{failure}");
     assert!(answer.is_empty());
+}
+
+fn attempt(context: &str, intent: u64, driver: u64) -> AttemptId {
+    use doyen_core::identity::ContextId;
+    use doyen_core::records::context::IntentNumber;
+    AttemptId::new(
+        ContextId::new(context),
+        IntentNumber(intent),
+        Incarnation(driver),
+    )
+}
+
+/// A driver with the credential of `attempt("own", 1, 7)`, which claims to be this attempt.
+fn driver_as(claimed: AttemptId) -> Me {
+    let secret = attempt_secret(&Secret("secret".into()), &attempt("own", 1, 7));
+    with(0, |me| {
+        me.identity = claimed.identity();
+        me.attempt = Some(claimed);
+        me.store_id = Some(String::new());
+        me.credentials = other("id", &secret.0);
+    })
+}
+
+#[tokio::test]
+async fn a_credential_proves_its_own_attempt_and_nothing_else() {
+    let own = driver_as(attempt("own", 1, 7));
+    for lane in [Lane::Main, Lane::Store] {
+        let (dialled, accepted) = shake(&own, &me(2), lane).await;
+        assert_eq!(dialled.unwrap(), (me(2).identity, true));
+        assert_eq!(accepted.unwrap(), (own.identity.clone(), true));
+    }
+    let as_server = Me {
+        identity: me(7).identity,
+        ..own.clone()
+    };
+    let as_member = with(1, |me| me.credentials.clone_from(&own.credentials));
+    for (dialler, lane, why) in [
+        (driver_as(attempt("other", 1, 7)), Lane::Store, "the proof"),
+        (driver_as(attempt("own", 2, 7)), Lane::Store, "the proof"),
+        (driver_as(attempt("own", 1, 8)), Lane::Store, "the proof"),
+        (as_member, Lane::Main, "the proof"),
+        (as_server, Lane::Main, "does not prove"),
+        (own, Lane::Beat, "connection type"),
+        (me(1), Lane::Store, "connection type"),
+    ] {
+        let refusal = shake(&dialler, &me(2), lane).await.1.unwrap_err();
+        assert!(refusal.to_string().contains(why), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_without_the_secret_takes_no_attempt_at_its_word() {
+    let driver = Me {
+        credentials: None,
+        ..driver_as(attempt("own", 1, 7))
+    };
+    let starting = with(2, |me| me.credentials = None);
+    let refusal = shake(&driver, &starting, Lane::Store).await.1.unwrap_err();
+    assert!(refusal.is_too_early(), "{refusal}");
 }
