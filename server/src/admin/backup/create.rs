@@ -31,6 +31,8 @@ use std::io::{self, Write};
 
 /// More problems than this are counted, not listed.
 const PROBLEMS_MAX: usize = 100;
+/// A driver could keep a backup at one log for ever, by naming other missing objects each time.
+const REREADS_MAX: usize = 100;
 
 struct Backup<'a, W: Write> {
     site: &'a Site,
@@ -122,6 +124,7 @@ impl<W: Write> Backup<'_, W> {
         let path = key.as_str().get(self.layout.root().as_str().len() + 1..);
         let path = path.unwrap_or_default();
         let mut stored = stored.clone();
+        let mut rereads = 0;
         let record = loop {
             let record = SavedRecord::new(path, last_written(&stored), stored.value.clone());
             if !is_storable(&record) {
@@ -147,7 +150,10 @@ impl<W: Write> Backup<'_, W> {
                 // A job may have moved on to its final record, which is read later.
                 None => return Ok(()),
                 // A log that grows changes all the time, and may still name what is missing.
-                Some(now) if !still_names(now, &record, &missing) => stored = Stored::clone(now),
+                Some(now) if rereads < REREADS_MAX && !still_names(now, &record, &missing) => {
+                    rereads += 1;
+                    stored = Stored::clone(now);
+                }
                 Some(_) if self.is_being_cleaned_up(&record)? => return Ok(()),
                 Some(_) => {
                     let names = missing.join(", ");
