@@ -31,6 +31,9 @@ const SOON: Duration = Duration::from_secs(60);
 /// A store that nobody uses ends by itself after 30 s.
 const GONE_WITHIN: Duration = Duration::from_secs(25);
 
+/// The variable that sets `doyen.driver-access` for every cluster that does not set it itself.
+pub const DRIVER_ACCESS: &str = "DOYEN_TEST_DRIVER_ACCESS";
+
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -206,8 +209,10 @@ impl Cluster {
         if folders.contains("binaries-dir") {
             fs::create_dir_all(self.data_dir())?;
         }
+        let access = std::env::var(DRIVER_ACCESS).map(|way| format!(", driver-access = {way}"));
+        let access = access.unwrap_or_default();
         let text = format!(
-            "doyen {{ {folders} }}\n\
+            "doyen {{ {folders}{access} }}\n\
              spark {{\n  master = \"local[2]\"\n{python}  jobserver {{\n    port = {http}\n    \
              bind-address = \"{host}\"\n    ha.masters = [{masters}]\n    \
              daorootdir = \"{path}/cache-{index}\"\n  }}\n}}\n\

@@ -22,6 +22,7 @@ mod containers;
 mod data;
 mod deploy;
 mod doctor;
+mod driver_access;
 mod drivers;
 mod explain;
 mod failover;

@@ -3,6 +3,7 @@
 use super::DriverArgs;
 use doyen_api::connect::Port;
 use doyen_config::Configuration;
+use doyen_core::records::cluster::Secret;
 use doyen_engine::observed::relay::Relay;
 use doyen_runtime::transport::Encryption;
 use doyen_support::exit::Failure;
@@ -41,7 +42,11 @@ pub(super) async fn listen(config: &Configuration) -> Result<Option<Port>, Failu
 }
 
 /// `None` if the gateway is off.
-pub(super) fn relay(config: &Configuration, args: &DriverArgs) -> Result<Option<Relay>, Failure> {
+pub(super) fn relay(
+    config: &Configuration,
+    args: &DriverArgs,
+    attempt_secret: Option<Secret>,
+) -> Result<Option<Relay>, Failure> {
     let Some(connect) = &config.api.connect else {
         return Ok(None);
     };
@@ -51,10 +56,11 @@ pub(super) fn relay(config: &Configuration, args: &DriverArgs) -> Result<Option<
         servers: launcher.chain(&args.servers).cloned().collect(),
         ports: connect.driver_ports.clone(),
         tls: cluster_tls(config)?,
+        attempt_secret,
     }))
 }
 
-fn cluster_tls(config: &Configuration) -> Result<Option<Arc<dyn Encryption>>, Failure> {
+pub(super) fn cluster_tls(config: &Configuration) -> Result<Option<Arc<dyn Encryption>>, Failure> {
     let tls = config
         .security
         .tls

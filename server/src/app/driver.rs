@@ -1,22 +1,24 @@
 //! `doyen driver`: the driver of one context, put together.
 
 use super::DriverArgs;
+use super::driver_access::DriverStores;
 use super::server::{Signals, start_host};
-use super::stores::Stores;
 use doyen_auth::engine_user::EngineUser;
 use doyen_config::{BinaryKind, Configuration, is_loopback};
-use doyen_core::identity::{Address, ClusterId, ContextId, Role};
+use doyen_core::identity::{ClusterId, ContextId, Role};
 use doyen_core::jobs::application::Tag;
-use doyen_core::jobs::driver::{DriverLaunch, DriverProcess, Heeded};
+use doyen_core::jobs::driver::{DriverLaunch, DriverProcess};
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::output::StopReason;
 use doyen_core::process::Process;
+use doyen_core::records::cluster::Secret;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::layout::Layout;
 use doyen_core::records::ownership::UploadPolicy;
 use doyen_engine::attempt::take_lock;
 use doyen_engine::driver_launcher::{DriverLauncher, DriverSetup, EngineDefaults, KeeperCommand};
 use doyen_engine::environment::{DATA_FILES, PROGRAM, UI_ADDRESS};
-use doyen_engine::files::data_files::DataFiles;
+use doyen_engine::files::data_files::{DataFiles, FileCheck};
 use doyen_engine::files::fetch::{Fetcher, Results};
 use doyen_engine::files::url::Downloader;
 use doyen_engine::lock::DriverLock;
@@ -24,8 +26,8 @@ use doyen_engine::managers::executors::Succession;
 use doyen_engine::observed::{ObservedLauncher, Publication};
 use doyen_engine::paths::DriverFolder;
 use doyen_engine::process_table::process_id_of_self;
+use doyen_relay::driver::Routed;
 use doyen_runtime::host::HostParts;
-use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use doyen_stores::binaries::hdfs::HdfsOptions;
 use doyen_stores::logs::SharedStores;
@@ -33,27 +35,26 @@ use doyen_support::exit;
 use doyen_support::exit::Failure;
 use std::sync::Arc;
 
-pub(super) async fn run(config: Configuration, args: DriverArgs) -> Result<u8, Failure> {
+pub(super) async fn run(
+    config: Configuration,
+    args: DriverArgs,
+    secret: Option<Secret>,
+) -> Result<u8, Failure> {
     let context = ContextId::new(args.context.clone());
     // E2: the lock first, then the record, then the engine.
     let (folder, lock) = locked_folder(&args, &context)?;
     let cluster = ClusterId::new(args.cluster.clone());
-    let heeded = Heeded::new(&cluster, &context);
-    let Stores {
-        metadata,
-        binaries,
-        mut rolled_back,
-        ..
-    } = Stores::open_for(heeded, &config.settings(), &args.data_dir)?;
+    let attempt = AttemptId::new(context.clone(), IntentNumber(args.intent), args.incarnation);
+    let mut stores = DriverStores::open(&config, &args, &attempt, secret.clone())?;
     let publication = Publication {
-        stores: SharedStores::new(Layout::new(&cluster), &metadata, &binaries),
+        stores: SharedStores::new(Layout::new(&cluster), &stores.metadata, &stores.binaries),
         attempt: IntentNumber(args.intent),
         log_bytes_max: config.observe.log_bytes_max,
-        relay: super::connect::relay(&config, &args)?,
+        relay: super::connect::relay(&config, &args, secret)?,
         folder: folder.clone(),
         context: context.clone(),
     };
-    let launcher = launcher(&config, &args, &folder, lock, &metadata, binaries)?;
+    let launcher = launcher(&config, &args, &folder, lock, &stores)?;
     let launcher = ObservedLauncher::new(launcher, publication);
 
     let process = process_id_of_self().map_err(Failure::failed)?;
@@ -67,26 +68,28 @@ pub(super) async fn run(config: Configuration, args: DriverArgs) -> Result<u8, F
             process: process.clone(),
             servers: servers.clone(),
         };
-        Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now)))
+        Routed {
+            process: Process::Driver(Box::new(DriverProcess::new(core.clone(), launch, now))),
+            store: stores.relayed.clone(),
+        }
     };
     let parts = HostParts {
         make: Box::new(make),
-        // A driver listens nowhere; the name keeps drivers of one host apart.
-        address: Address::new(format!("driver-{}", args.incarnation), 0),
+        address: attempt.identity().address,
         incarnation: Some(args.incarnation),
         role: Role::Driver,
         cluster_name: config.cluster.member.name.clone(),
-        metadata,
+        metadata: stores.metadata,
         launcher: Arc::new(launcher.clone()),
-        store_call: config.cluster.core.times().store_call,
+        store_call: stores.timeout,
     };
-    let (handle, mut stopped) = start_host(parts, &config).await?;
+    let (handle, mut stopped) = start_host(parts, &config, stores.part).await?;
     let mut signals = Signals::new()?;
     let reason = loop {
         tokio::select! {
             biased;
             reason = &mut stopped => break reason,
-            reason = &mut rolled_back => return Err(Failure::failed(reason)),
+            reason = &mut stores.rolled_back => return Err(Failure::failed(reason)),
             again = signals.next() => {
                 if again {
                     return Err(Failure::failed("stopped by a second signal"));
@@ -127,14 +130,21 @@ fn succession(config: &Configuration, args: &DriverArgs) -> Succession {
     }
 }
 
+fn file_check(config: &Configuration, stores: &DriverStores, context: &ContextId) -> FileCheck {
+    match config.security.access.uploads {
+        _ if stores.relayed.is_some() => FileCheck::Server,
+        UploadPolicy::Private => FileCheck::Driver(context.clone()),
+        UploadPolicy::Shared | UploadPolicy::Protected => FileCheck::Nobody,
+    }
+}
+
 /// What carries out this driver's effects: its engine under a keeper.
 fn launcher(
     config: &Configuration,
     args: &DriverArgs,
     folder: &DriverFolder,
     lock: DriverLock,
-    metadata: &Arc<dyn MetaDataDao>,
-    binaries: Arc<dyn BinaryDao>,
+    stores: &DriverStores,
 ) -> Result<DriverLauncher, Failure> {
     let cache =
         BinaryCache::open(&config.storage.cache_dir, CACHE_BYTES_MAX).map_err(Failure::failed)?;
@@ -162,12 +172,12 @@ fn launcher(
         lock,
         keeper,
         binaries: Arc::new(Fetcher::new(
-            Arc::clone(&binaries),
+            Arc::clone(&stores.binaries),
             cache,
             folder.temporary(),
             downloader,
         )),
-        results: Arc::new(Results(binaries)),
+        results: Arc::new(Results(Arc::clone(&stores.binaries))),
         defaults: EngineDefaults {
             python: config.contexts.python.clone(),
             spark_master: match config.source.is_set("spark.master") {
@@ -182,10 +192,10 @@ fn launcher(
     };
     let data_files = DataFiles::new(
         Layout::new(&ClusterId::new(args.cluster.clone())),
-        Arc::clone(metadata),
+        Arc::clone(&stores.metadata),
         Arc::clone(&setup.binaries),
         folder.data_files(),
-        (config.security.access.uploads == UploadPolicy::Private).then(|| setup.context.clone()),
+        file_check(config, stores, &setup.context),
     );
     let address = data_files
         .serve()

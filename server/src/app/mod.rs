@@ -5,6 +5,7 @@ mod args;
 pub(crate) mod backup;
 mod connect;
 mod driver;
+mod driver_access;
 mod heeded;
 mod import;
 mod lost_drivers;
@@ -18,6 +19,7 @@ pub use args::{DriverArgs, KeeperArgs, StoreArgs};
 pub(crate) use import::import;
 
 use doyen_config::{Configuration, Scope, Settings};
+use doyen_core::records::cluster::Secret;
 use doyen_engine::cluster::sidecar::{self, SidecarArgs};
 use doyen_engine::keeper;
 use doyen_engine::launcher::own_session;
@@ -47,16 +49,21 @@ pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
 #[must_use]
 pub fn driver(settings: Settings, args: DriverArgs) -> ExitCode {
     match Configuration::complete(settings, Scope::Stores) {
-        Ok(configuration) => driver_of(configuration, args),
+        Ok(configuration) => driver_of(configuration, args, None),
         Err(error) => fail(exit::USAGE, &format!("{error:#}")),
     }
 }
 
-pub(crate) fn driver_of(configuration: Configuration, args: DriverArgs) -> ExitCode {
+/// With the `secret` of its attempt, the driver reaches the stores through servers.
+pub(crate) fn driver_of(
+    configuration: Configuration,
+    args: DriverArgs,
+    secret: Option<Secret>,
+) -> ExitCode {
     // Its own session: what stops the server's terminal or unit does not stop it (E1). It fails
     // only for the leader of a group, which a shell makes of it; then it is detached as well.
     let _ = own_session();
-    in_runtime(driver::run(configuration, args))
+    in_runtime(driver::run(configuration, args, secret))
 }
 
 /// Watches over an engine process.

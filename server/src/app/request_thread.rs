@@ -1,5 +1,5 @@
-//! The thread that serves requests. Core, the transport and the store's client stay on the main
-//! thread, so that no request delays them.
+//! A thread that serves the requests of clients, or of drivers. Core, the transport and the store's
+//! client stay on the main thread, so that no request delays them.
 
 use doyen_support::exit::Failure;
 use tokio::net::TcpListener;
@@ -16,9 +16,9 @@ pub(super) struct RequestThread {
 }
 
 impl RequestThread {
-    pub(super) fn start() -> Result<Self, Failure> {
+    pub(super) fn start(name: &str) -> Result<Self, Failure> {
         let failed =
-            |error| Failure::failed(format!("cannot start the thread for requests: {error}"));
+            |error| Failure::failed(format!("cannot start the thread for {name}: {error}"));
         let runtime = Builder::new_current_thread()
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .enable_all()
@@ -32,10 +32,7 @@ impl RequestThread {
         };
         // The stack of a main thread.
         let thread = std::thread::Builder::new().stack_size(8 << 20);
-        thread
-            .name("requests".to_owned())
-            .spawn(run)
-            .map_err(failed)?;
+        thread.name(name.to_owned()).spawn(run).map_err(failed)?;
         Ok(Self {
             runtime: handle,
             _stop: stop,

@@ -7,6 +7,8 @@ use doyen_api as api;
 use doyen_api::http::access::Access;
 use doyen_api::rest::metrics::Meters;
 use doyen_api::{Gateway, Http, HttpSettings, ServeLimits};
+use doyen_config::drivers::without_stores;
+use doyen_config::features::driver_access::DriverAccess;
 use doyen_config::{BinaryKind, Configuration, StoreKind, is_loopback, parse_untrusted};
 use doyen_core::cluster::Founding;
 use doyen_core::identity::{ClusterId, ContextId, Identity, JobId, Role};
@@ -27,13 +29,13 @@ use doyen_metadata::folders::FolderList;
 use doyen_runtime::host::{self, Decider, HostHandle, HostParts};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::{BinaryDao, BinaryError, MetaDataDao};
+use doyen_runtime::transport::attempts::{AttemptPort, Part};
 use doyen_service as service;
 use doyen_service::tasks::Supervisor;
 use doyen_service::tasks::recorder::{CloseOnDrop, Recorded, Recorder};
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use doyen_support::exit;
 use doyen_support::exit::Failure;
-use doyen_support::net::tls::cluster::ClusterTlsSettings;
 use doyen_support::net::tls::https::Https;
 use doyen_support::reloadable::Reloadable;
 use rustix::process::{Resource, getrlimit};
@@ -137,13 +139,14 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let metadata = meters.measure(metadata);
 
     let (surroundings, seen) = watch::channel(Surroundings::default());
-    let launcher = launcher(&config, &data_dir, &metadata, seen)?;
+    let (port, drivers) = AttemptPort::open();
+    let launcher = launcher(&config, &data_dir, &metadata, seen, &port)?;
     let cluster_mode = Arc::clone(&launcher.mode);
     let effects = effects(launcher, Arc::clone(&binaries));
     let recorder = Recorder::new(&config.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
     let parts = parts(&config, recorder, metadata.clone(), effects.clone());
-    let (handle, stopped) = start_host(parts, &config).await?;
+    let (handle, stopped) = start_host(parts, &config, Part::Server(port)).await?;
     log_start(&config, &listener, &data_dir)?;
     let site = Site {
         config: &config,
@@ -152,7 +155,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         binaries: &binaries,
         handle: &handle,
         tasks: Supervisor::default(),
-        requests: RequestThread::start()?,
+        requests: RequestThread::start("requests")?,
     };
     let task = follow(handle.clone(), surroundings);
     site.tasks.spawn("the servers of new drivers", task);
@@ -163,6 +166,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         binaries: Arc::clone(&binaries),
         settings: http_settings(&config, &data_dir)?,
     };
+    super::driver_access::start_relay(&site, parts.settings.spool_dir.clone(), drivers);
     let router = site.router(parts, access, meters, connect, hangups)?;
     let mut signals = Signals::new()?;
     let stopped = async {
@@ -201,15 +205,32 @@ fn launcher(
     data_dir: &Path,
     metadata: &Arc<dyn MetaDataDao>,
     surroundings: watch::Receiver<Surroundings>,
+    port: &AttemptPort,
 ) -> Result<ClusterLauncher, Failure> {
     let program = std::env::current_exe().map_err(Failure::failed)?;
-    let file = config.source.file.as_deref();
-    let local = ServerLauncher::new(&program, file, data_dir, surroundings.clone());
-    let mut variables = environment_of_drivers(config);
-    config.source.snapshot.give(&mut variables);
-    let local = local.map_err(Failure::failed)?;
     let settings = config.settings();
-    let local = local.with_overrides(settings.overrides_of_drivers(), variables);
+    let mut variables = BTreeMap::new();
+    let (file, overrides, issuer) = match config.contexts.driver_access {
+        DriverAccess::Direct => {
+            variables = environment_of_drivers(config);
+            config.source.snapshot.give(&mut variables);
+            (
+                config.source.file.as_deref(),
+                settings.overrides_of_drivers(),
+                None,
+            )
+        }
+        DriverAccess::Servers => {
+            let snapshot = without_stores(&settings, &config.source.snapshot);
+            snapshot.map_err(Failure::usage)?.give(&mut variables);
+            (None, Vec::new(), Some(port.clone()))
+        }
+    };
+    let local = ServerLauncher::new(&program, file, data_dir, surroundings.clone());
+    let local = local.map_err(Failure::failed)?;
+    let local = local
+        .with_overrides(overrides, variables)
+        .with_issuer(issuer.clone());
     let mode = ClusterMode::new(ClusterSetup {
         settings,
         snapshot: Arc::clone(&config.source.snapshot),
@@ -218,6 +239,7 @@ fn launcher(
         data_dir: data_dir.to_owned(),
         metadata: Arc::clone(metadata),
         surroundings,
+        issuer,
     });
     let local = Arc::new(local);
     Ok(ClusterLauncher { mode, local })
@@ -272,15 +294,12 @@ async fn serve_until<T>(
 pub(super) async fn start_host(
     parts: HostParts<impl Decider>,
     config: &Configuration,
+    part: Part,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), Failure> {
-    let tls = config
-        .security
-        .tls
-        .cluster
-        .as_ref()
-        .map(ClusterTlsSettings::open);
-    let tls = tls.transpose().map_err(Failure::usage)?;
-    host::start_with(parts, tls).await.map_err(Failure::failed)
+    let tls = super::connect::cluster_tls(config)?;
+    host::start_as(parts, tls, part)
+        .await
+        .map_err(Failure::failed)
 }
 
 /// Leaves the cluster at the first signal; returns at the second.

@@ -33,7 +33,7 @@ pub(super) struct Stores {
 type MetadataStore = (Arc<dyn MetaDataDao>, Arc<dyn FolderList>, Rollback);
 
 /// The reason of a rollback, should one happen.
-type Rollback = BoxFuture<'static, String>;
+pub(super) type Rollback = BoxFuture<'static, String>;
 
 /// Whether S3 or PostgreSQL is probed while no binary is used. Only a server has a `/readyz`.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -118,8 +118,10 @@ pub(super) fn credentials(
         let expiry = Expiry::open(https.identity, https.clients)?;
         ports.push((Credential::Https, Arc::new(expiry)));
     }
-    if let Some(cluster) = site.config.security.tls.cluster.clone() {
-        let expiry = Expiry::open(cluster.identity, Some(cluster.trust))?;
+    if let Some(cluster) = site.config.security.tls.cluster.clone()
+        && let Some(identity) = cluster.identity
+    {
+        let expiry = Expiry::open(identity, Some(cluster.trust))?;
         ports.push((Credential::Cluster, Arc::new(expiry)));
     }
     let status = Reloadable::default();

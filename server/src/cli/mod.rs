@@ -102,7 +102,7 @@ fn log_of(verb: &Verb) -> Box<dyn Write + Send> {
 /// Each driver is a connection of every server and of the store, and the usual soft limit of open files
 /// is below the number of contexts that there may be.
 fn allow_connections() {
-    const FILES: u64 = 8_192;
+    const FILES: u64 = 65_536;
     let mut limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.map_or(FILES, |most| most.min(FILES));
     if limit.current.is_some_and(|now| now < wanted) {
@@ -122,8 +122,10 @@ fn driver(args: crate::app::DriverArgs) -> io::Result<ExitCode> {
         Some(snapshot) => Input::Snapshot(snapshot),
         None => Input::File(config.config.as_deref()),
     };
-    let go = |configuration| app::driver_of(configuration, args);
-    Ok(load(input, &config.set, given, Scope::Stores, go))
+    let secret = variables::take_secret(&mut given);
+    let scope = secret.as_ref().map_or(Scope::Stores, |_| Scope::Attempt);
+    let go = |configuration| app::driver_of(configuration, args, secret);
+    Ok(load(input, &config.set, given, scope, go))
 }
 
 /// [`load`] for a command that only uses the stores.
@@ -150,8 +152,11 @@ fn load(
     doyen_stores::binaries::environment::extend_environment(&given);
     match Configuration::inspect(input, overrides, given, scope) {
         (Some(configuration), report) if report.errors.is_empty() => {
-            for warning in report.warnings() {
-                tracing::warn!("{warning}");
+            // Such a driver has only a part of the configuration, and its server has logged them.
+            if scope != Scope::Attempt {
+                for warning in report.warnings() {
+                    tracing::warn!("{warning}");
+                }
             }
             go(configuration)
         }

@@ -178,3 +178,32 @@ async fn after_lost_commits_all_processes_exit_and_restarted_servers_report_it()
     assert_eq!(result.unwrap(), json!({"ok": true}));
     stop_clean(cluster, &[CONTEXT]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_server() {
+    needs!(Postgres);
+    let mut pair = Pair::start().await;
+    let mut options = Options::new(find_doyen(), 1);
+    options.use_postgres(&pair.url());
+    options.extra += crate::driver_access::THROUGH_SERVERS;
+    let mut cluster = Cluster::start(options).await.unwrap();
+    let api = cluster.api(0);
+    prepare_process_context(&api).await.unwrap();
+    // The standby knows the driver as the owner, so no fence would end it.
+    pair.replicate(&pair.store(), "marker").await;
+    pair.replication.set(Way::Cut);
+    api.run_job(CONTEXT, "quick", "quick", &Value::Null)
+        .await
+        .unwrap();
+    pair.primary.kill();
+    pair.promote();
+    assert_eq!(cluster.reap(0, SOON).await.unwrap().code(), Some(75));
+
+    cluster.start_server(0).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    let api = cluster.api(0);
+    api.wait_context(CONTEXT, &["KILLED", "ERROR"], SOON)
+        .await
+        .unwrap();
+    stop_clean(cluster, &[]).await;
+}

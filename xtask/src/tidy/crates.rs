@@ -18,7 +18,7 @@ const ARROWS: [(&str, &[&str]); 8] = [
     ("doyen", &["doyen-core", "doyen-runtime", INNER]),
     (
         "doyen-tests",
-        &["doyen", "doyen-core", "doyen-runtime", "doyen-sim"],
+        &["doyen", "doyen-core", "doyen-runtime", "doyen-sim", INNER],
     ),
     ("xtask", &["doyen-core", "doyen-tests"]),
     (

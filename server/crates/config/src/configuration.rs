@@ -13,7 +13,7 @@ use super::subjects::{
     ApiConfig, ClusterConfig, ContextsConfig, JobsConfig, SecurityConfig, SourceConfig,
     StorageConfig,
 };
-use super::types::{BinaryKind, Http, Jobs};
+use super::types::{BinaryKind, Http, Jobs, StoreKind};
 use super::values::Values;
 use super::{context_settings, defaults, keys, protection, spray, times};
 use doyen_support::named_file;
@@ -50,6 +50,8 @@ pub struct Configuration {
 pub enum Scope {
     /// This machine is no host of the site, and lacks its files and credentials.
     Nothing,
+    /// A driver that reaches the stores through servers. It has no stores and no private key.
+    Attempt,
     /// The files and credentials that every process needs to reach the stores.
     Stores,
     /// Also those that only a server needs.
@@ -158,7 +160,10 @@ fn build(
     let member = checks::cluster(context);
     let http = http(values);
     checks::http(context, &http, &member);
-    let stores = stores::stores(context, &member);
+    let stores = match scope {
+        Scope::Attempt => (StoreKind::Embedded, BinaryKind::Files),
+        Scope::Nothing | Scope::Stores | Scope::Server => stores::stores(context, &member),
+    };
     checks::features(context);
     let strategy = downing::read(context, member.seeds.len());
     let access = access::read(context);
@@ -175,7 +180,10 @@ fn build(
     let mut security = SecurityConfig {
         access,
         quotas,
-        tls: tls::read(context),
+        tls: match scope {
+            Scope::Attempt => tls::read_for_attempt(context),
+            Scope::Nothing | Scope::Stores | Scope::Server => tls::read(context),
+        },
         token_file: None,
     };
     if scope == Scope::Server {

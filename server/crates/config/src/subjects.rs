@@ -7,6 +7,7 @@ use super::features::callbacks::CallbackSettings;
 use super::features::cluster_mode::ClusterModeSettings;
 use super::features::connect::ConnectSettings;
 use super::features::data::{self, DataSettings};
+use super::features::driver_access::{self, DriverAccess};
 use super::features::engine_user;
 use super::features::livy::{self, LivySettings};
 use super::features::locks::Locks;
@@ -81,6 +82,7 @@ pub struct ContextsConfig {
     pub spares: Vec<PoolSettings>,
     pub cluster_mode: ClusterModeSettings,
     pub stops_drivers: bool,
+    pub driver_access: DriverAccess,
 }
 
 /// The limits of jobs, what they may read, and whom they report to.
@@ -167,6 +169,7 @@ impl ContextsConfig {
             spares,
             cluster_mode,
             stops_drivers,
+            driver_access: driver_access::read(values),
         }
     }
 }

@@ -7,10 +7,12 @@ use super::variables;
 use async_trait::async_trait;
 use doyen_core::identity::{Address, ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::output::Effect;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::job::JobError;
 use doyen_runtime::launcher::Launcher;
+use doyen_runtime::transport::attempts::AttemptPort;
 use doyen_support::rotated::append;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -35,6 +37,8 @@ pub struct ServerLauncher {
     environment: BTreeMap<String, String>,
     data_dir: PathBuf,
     surroundings: watch::Receiver<Surroundings>,
+    /// Issues the credentials of drivers that reach the stores through servers.
+    issuer: Option<AttemptPort>,
 }
 
 /// What a driver is started with: the command line of `doyen driver`.
@@ -104,6 +108,7 @@ impl ServerLauncher {
             environment: BTreeMap::new(),
             data_dir: std::path::absolute(data_dir)?,
             surroundings,
+            issuer: None,
         })
     }
 
@@ -116,6 +121,14 @@ impl ServerLauncher {
         environment: BTreeMap<String, String>,
     ) -> Self {
         (self.overrides, self.environment) = (overrides, environment);
+        self
+    }
+
+    /// Drivers get a credential of this port, and reach the stores through servers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_issuer(mut self, issuer: Option<AttemptPort>) -> Self {
+        self.issuer = issuer;
         self
     }
 
@@ -134,6 +147,11 @@ impl ServerLauncher {
             incarnation: draw_incarnation()?,
             servers: surroundings.servers,
         };
+        let mut given = self.environment.clone();
+        if let Some(issuer) = &self.issuer {
+            let attempt = AttemptId::new(context.clone(), intent, command.incarnation);
+            variables::add_secret(&mut given, issuer.issue(&attempt)?);
+        }
         let folder = DriverFolder::new(&self.data_dir, context)?;
         folder.make()?;
         let log = folder.driver_log();
@@ -143,7 +161,7 @@ impl ServerLauncher {
             .args(command.arguments())
             .env_clear()
             .envs(environment::of_attempt(context, command.incarnation))
-            .stdin(variables::give(&self.environment)?)
+            .stdin(variables::give(&given)?)
             .stdout(log.try_clone()?)
             .stderr(log)
             .current_dir(folder.path())

@@ -3,11 +3,26 @@
 //! Not by the environment: every process of the same user reads what another was started with, so jobs
 //! of other contexts would. They lie in memory that is the driver's standard input, until it took them.
 
+use doyen_core::records::cluster::Secret;
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::os::fd::AsFd;
+
+/// Among the variables of a driver that reaches the stores through servers.
+const ATTEMPT_SECRET: &str = "doyen.attempt-secret";
+
+/// Adds the secret of an attempt to its driver's variables.
+pub(super) fn add_secret(variables: &mut BTreeMap<String, String>, secret: Secret) {
+    variables.insert(ATTEMPT_SECRET.to_owned(), secret.0);
+}
+
+/// Removes that secret; `None` for a driver with direct access.
+#[doc(hidden)]
+pub fn take_secret(variables: &mut BTreeMap<String, String>) -> Option<Secret> {
+    variables.remove(ATTEMPT_SECRET).map(Secret)
+}
 
 /// What becomes the standard input of a driver.
 pub(super) fn give(variables: &BTreeMap<String, String>) -> io::Result<File> {

@@ -91,6 +91,12 @@ pub trait Session: Send + Sync + 'static {
     fn rollback(&self) -> Option<String> {
         None
     }
+
+    /// See [`MetaDataDao::losses`].
+    #[doc(hidden)]
+    fn losses(&self) -> u64 {
+        0
+    }
 }
 
 /// Why an operation has no answer.
@@ -240,6 +246,10 @@ impl<S: Session> MetaDataDao for Line<S> {
 
     async fn store_id(&self) -> Option<String> {
         Some(self.linked().await.ok()?.session.store_id().to_owned())
+    }
+
+    fn losses(&self) -> Option<u64> {
+        Some(self.state.borrow().as_ref().ok()?.session.losses())
     }
 
     fn trouble(&self) -> Option<String> {

@@ -5,13 +5,16 @@ use super::grants::GrantWatch;
 use super::{Error, NAME_BYTES_MAX, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::identity::ContextId;
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::load::Class;
-use doyen_core::records::cluster::ClusterRecord;
+use doyen_core::records::cluster::{ClusterRecord, Secret};
 use doyen_core::records::context::ContextState;
 use doyen_core::records::grants::Right;
 use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::Query;
 use doyen_jobs::connect::unsuitable;
+use doyen_runtime::transport::attempts::attempt_secret;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
 use doyen_stores::records::record;
 use doyen_support::net::tunnel::{self, HANDSHAKE_TIMEOUT, Offer, ServerTls, Tunnel, TunnelKey};
@@ -101,10 +104,18 @@ async fn locate(
     let driver = status.and_then(|status| status.driver);
     let current = endpoint.filter(|endpoint| Some(endpoint.value.driver) == driver);
     Ok(current.map(|endpoint| {
-        let key = TunnelKey::derive(&cluster.value.secret, &context.id, endpoint.value.driver);
+        let key = key_of(&cluster.value.secret, &context.id, &endpoint.value);
         let watch = GrantWatch::of_context(caller, &context, Right::Use);
         (endpoint.value, key, watch)
     }))
+}
+
+fn key_of(cluster: &Secret, context: &ContextId, endpoint: &EndpointRecord) -> TunnelKey {
+    if !endpoint.has_attempt_secret {
+        return TunnelKey::derive(cluster, context, endpoint.driver);
+    }
+    let attempt = AttemptId::new(context.clone(), endpoint.attempt, endpoint.driver);
+    TunnelKey::of_attempt(&attempt_secret(cluster, &attempt), context, endpoint.driver)
 }
 
 async fn dial(

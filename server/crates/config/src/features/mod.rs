@@ -6,6 +6,7 @@ pub mod cluster_mode;
 pub mod connect;
 pub mod data;
 pub(crate) mod downing;
+pub mod driver_access;
 pub mod engine_user;
 pub(crate) mod lifecycle;
 pub mod livy;
@@ -29,6 +30,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         connect::KEYS,
         data::KEYS,
         downing::KEYS,
+        driver_access::KEYS,
         lifecycle::KEYS,
         livy::KEYS,
         locks::KEYS,

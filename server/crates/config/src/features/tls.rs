@@ -99,7 +99,7 @@ pub(super) const KEYS: &[KeyDoc] = &[
         CLUSTER_CERTIFICATE,
         Path,
         "",
-        "Certificate chain (PEM) of this server and its drivers. It must name the host of the cluster port.",
+        "Certificate chain (PEM) of this server, and of its drivers with direct access. It must name the host of the cluster port.",
     ),
     key(
         CLUSTER_KEY,
@@ -137,6 +137,22 @@ pub(crate) fn read(context: &mut Context<'_>) -> TlsSettings {
     TlsSettings {
         https: https(context),
         cluster: cluster(context),
+    }
+}
+
+/// A driver with the credential of its attempt only verifies the servers.
+pub(crate) fn read_for_attempt(context: &mut Context<'_>) -> TlsSettings {
+    let mode = context.values.maybe_text(MODE);
+    let is_on = mode.as_deref() != Some("off");
+    let ca = is_on.then(|| shared_file(context, CLUSTER_CA)).flatten();
+    let cluster = ca.map(|ca| ClusterTlsSettings {
+        identity: None,
+        trust: Trust::Pem(ca),
+        is_required: mode.as_deref() != Some("optional"),
+    });
+    TlsSettings {
+        https: None,
+        cluster,
     }
 }
 
@@ -209,10 +225,10 @@ fn cluster(context: &mut Context<'_>) -> Option<ClusterTlsSettings> {
     }
     let [ca, certificate, key] = keys.map(|key| shared_file(context, key));
     Some(ClusterTlsSettings {
-        identity: Identity::Pem {
+        identity: Some(Identity::Pem {
             certificate: certificate?,
             key: key?,
-        },
+        }),
         trust: Trust::Pem(ca?),
         is_required: mode.as_deref() != Some("optional"),
     })

@@ -27,7 +27,6 @@ impl Snapshot {
     }
 
     /// A configuration of one file that is not on disk.
-    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn of_text(file: &str, text: &str) -> Arc<Self> {
         let mut snapshot = Self::new(Some(Path::new(file)));
         snapshot.insert(Path::new(file), text);

@@ -43,6 +43,7 @@ const GUARDS: &[Guard] = &[
     guard("doyen.cluster-tls.certificate-file", 2),
     guard("doyen.cluster-tls.key-file", 2),
     guard("doyen.cluster-tls.mode", 2),
+    guard("doyen.driver-access", 1),
     guard("doyen.engine-user", 1),
     guard("doyen.host-names", 1),
     guard("doyen.tls.certificate-file", 2),
@@ -79,7 +80,7 @@ impl Guard {
 /// Whether a value asks for no protection.
 fn is_off(text: &str) -> bool {
     switch(text) == Some(false)
-        || text == "optional"
+        || matches!(text, "optional" | "direct")
         || text.starts_with("spark.jobserver.auth.AllowAll")
 }
 

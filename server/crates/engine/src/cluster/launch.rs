@@ -26,6 +26,7 @@ use doyen_core::jobs::application::executors::Earlier;
 use doyen_core::jobs::application::{
     Launch as LaunchTask, LaunchError, ManagerRequest, ManagerResponse,
 };
+use doyen_core::jobs::relay::AttemptId;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::records::job::JobError;
 use doyen_support::task_runner::run_task;
@@ -175,7 +176,11 @@ impl Launch {
         let id = setup.surroundings.borrow().cluster.clone();
         let id = id.context("this server knows no cluster yet")?;
         let (target, spark) = self.mode.target(&self.settings).await?;
-        let needs = Needs::of(&setup.settings, setup.data_dir.clone());
+        let needs = Needs::of(
+            &setup.settings,
+            setup.data_dir.clone(),
+            setup.driver_access(),
+        );
         needs.check_master(&target.master).await?;
         let (cluster, manager) = self.mode.clusters.of(&target)?;
         let folders = JvmFolders::new(&self.settings, &setup.data_dir, &spark, &target.environment);
@@ -307,18 +312,22 @@ impl Launch {
 
     fn package(&self, prepared: &Prepared, driver: Incarnation) -> io::Result<Package> {
         let setup = &self.mode.setup;
+        let access = setup.driver_access();
         let mut config =
-            DriverConfig::of(&setup.settings, &setup.snapshot).map_err(io::Error::other)?;
-        let worker_files = setup.own.worker_files.clone();
+            DriverConfig::of(&setup.settings, &setup.snapshot, access).map_err(io::Error::other)?;
+        let mut worker_files = setup.own.worker_files.clone();
+        worker_files.retain(|key, _| access.ships(key));
         config
             .files
             .retain(|key, _| !worker_files.contains_key(key));
         // The configuration is resolved, so the variables that it refers to stay on the server.
         let (mut variables, mut hadoop) = (BTreeMap::new(), BTreeMap::new());
-        if let BinaryKind::S3(options) = &setup.settings.binaries {
+        if let Some(issuer) = &setup.issuer {
+            let attempt = AttemptId::new(self.context.clone(), self.intent, driver);
+            crate::variables::add_secret(&mut variables, issuer.issue(&attempt)?);
+        } else if let BinaryKind::S3(options) = &setup.settings.binaries {
             variables = options.variables_for_workers();
-        }
-        if let BinaryKind::Hdfs(options) = &setup.settings.binaries {
+        } else if let BinaryKind::Hdfs(options) = &setup.settings.binaries {
             variables = options.environment();
             let folder = |name| std::env::var_os(name).map(PathBuf::from);
             let home = || Some(folder("HADOOP_HOME")?.join("etc/hadoop"));

@@ -14,6 +14,7 @@ use anyhow::anyhow;
 use async_trait::async_trait;
 use doyen_config::Settings as ServerSettings;
 use doyen_config::features::cluster_mode::ClusterModeSettings;
+use doyen_config::features::driver_access::DriverAccess;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
 use doyen_core::jobs::application::executors::Earlier;
@@ -25,6 +26,7 @@ use doyen_core::store::decode;
 use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
+use doyen_runtime::transport::attempts::AttemptPort;
 use doyen_support::task_runner::run_task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -47,6 +49,17 @@ pub struct ClusterSetup {
     pub data_dir: PathBuf,
     pub metadata: Arc<dyn MetaDataDao>,
     pub surroundings: watch::Receiver<Surroundings>,
+    /// Issues the credentials of drivers that reach the stores through servers.
+    pub issuer: Option<AttemptPort>,
+}
+
+impl ClusterSetup {
+    pub(super) const fn driver_access(&self) -> DriverAccess {
+        match self.issuer {
+            Some(_) => DriverAccess::Servers,
+            None => DriverAccess::Direct,
+        }
+    }
 }
 
 /// Cluster mode of one server. It contacts nothing until a context or the configuration uses it.

@@ -46,7 +46,7 @@ pub(super) struct Package {
     pub(super) worker_files: BTreeMap<String, PathBuf>,
     /// Hadoop's configuration by file name, if binaries are in HDFS.
     pub(super) hadoop: BTreeMap<String, Content>,
-    /// The server's variables that the stores need.
+    /// The server's variables that the stores need, or the secret of the attempt.
     pub(super) variables: BTreeMap<String, String>,
     /// Spark's settings that the cluster manager did not get.
     pub(super) withheld: BTreeMap<String, String>,

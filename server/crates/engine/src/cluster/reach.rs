@@ -2,6 +2,7 @@
 
 use crate::process_table::host_id;
 use anyhow::{anyhow, bail};
+use doyen_config::features::driver_access::DriverAccess;
 use doyen_config::{BinaryKind, Settings, StoreKind};
 use doyen_support::net::host::is_loopback;
 use serde::{Deserialize, Serialize};
@@ -22,12 +23,13 @@ pub(super) struct Needs {
 }
 
 impl Needs {
-    pub(super) fn of(settings: &Settings, data_dir: PathBuf) -> Self {
-        let is_embedded = settings.store == StoreKind::Embedded;
-        let has_files = settings.binaries == BinaryKind::Files;
+    pub(super) fn of(settings: &Settings, data_dir: PathBuf, access: DriverAccess) -> Self {
+        let is_direct = access == DriverAccess::Direct;
+        let is_embedded = is_direct && settings.store == StoreKind::Embedded;
+        let has_files = is_direct && settings.binaries == BinaryKind::Files;
         let is_mounted = has_files && settings.is_set("doyen.binaries-dir");
         let is_zookeeper_local = matches!(&settings.store, StoreKind::ZooKeeper(options)
-            if hosts(&options.servers).all(is_loopback));
+            if is_direct && hosts(&options.servers).all(is_loopback));
         let local = [
             (
                 is_embedded,
@@ -116,7 +118,7 @@ mod tests {
     fn the_embedded_store_serves_workers_on_its_own_host_only() {
         let folder = tempfile::tempdir().unwrap();
         let (settings, _) = Settings::load(None).unwrap();
-        let needs = Needs::of(&settings, folder.path().to_owned());
+        let needs = Needs::of(&settings, folder.path().to_owned(), DriverAccess::Direct);
         needs.check_here().unwrap();
         let refusal = needs.check_host("0123/w7").unwrap_err().to_string();
         for part in [

@@ -7,20 +7,18 @@
 use crate::driver_setup::BinaryFetcher;
 use crate::environment::DATA_FILES;
 use anyhow::{anyhow, bail};
-use doyen_auth::ANONYMOUS;
+use async_trait::async_trait;
 use doyen_core::identity::ContextId;
-use doyen_core::records::context::ContextRecord;
+use doyen_core::jobs::relay::{FileRights, NamedFiles, Undecided};
 use doyen_core::records::data::DataRecord;
-use doyen_core::records::grants::{ContextGrants, Grantee, Right};
-use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::records::layout::Layout;
 use doyen_core::store::decode;
 use doyen_core::store::key::Key;
-use doyen_core::store::transaction::{Query, ReadOutcome, Snapshot};
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, Transaction};
 use doyen_runtime::store::MetaDataDao;
-use doyen_stores::records::{record, records};
 use doyen_support::hex::random_secret;
 use doyen_support::retry::RetryPolicy;
+use doyen_support::task_runner::{TaskStore, run_task};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, BufRead, Write};
@@ -46,10 +44,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How often the copies of deleted files are removed, and how many records one read checks for that.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 const PRUNE_KEYS: usize = 200;
-const JOBS_PER_READ: usize = 100;
 
 /// The path of the copy, or why there is none, as it is sent.
 type Response = Result<PathBuf, String>;
+
+/// Who checks a job's right to a data file.
+pub enum FileCheck {
+    /// Uploads are not private.
+    Nobody,
+    /// The driver of this context.
+    Driver(ContextId),
+    /// The server through which the driver reads, if uploads are private there.
+    Server,
+}
 
 /// A driver's copies of data files.
 pub struct DataFiles {
@@ -58,8 +65,7 @@ pub struct DataFiles {
     fetcher: Arc<dyn BinaryFetcher>,
     /// It lies in the driver's temporary folder, which goes with the engine.
     folder: PathBuf,
-    /// With private uploads, the context whose rights are checked.
-    checked: Option<ContextId>,
+    checked: FileCheck,
     /// The copies, by the keys of their records.
     copies: Mutex<BTreeMap<Key, PathBuf>>,
     /// Held during a download, so that jobs that start together fetch a file once.
@@ -72,7 +78,7 @@ impl DataFiles {
         metadata: Arc<dyn MetaDataDao>,
         fetcher: Arc<dyn BinaryFetcher>,
         folder: PathBuf,
-        checked: Option<ContextId>,
+        checked: FileCheck,
     ) -> Self {
         Self {
             layout,
@@ -139,15 +145,19 @@ impl DataFiles {
     async fn copy(&self, name: &str) -> anyhow::Result<PathBuf> {
         // One text for a missing file and a forbidden one, so that a job cannot tell them apart.
         let hint = match self.checked {
-            Some(_) => ". Uploads are private: name another user's file in the job's configuration",
-            None => "",
+            FileCheck::Server => {
+                ". If uploads are private, name another user's file in the job's configuration"
+            }
+            FileCheck::Driver(_) => {
+                ". Uploads are private: name another user's file in the job's configuration"
+            }
+            FileCheck::Nobody => "",
         };
         let unknown = || anyhow!("Unknown file: {name}; GET /data lists the names{hint}");
         let key = self.layout.data_file(name).ok_or_else(unknown)?;
         let file = self.record(&key).await?.filter(|file| file.name == name);
         let file = file.ok_or_else(unknown)?;
-        if let Some(context) = &self.checked
-            && file.current_owner() != Grantee::User(ANONYMOUS.to_owned())
+        if let FileCheck::Driver(context) = &self.checked
             && !self.may_use(context, &key, &file).await?
         {
             return Err(unknown());
@@ -180,48 +190,22 @@ impl DataFiles {
         key: &Key,
         file: &DataRecord,
     ) -> anyhow::Result<bool> {
-        let grants: Vec<_> = file.grants().entries().collect();
-        let owner = file.current_owner();
-        let has_right = |user: Grantee| user == owner || grants.contains(&(user, Right::Use));
-        // Only a server knows the roles of a login, and it has checked the files that a request names.
-        let is_named = |text: &str| self.layout.data_files_in(text).contains_key(key);
-        let (own, jobs) = (self.layout.context(context), self.layout.jobs(context));
-        let shared = self.layout.context_grants(context);
-        let mut next =
-            Some(Query::keys([own.clone(), shared.clone()]).with_page(jobs.clone(), JOBS_PER_READ));
-        while let Some(query) = next {
-            let found = self.read(query.clone()).await?;
-            let context = record::<ContextRecord>(&found, &own, "a context");
-            let shared = record::<ContextGrants>(&found, &shared, "a context's grants");
-            let shared = shared.map(|shared| shared.value.grants).unwrap_or_default();
-            if context.is_some_and(|context| {
-                has_right(shared.owner(&context.value.user)) || is_named(&context.value.settings)
-            }) {
-                return Ok(true);
-            }
-            let jobs = records::<JobRecord>(&found, &jobs, "a job");
-            for job in jobs.into_iter().filter(|job| !job.state.is_final()) {
-                if has_right(Grantee::User(job.user)) || is_named(&self.text(job.config).await?) {
-                    return Ok(true);
-                }
-            }
-            next = query.next_pages(&found);
-        }
-        Ok(false)
+        let files = [(key.clone(), file.clone())].into();
+        let mut rights = FileRights::new(self.layout.clone(), context.clone(), files);
+        let forbidden = run_task(&mut rights, self, |object| self.named_in(object)).await?;
+        Ok(forbidden.is_empty())
     }
 
-    async fn text(&self, config: Payload) -> anyhow::Result<String> {
-        let object = match config {
-            Payload::Inline(text) => return Ok(text),
-            Payload::Object(object) => object,
-        };
+    async fn named_in(&self, object: String) -> NamedFiles {
         let fetch = async {
             let path = self.fetcher.object(&object).await?;
             let text = tokio::fs::read_to_string(&path).await;
             tokio::fs::remove_file(&path).await.and(text)
         };
-        let fetched = fetch.await;
-        fetched.map_err(|error| anyhow!("cannot read the configuration of a job: {error}"))
+        let text = fetch.await.map_err(|error| {
+            Undecided::new(format!("cannot read the configuration of a job: {error}"))
+        })?;
+        Ok(self.layout.data_files_in(&text).into_keys().collect())
     }
 
     async fn read(&self, query: Query) -> anyhow::Result<Snapshot> {
@@ -262,6 +246,23 @@ impl DataFiles {
 
     fn copies(&self) -> MutexGuard<'_, BTreeMap<Key, PathBuf>> {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// With the retries of [`DataFiles::read`].
+#[async_trait]
+impl TaskStore for DataFiles {
+    async fn read_for_task(&self, query: Query) -> ReadOutcome {
+        let failed = |error: anyhow::Error| ReadOutcome::Failed {
+            reason: error.to_string(),
+        };
+        self.read(query)
+            .await
+            .map_or_else(failed, ReadOutcome::Snapshot)
+    }
+
+    async fn commit_for_task(&self, transaction: Transaction) -> CommitOutcome {
+        self.metadata.commit(transaction).await
     }
 }
 

@@ -12,6 +12,7 @@ use doyen_core::store::key::escape;
 use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use doyen_stores::binaries::cache::BinaryCache;
 use doyen_stores::binaries::checked::name_of;
+use doyen_stores::binaries::is_transient;
 use doyen_support::retry::RetryPolicy;
 use futures_util::StreamExt;
 use std::io;
@@ -116,7 +117,7 @@ where
     let mut waited = false;
     loop {
         let error = match get().await {
-            Err(BinaryError::Backend(error)) if is_away(error.kind()) => error,
+            Err(BinaryError::Backend(error)) if is_transient(error.kind()) => error,
             other => return (other, waited),
         };
         if binaries.reach() == Reach::Reached {
@@ -131,22 +132,6 @@ where
         tokio::time::sleep(retry.next_pause()).await;
         waited = true;
     }
-}
-
-/// Whether it may be there again, with nobody doing anything about the job.
-const fn is_away(kind: io::ErrorKind) -> bool {
-    use io::ErrorKind::{
-        BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut, UnexpectedEof,
-    };
-    matches!(
-        kind,
-        BrokenPipe
-            | ConnectionAborted
-            | ConnectionRefused
-            | ConnectionReset
-            | TimedOut
-            | UnexpectedEof
-    )
 }
 
 #[async_trait]

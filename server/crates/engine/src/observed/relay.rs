@@ -8,7 +8,7 @@ use crate::driver_launcher::DriverLauncher;
 use anyhow::Context as _;
 use doyen_core::identity::{Address, Incarnation};
 use doyen_core::input::EffectReport;
-use doyen_core::records::cluster::ClusterRecord;
+use doyen_core::records::cluster::{ClusterRecord, Secret};
 use doyen_core::records::layout::cluster_key;
 use doyen_runtime::transport::Encryption;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
@@ -39,6 +39,8 @@ pub struct Relay {
     pub servers: Vec<Address>,
     pub ports: RangeInclusive<u16>,
     pub tls: Option<Arc<dyn Encryption>>,
+    /// For a driver that cannot read the cluster's secret.
+    pub attempt_secret: Option<Secret>,
 }
 
 impl Relay {
@@ -63,9 +65,10 @@ impl Relay {
             driver: self.driver,
             address,
             has_tls: self.tls.is_some(),
+            has_attempt_secret: self.attempt_secret.is_some(),
         };
         let key = loop {
-            match publish(publication, &record).await {
+            match publish(publication, &record, self.attempt_secret.as_ref()).await {
                 Ok(key) => break Arc::new(key),
                 Err(reason) => tracing::debug!(
                     reason = reason.to_string(),
@@ -158,19 +161,29 @@ fn source_towards(server: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Stores the record, unless a later attempt has stored its own. Returns this driver's key.
-async fn publish(publication: &Publication, record: &EndpointRecord) -> anyhow::Result<TunnelKey> {
+async fn publish(
+    publication: &Publication,
+    record: &EndpointRecord,
+    attempt_secret: Option<&Secret>,
+) -> anyhow::Result<TunnelKey> {
     let Publication {
         stores, context, ..
     } = publication;
-    let cluster = stores.read::<ClusterRecord>(&cluster_key()).await?;
-    let secret = cluster.context("the store has no cluster")?.value.secret;
+    let tunnel_key = match attempt_secret {
+        Some(secret) => TunnelKey::of_attempt(secret, context, record.driver),
+        None => {
+            let cluster = stores.read::<ClusterRecord>(&cluster_key()).await?;
+            let secret = cluster.context("the store has no cluster")?.value.secret;
+            TunnelKey::derive(&secret, context, record.driver)
+        }
+    };
     let key = endpoint_key(&stores.layout, context);
     let stored = stores.read::<EndpointRecord>(&key).await?;
     if (stored.as_ref()).is_none_or(|stored| stored.value.attempt <= record.attempt) {
         let version = stored.map(|stored| stored.version);
         stores.write(&key, version, Some(record)).await?;
     }
-    Ok(TunnelKey::derive(&secret, context, record.driver))
+    Ok(tunnel_key)
 }
 
 async fn handshake(

@@ -127,6 +127,11 @@ impl History {
         observed.losses.is_none_or(|known| status.losses <= known)
     }
 
+    /// How many losses were on record at the first connection.
+    pub(super) fn losses(&self) -> u64 {
+        self.observed().losses.map_or(0, i64::unsigned_abs)
+    }
+
     /// The losses on record, for operators.
     pub(super) fn report(&self) -> Option<String> {
         self.observed().report.clone()

@@ -241,6 +241,10 @@ impl Session for PostgresSession {
         self.history.report().or_else(no_fsync)
     }
 
+    fn losses(&self) -> u64 {
+        self.history.losses()
+    }
+
     fn rollback(&self) -> Option<String> {
         self.history.rollback()
     }

@@ -35,12 +35,7 @@ impl<D: BinaryDao> BinaryDao for Checked<D> {
     }
 
     async fn get(&self, name: &str) -> Result<Content, BinaryError> {
-        let content = self.0.get(name).await?;
-        Ok(match hash_in(name) {
-            // A cache checks what it reads, so binaries are not checked twice.
-            Some(hash) if hash != name => check(content, name, hash),
-            _ => content,
-        })
+        Ok(checked(name, self.0.get(name).await?))
     }
 
     async fn delete(&self, name: &str) -> Result<(), BinaryError> {
@@ -61,6 +56,15 @@ impl<D: BinaryDao> BinaryDao for Checked<D> {
 
     fn reach(&self) -> Reach {
         self.0.reach()
+    }
+}
+
+/// The content of an object, with an error at its end if it does not fit the name.
+pub fn checked(name: &str, content: Content) -> Content {
+    match hash_in(name) {
+        // A cache checks what it reads, so binaries are not checked twice.
+        Some(hash) if hash != name => check(content, name, hash),
+        _ => content,
     }
 }
 

@@ -11,3 +11,19 @@ mod monitor;
 pub mod postgres;
 pub mod s3;
 mod temporary;
+
+/// Whether an error of a binary store may pass without anybody acting.
+pub const fn is_transient(kind: std::io::ErrorKind) -> bool {
+    use std::io::ErrorKind::{
+        BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut, UnexpectedEof,
+    };
+    matches!(
+        kind,
+        BrokenPipe
+            | ConnectionAborted
+            | ConnectionRefused
+            | ConnectionReset
+            | TimedOut
+            | UnexpectedEof
+    )
+}

@@ -19,4 +19,7 @@ pub struct EndpointRecord {
     /// Or why the driver cannot listen.
     pub address: Result<SocketAddr, String>,
     pub has_tls: bool,
+    /// The driver proves the secret of its attempt, since it lacks the cluster's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_attempt_secret: bool,
 }

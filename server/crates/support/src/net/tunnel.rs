@@ -3,7 +3,7 @@
 //! ```text
 //! server                                          driver
 //!   Hello { nonce, tls_name }              ──►
-//!   ═══ mutual TLS, if the cluster has it ═══
+//!   ═══════ TLS, if the cluster has it ══════
 //!                                          ◄──    Challenge { nonce, proof }
 //!   proof                                  ──►
 //!                                          ◄──    Offer, or why there is none
@@ -36,7 +36,11 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub type Tunnel = Box<dyn Stream>;
 
 /// The key of one driver. It is derived from the cluster's secret, and stored nowhere.
-pub struct TunnelKey(Key);
+pub struct TunnelKey {
+    key: Key,
+    /// Whether the driver has the certificate of a member, if there is TLS.
+    is_member: bool,
+}
 
 /// The cluster's TLS, as a server uses it.
 #[derive(Clone)]
@@ -72,16 +76,27 @@ impl TunnelKey {
         let cluster = Key::new(HMAC_SHA256, cluster.0.as_bytes());
         let purpose = format!("spark-connect {context} {driver}");
         let derived = hmac::sign(&cluster, purpose.as_bytes());
-        Self(Key::new(HMAC_SHA256, derived.as_ref()))
+        Self {
+            key: Key::new(HMAC_SHA256, derived.as_ref()),
+            is_member: true,
+        }
+    }
+
+    /// The key of a driver that has only the secret of its attempt.
+    pub fn of_attempt(secret: &Secret, context: &ContextId, driver: Incarnation) -> Self {
+        Self {
+            is_member: false,
+            ..Self::derive(secret, context, driver)
+        }
     }
 
     fn prove(&self, role: &str, hello: &Hello, nonce: &str) -> Vec<u8> {
-        let tag = hmac::sign(&self.0, &transcript(role, hello, nonce));
+        let tag = hmac::sign(&self.key, &transcript(role, hello, nonce));
         tag.as_ref().to_vec()
     }
 
     fn verify(&self, role: &str, hello: &Hello, nonce: &str, proof: &[u8]) -> io::Result<()> {
-        hmac::verify(&self.0, &transcript(role, hello, nonce), proof)
+        hmac::verify(&self.key, &transcript(role, hello, nonce), proof)
             .map_err(|_| io::Error::other(format!("the peer is not the expected {role}")))
     }
 }
@@ -104,7 +119,10 @@ pub async fn open(
     };
     send(&mut tunnel, &hello).await?;
     if let Some(tls) = tls {
-        tunnel = tls.encryption.accept(tunnel).await?;
+        tunnel = match key.is_member {
+            true => tls.encryption.accept(tunnel).await?,
+            false => tls.encryption.accept_attempt(tunnel).await?,
+        };
     }
     let Challenge { nonce, proof } = receive(&mut tunnel).await?;
     key.verify("driver", &hello, &nonce, &proof)?;

@@ -78,6 +78,10 @@ impl MetaDataDao for MeteredStore {
         self.store.store_id().await
     }
 
+    fn losses(&self) -> Option<u64> {
+        self.store.losses()
+    }
+
     fn trouble(&self) -> Option<String> {
         self.store.trouble()
     }

@@ -1,4 +1,5 @@
-//! Mutual TLS 1.3 on the cluster port, between servers and from drivers.
+//! TLS 1.3 on the cluster port. It is mutual, except from a driver that has only the credential of
+//! its attempt.
 
 use super::provider;
 use super::reload::Reloading;
@@ -16,19 +17,30 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// The settings of the port. One certificate serves as that of a server and of a client.
 #[derive(Clone, Debug)]
 pub struct ClusterTlsSettings {
-    pub identity: Identity,
+    /// `None` for such a driver.
+    pub identity: Option<Identity>,
     pub trust: Trust,
     pub is_required: bool,
 }
 
+struct Sides {
+    client: TlsConnector,
+    server: Option<Acceptors>,
+}
+
+struct Acceptors {
+    of_members: TlsAcceptor,
+    of_attempts: TlsAcceptor,
+}
+
 struct ClusterTls {
-    sides: Reloading<(TlsConnector, TlsAcceptor)>,
+    sides: Reloading<Sides>,
     is_required: bool,
 }
 
 impl ClusterTlsSettings {
     pub fn open(&self) -> anyhow::Result<Arc<dyn Encryption>> {
-        let mut files = self.identity.files();
+        let mut files: Vec<_> = self.identity.iter().flat_map(Identity::files).collect();
         files.push(self.trust.file().to_owned());
         let settings = self.clone();
         let sides = Reloading::new(files, move || settings.sides())?;
@@ -38,21 +50,41 @@ impl ClusterTlsSettings {
         }))
     }
 
-    fn sides(&self) -> anyhow::Result<(TlsConnector, TlsAcceptor)> {
-        let (own, roots) = (self.identity.load()?, self.trust.load()?);
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
-        let clients = clients.build()?;
+    fn sides(&self) -> anyhow::Result<Sides> {
+        let own = self.identity.as_ref().map(Identity::load).transpose()?;
+        let roots = self.trust.load()?;
         let client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_root_certificates(roots)
-            .with_client_cert_resolver(Arc::clone(&own) as _);
-        let mut server = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(clients)
-            .with_cert_resolver(own);
-        // A resumed session would skip the check of a certificate that has expired since.
-        server.send_tls13_tickets = 0;
-        Ok((Arc::new(client).into(), Arc::new(server).into()))
+            .with_root_certificates(Arc::clone(&roots));
+        let Some(own) = own else {
+            let client = Arc::new(client.with_no_client_auth()).into();
+            return Ok(Sides {
+                client,
+                server: None,
+            });
+        };
+        let acceptor = |clients| -> anyhow::Result<TlsAcceptor> {
+            let mut server = ServerConfig::builder_with_provider(provider())
+                .with_protocol_versions(&[&TLS13])?
+                .with_client_cert_verifier(clients)
+                .with_cert_resolver(Arc::clone(&own) as _);
+            // A resumed session would skip the check of a certificate that has expired since.
+            server.send_tls13_tickets = 0;
+            Ok(Arc::new(server).into())
+        };
+        let members = WebPkiClientVerifier::builder_with_provider(roots, provider());
+        let server = Some(Acceptors {
+            of_members: acceptor(members.build()?)?,
+            of_attempts: acceptor(WebPkiClientVerifier::no_client_auth())?,
+        });
+        let client = Arc::new(client.with_client_cert_resolver(own)).into();
+        Ok(Sides { client, server })
+    }
+}
+
+impl Sides {
+    fn acceptors(&self) -> io::Result<&Acceptors> {
+        (self.server.as_ref()).ok_or_else(|| io::Error::other("this process has no certificate"))
     }
 }
 
@@ -65,10 +97,18 @@ impl Encryption for ClusterTls {
     async fn connect(&self, host: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        Ok(Box::new(self.sides.get().0.connect(name, stream).await?))
+        Ok(Box::new(
+            self.sides.get().client.connect(name, stream).await?,
+        ))
     }
 
     async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
-        Ok(Box::new(self.sides.get().1.accept(stream).await?))
+        let accepted = self.sides.get().acceptors()?.of_members.accept(stream);
+        Ok(Box::new(accepted.await?))
+    }
+
+    async fn accept_attempt(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+        let accepted = self.sides.get().acceptors()?.of_attempts.accept(stream);
+        Ok(Box::new(accepted.await?))
     }
 }
