@@ -42,6 +42,7 @@ mod packages;
 mod plain_spark;
 mod postgres;
 mod preflight;
+mod process_table;
 mod recorder;
 mod restart;
 mod shards;

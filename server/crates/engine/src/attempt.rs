@@ -5,7 +5,7 @@
 use super::container::PidNamespace;
 use super::environment::{ATTEMPT, mark};
 use super::keeper::log::newest_of;
-use super::lock::{DriverLock, LockState, Signature, inspect, probe};
+use super::lock::{DriverLock, LockState, Signature, has_clean_end, inspect, probe};
 use super::paths::{DriverFolder, tail_of};
 use super::process_table::{self, boot_id, host_id, in_container};
 use doyen_core::identity::{ContextId, Incarnation};
@@ -67,13 +67,13 @@ impl Origin {
 /// dead driver started lives.
 #[must_use]
 pub fn verify(data_dir: &Path, context: &ContextId, owner: Option<&Owner>) -> EffectReport {
-    if let Some(owner) = owner {
-        end_orphans(context, owner);
-    }
     let (verdict, last_output) = match DriverFolder::new(data_dir, context) {
         Ok(folder) => {
             let verdict = match owner {
-                Some(owner) => look(data_dir, &folder, context, owner).verdict(),
+                Some(owner) => {
+                    end_orphans(&folder, context, owner);
+                    look(data_dir, &folder, context, owner).verdict()
+                }
                 None => look_for_launch(&folder, context),
             };
             (verdict, last_output(&folder))
@@ -105,12 +105,14 @@ pub fn take_lock(
 }
 
 /// Ends what outlives a dead driver by 5 s (E4): its keeper does that, unless both were killed at once.
-fn end_orphans(context: &ContextId, owner: &Owner) {
+fn end_orphans(folder: &DriverFolder, context: &ContextId, owner: &Owner) {
     let process = &owner.process;
-    if Origin::of(process) != Origin::ThisNamespace || !is_gone(process) {
-        return;
+    if Origin::of(process) == Origin::ThisNamespace
+        && is_gone(process)
+        && !has_clean_end(&folder.lock(), owner.driver)
+    {
+        end_marked(context, owner);
     }
-    end_marked(context, owner);
 }
 
 /// Ends what carries the attempt's mark, once its keeper has had time for it.
@@ -191,6 +193,12 @@ fn look(data_dir: &Path, folder: &DriverFolder, context: &ContextId, owner: &Own
         Origin::EarlierBoot => Place::EarlierBoot,
         Origin::OtherNamespace(_) | Origin::Unknown => Place::Elsewhere,
     };
+    // No process in the table could change these verdicts.
+    if (place, lock) == (Place::Here, Lock::Held)
+        || lock == Lock::Released && has_clean_end(&folder.lock(), owner.driver)
+    {
+        return Evidence::new(place, lock, false);
+    }
     // The process table is not read for each context of another host that died.
     let mark = mark(context, owner.driver);
     let has_marked =
@@ -210,7 +218,10 @@ fn has_session(driver: &ProcessId) -> bool {
 /// Whether a driver that has not taken its context is gone. It has no engine yet, and is fenced if
 /// it comes after all (E2), so a wrong `Dead` runs nothing twice.
 fn look_for_launch(folder: &DriverFolder, context: &ContextId) -> Verdict {
-    // Marks before the lock: a driver that starts in between is seen by its lock.
+    if probe(&folder.lock()) == LockState::Held {
+        return Verdict::Alive;
+    }
+    // The lock again after the marks: a driver that starts in between is seen by its lock.
     let prefix = format!("{context}/");
     if !process_table::marked(|found| found.starts_with(&prefix)).is_empty() {
         return Verdict::Alive;

@@ -203,7 +203,15 @@ impl Shared {
     /// One engine, from its start to its end.
     async fn run_engine(&self, context: ContextRecord, reports: mpsc::Sender<EffectReport>) {
         let (orderly, error) = match self.prepare(context) {
-            Ok(base) => self.run_prepared(base, &reports).await,
+            Ok(base) => {
+                let keeper = Arc::clone(&base.keeper);
+                let end = self.run_prepared(base, &reports).await;
+                if keeper.has_ended_cleanly() {
+                    // Without the note, a server reads the process table.
+                    let _ = self.setup.lock.note_clean_end(self.setup.incarnation);
+                }
+                end
+            }
             Err(error) => (false, Some(error)),
         };
         // Sockets, shuffle files, copies of binaries and the like; logs stay.

@@ -4,12 +4,15 @@ use super::attempt::{kill_in_own_session, kill_marked};
 use super::keeper::protocol::{ChildSpec, Command, Exit, LINE_BYTES_MAX, Report, Rung};
 use super::lock::DriverLock;
 use super::process_table;
+use super::spark::placed::PLACED;
 use super::{environment, held};
+use rustix::process::WaitIdOptions;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -27,6 +30,13 @@ const EVENTS_MAX: usize = 64;
 /// The keeper's grace of 1.5 s, and what SIGKILL needs.
 const END_WITHIN: Duration = Duration::from_secs(6);
 
+static HAS_RUN_SITE_SCRIPT: AtomicBool = AtomicBool::new(false);
+
+/// Call it before this process runs `spark-env.sh` itself: no keeper adopts what that leaves behind.
+pub(crate) fn note_site_script() {
+    HAS_RUN_SITE_SCRIPT.store(true, Ordering::Relaxed);
+}
+
 /// How a keeper is started.
 #[derive(Clone, Debug)]
 pub struct KeeperCommand {
@@ -42,9 +52,18 @@ pub struct KeeperCommand {
 pub(super) struct Keeper {
     commands: Mutex<Option<mpsc::Sender<Command>>>,
     routes: Routes,
-    gone: watch::Receiver<bool>,
+    gone: watch::Receiver<Option<KeeperEnd>>,
     /// The attempt's mark.
     mark: Option<String>,
+}
+
+/// What became of the attempt's processes when the keeper exited.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeeperEnd {
+    /// Only the driver was left.
+    Clean,
+    /// The driver searched the process table, and killed what it found.
+    Swept,
 }
 
 type Routes = Arc<Mutex<BTreeMap<String, mpsc::Sender<ChildEvent>>>>;
@@ -86,7 +105,7 @@ impl Keeper {
             })?;
         let (read, write) = UnixStream::from_std(ours)?.into_split();
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
-        let (tell_gone, gone) = watch::channel(false);
+        let (tell_gone, gone) = watch::channel(None);
         let routes = Routes::default();
         tokio::spawn(write_commands(write, queue));
         let mark = environment.get(environment::ATTEMPT).cloned();
@@ -94,12 +113,16 @@ impl Keeper {
             let (routes, mark) = (Arc::clone(&routes), mark.clone());
             async move {
                 route_reports(read, &routes).await;
-                let _ = child.wait().await;
-                // A keeper that was killed leaves its children to init: they carry the mark.
-                let swept = tokio::task::spawn_blocking(move || sweep(mark.as_deref()));
-                let _ = swept.await;
+                let end = if child.wait().await.is_ok_and(is_driver_alone) {
+                    KeeperEnd::Clean
+                } else {
+                    // A keeper that was killed leaves its children to init: they carry the mark.
+                    let swept = tokio::task::spawn_blocking(move || sweep(mark.as_deref()));
+                    let _ = swept.await;
+                    KeeperEnd::Swept
+                };
                 held(&routes).clear();
-                let _ = tell_gone.send(true);
+                let _ = tell_gone.send(Some(end));
             }
         });
         Ok(Arc::new(Self {
@@ -114,7 +137,7 @@ impl Keeper {
     pub(super) async fn child(self: &Arc<Self>, spec: ChildSpec) -> ChildHandle {
         let (route, events) = mpsc::channel(EVENTS_MAX);
         let name = spec.child.clone();
-        if !*self.gone.borrow() {
+        if self.gone.borrow().is_none() {
             held(&self.routes).insert(name.clone(), route);
         }
         self.send(Command::Start(Box::new(spec))).await;
@@ -149,7 +172,12 @@ impl Keeper {
     /// Returns when the keeper and everything that it started are gone.
     pub(super) async fn wait_gone(&self) {
         let mut gone = self.gone.clone();
-        let _ = gone.wait_for(|gone| *gone).await;
+        let _ = gone.wait_for(Option::is_some).await;
+    }
+
+    /// Whether the keeper has exited, and the driver is the attempt's last process (E4).
+    pub(super) fn has_ended_cleanly(&self) -> bool {
+        *self.gone.borrow() == Some(KeeperEnd::Clean)
     }
 
     /// Ends the keeper and everything that it started. The next attempt may start once this returns.
@@ -226,6 +254,15 @@ async fn route_reports(read: OwnedReadHalf, routes: &Routes) {
             let _ = route.send(event).await;
         }
     }
+}
+
+/// A keeper exits with 0 only when it has no descendant. That does not cover the driver's own
+/// helpers, such as a compiler, nor in cluster mode the children of the JVM above the driver.
+fn is_driver_alone(keeper: ExitStatus) -> bool {
+    keeper.success()
+        && !HAS_RUN_SITE_SCRIPT.load(Ordering::Relaxed)
+        && !process_table::has_child(WaitIdOptions::empty())
+        && std::env::var_os(PLACED).is_none()
 }
 
 /// Kills what carries the attempt's mark or is in the driver's session, but this process and those

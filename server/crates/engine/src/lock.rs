@@ -8,6 +8,7 @@ use doyen_core::identity::Incarnation;
 use doyen_support::errors::named;
 use doyen_support::retry::RetryPolicy;
 use rustix::fs::{FlockOperation, flock};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -30,6 +31,13 @@ pub(super) struct Signature {
     pub(super) driver: Incarnation,
     /// It ran in a container whose main process was a server of this data directory.
     pub(super) ends_with_server: bool,
+}
+
+/// A line after the signatures: this driver was the last process of its attempt (E4). Releases that
+/// do not know it skip it, and the next signature removes it.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct CleanEnd {
+    clean_end: Incarnation,
 }
 
 /// The lock of a driver, held.
@@ -72,7 +80,7 @@ impl DriverLock {
 
     /// Notes in the file that this driver holds the lock. Call it once, before the context is taken.
     pub(super) fn sign(&self, signature: Signature) -> io::Result<()> {
-        let mut signatures = signatures_in(&self.0)?;
+        let mut signatures = lines_in(&self.0)?;
         signatures.push(signature);
         let mut text = String::new();
         for signature in &signatures[signatures.len().saturating_sub(SIGNATURES_MAX)..] {
@@ -82,6 +90,13 @@ impl DriverLock {
         // Never empty in between: that is the file of an older release.
         self.0.write_all_at(text.as_bytes(), 0)?;
         self.0.set_len(text.len() as u64)
+    }
+
+    /// Notes in the file that this driver is the last process of its attempt.
+    pub(super) fn note_clean_end(&self, driver: Incarnation) -> io::Result<()> {
+        let line = serde_json::to_string(&CleanEnd { clean_end: driver })? + "\n";
+        self.0
+            .write_all_at(line.as_bytes(), self.0.metadata()?.len())
     }
 
     /// Another handle of the same lock, for a process that inherits it.
@@ -116,7 +131,7 @@ pub fn probe(path: &Path) -> LockState {
 pub(super) fn inspect(path: &Path) -> (LockState, Vec<Signature>) {
     let read = File::open(path).and_then(|file| {
         flock(&file, FlockOperation::NonBlockingLockShared)?;
-        signatures_in(&file)
+        lines_in(&file)
     });
     match read.map_err(|error| error.kind()) {
         Ok(signatures) => (LockState::Free, signatures),
@@ -126,8 +141,14 @@ pub(super) fn inspect(path: &Path) -> (LockState, Vec<Signature>) {
     }
 }
 
-/// A line that a power failure has damaged names no driver.
-fn signatures_in(file: &File) -> io::Result<Vec<Signature>> {
+/// Whether this driver has noted that it is the last process of its attempt.
+pub(super) fn has_clean_end(path: &Path, driver: Incarnation) -> bool {
+    let notes = File::open(path).and_then(|file| lines_in(&file));
+    notes.is_ok_and(|notes| notes.contains(&CleanEnd { clean_end: driver }))
+}
+
+/// The lines of one type. A line that a power failure has damaged names no driver.
+fn lines_in<T: DeserializeOwned>(file: &File) -> io::Result<Vec<T>> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     let lines = bytes.split(|byte| *byte == b'\n');
@@ -167,7 +188,7 @@ mod tests {
             let lock = DriverLock::take(&path).unwrap();
             lock.sign(signature(driver)).unwrap();
         }
-        let kept = signatures_in(&File::open(&path).unwrap()).unwrap();
+        let kept = lines_in::<Signature>(&File::open(&path).unwrap()).unwrap();
         assert_eq!(kept, (4..20).map(signature).collect::<Vec<_>>());
     }
 }

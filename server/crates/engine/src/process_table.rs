@@ -4,6 +4,7 @@
 use super::container::PidNamespace;
 use super::environment::ATTEMPT;
 use doyen_core::records::context::ProcessId;
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
@@ -15,6 +16,8 @@ use std::time::Duration;
 const ENVIRONMENT_BYTES_MAX: usize = 1024 * 1024;
 /// How often, a millisecond apart, a process without any environment is looked at.
 const LOOKS_AT_ENVIRONMENT: u32 = 20;
+/// How often a changing tree of processes is walked before the whole table is read instead.
+const WALKS_MAX: usize = 8;
 /// The kernel's flag `PF_KTHREAD`.
 const KERNEL_THREAD: u64 = 0x0020_0000;
 
@@ -134,8 +137,19 @@ pub(super) fn session_of(pid: u32) -> Option<u32> {
 ///
 /// Much cheaper than the whole table. None is left out as long as this process reaps none meanwhile.
 pub fn own_children() -> Option<BTreeSet<u32>> {
+    children_of(std::process::id())
+}
+
+/// Whether this process has a child, ended ones included. Reaps none.
+pub(super) fn has_child(options: WaitIdOptions) -> bool {
+    let options = options | WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    !matches!(waitid(WaitId::All, options), Err(rustix::io::Errno::CHILD))
+}
+
+/// `None` if the process is gone, or the kernel was built without `CONFIG_PROC_CHILDREN`.
+fn children_of(parent: u32) -> Option<BTreeSet<u32>> {
     let mut found = BTreeSet::new();
-    for thread in fs::read_dir("/proc/self/task").ok()? {
+    for thread in fs::read_dir(format!("/proc/{parent}/task")).ok()? {
         let children = fs::read_to_string(thread.ok()?.path().join("children")).ok()?;
         for pid in children.split_ascii_whitespace() {
             found.insert(pid.parse().ok()?);
@@ -148,6 +162,38 @@ pub fn own_children() -> Option<BTreeSet<u32>> {
 #[must_use]
 pub fn descendants_of(ancestor: u32) -> BTreeSet<u32> {
     descendants_in(&all(), ancestor)
+}
+
+/// The descendants of this subreaper, perhaps with ended ones. It reads the whole table only if the
+/// kernel lists no children, or the tree keeps changing.
+pub(super) fn own_descendants() -> BTreeSet<u32> {
+    let own = std::process::id();
+    stable_descendants(own, children_of).unwrap_or_else(|| descendants_of(own))
+}
+
+/// An exit during a walk moves children to a list that was read already, and can hide a sibling
+/// (`proc_tid_children(5)`). So two complete walks in a row must agree.
+fn stable_descendants(
+    ancestor: u32,
+    mut children_of: impl FnMut(u32) -> Option<BTreeSet<u32>>,
+) -> Option<BTreeSet<u32>> {
+    let mut walk = || {
+        let (mut found, mut parents) = (BTreeSet::new(), vec![ancestor]);
+        while let Some(parent) = parents.pop() {
+            let children = children_of(parent)?.into_iter();
+            parents.extend(children.filter(|child| found.insert(*child)));
+        }
+        Some(found)
+    };
+    let mut previous = None;
+    for _ in 0..WALKS_MAX {
+        let found = walk();
+        if found.is_some() && found == previous {
+            return found;
+        }
+        previous = found;
+    }
+    None
 }
 
 fn descendants_in(table: &BTreeMap<u32, Entry>, ancestor: u32) -> BTreeSet<u32> {
@@ -246,6 +292,24 @@ mod tests {
             (4, entry(1, false)),
         ]);
         assert_eq!(descendants_in(&table, 9), BTreeSet::from([5, 8]));
+    }
+
+    #[test]
+    fn a_walk_finds_a_process_that_is_adopted_meanwhile() {
+        // 2 exits just before its list is read, and its child 3 passes to 1.
+        let mut has_exited = false;
+        let children_of = |parent| {
+            has_exited |= parent == 2;
+            Some(match parent {
+                1 if has_exited => BTreeSet::from([2, 3]),
+                1 => BTreeSet::from([2]),
+                3 => BTreeSet::from([4]),
+                _ => BTreeSet::new(),
+            })
+        };
+        assert_eq!(stable_descendants(1, children_of), Some([2, 3, 4].into()));
+        let unreadable = |parent| (parent == 1).then(|| [2].into());
+        assert_eq!(stable_descendants(1, unreadable), None);
     }
 
     #[test]

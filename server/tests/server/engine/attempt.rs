@@ -314,3 +314,25 @@ async fn a_kill_hits_exactly_the_attempt_that_it_names() {
     other.kill().unwrap();
     other.wait().unwrap();
 }
+
+#[tokio::test]
+async fn only_a_drivers_own_clean_end_replaces_the_search_for_its_mark() {
+    let host = Host::with("");
+    host.folder.make().unwrap();
+    let note_clean_end = |owner: &Owner, driver: Incarnation| {
+        host.release_lock(owner.driver);
+        let signed = std::fs::read_to_string(host.folder.lock()).unwrap();
+        let note = serde_json::json!({"clean_end": driver});
+        std::fs::write(host.folder.lock(), format!("{signed}{note}\n")).unwrap();
+    };
+    let mut owner = host.owner(std::process::id());
+    let mut decoy = sleeper(&host.context, owner.driver.0, "exec sleep 600");
+    note_clean_end(&owner, Incarnation(0));
+    assert_eq!(host.verify(Some(owner.clone())).await.0, Verdict::Alive);
+    note_clean_end(&owner, owner.driver);
+    owner.process.start_time += 1;
+    host.expect_dead(&owner).await;
+    assert!(decoy.try_wait().unwrap().is_none(), "a scan has found it");
+    decoy.kill().unwrap();
+    decoy.wait().unwrap();
+}

@@ -5,9 +5,10 @@ use super::protocol::{
     ANSWER_FD, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Command, Exit, LOCK_FD, Report,
     Rung,
 };
+use super::spawner::Spawner;
 use super::streams;
 use crate::environment::CHILD;
-use crate::process_table::{descendants_of, own_children, variable_of};
+use crate::process_table::{own_descendants, variable_of};
 use anyhow::{Context, anyhow};
 use command_fds::{CommandFdExt, FdMapping};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
@@ -35,6 +36,7 @@ const DRAIN: Duration = Duration::from_secs(2);
 pub(super) struct Children {
     lock: File,
     reports: mpsc::Sender<Report>,
+    spawner: Spawner,
     by_pid: BTreeMap<i32, Child>,
 }
 
@@ -47,10 +49,11 @@ struct Child {
 }
 
 impl Children {
-    pub(super) const fn new(lock: File, reports: mpsc::Sender<Report>) -> Self {
+    pub(super) const fn new(lock: File, reports: mpsc::Sender<Report>, spawner: Spawner) -> Self {
         Self {
             lock,
             reports,
+            spawner,
             by_pid: BTreeMap::new(),
         }
     }
@@ -107,7 +110,7 @@ impl Children {
     fn has_adopted(&self) -> bool {
         let is_known =
             |pid: &u32| i32::try_from(*pid).is_ok_and(|pid| self.by_pid.contains_key(&pid));
-        !own_children().is_some_and(|children| children.iter().all(is_known))
+        self.spawner.has_adopted(is_known)
     }
 
     fn named(&mut self, name: &str) -> Option<(i32, &mut Child)> {
@@ -166,14 +169,12 @@ impl Children {
         command
             .fd_mappings(mappings)
             .map_err(|_| anyhow!("two uses of one descriptor"))?;
-        let spawned = command.spawn().map_err(|e| {
+        let spawned = self.spawner.spawn(command).map_err(|e| {
             let (program, folder) = (spec.program.display(), spec.directory.display());
             let is_script = e.kind() == io::ErrorKind::NotFound && spec.program.exists();
             let hint = if is_script { NO_INTERPRETER } else { "" };
             anyhow!("cannot start {program} in {folder}: {e}{hint}")
         })?;
-        // Our ends of the child's pipes close with the command: else its output never ends.
-        drop(command);
         let pid = i32::try_from(spawned.id())?;
         let input = feeding.map(|(pipe, first)| {
             let (texts, queue) = mpsc::channel(INPUTS_MAX);
@@ -317,7 +318,7 @@ fn kill_leftovers(pid: i32, child: &str) {
 }
 
 fn kill_marked(child: &str) {
-    for pid in descendants_of(std::process::id()) {
+    for pid in own_descendants() {
         if variable_of(pid, CHILD).as_deref() == Some(child) {
             let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
             if let Some(pid) = pid {

@@ -1,13 +1,13 @@
 //! The end of a keeper: nothing that it started outlives it (rule E4).
 
-use crate::process_table::descendants_of;
+use crate::process_table::own_descendants;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long children may take to end in order.
 pub(super) const GRACE: Duration = Duration::from_millis(1_500);
-/// How often the process table is looked at meanwhile.
+/// How often descendants are looked for meanwhile.
 const LOOK: Duration = Duration::from_millis(25);
 /// What SIGKILL does not end in so long sits in the kernel (a dead disk); it is looked at less often.
 const STUBBORN_AFTER: Duration = Duration::from_secs(10);
@@ -16,7 +16,7 @@ const STUBBORN_AFTER: Duration = Duration::from_secs(10);
 /// this process holds, must not come free before.
 pub(super) async fn end_everything(ended: &mut tokio::signal::unix::Signal, grace: Duration) {
     let begun = Instant::now();
-    if !grace.is_zero() {
+    if !grace.is_zero() && reap_all() {
         signal_all(Signal::TERM);
     }
     while reap_all() {
@@ -50,7 +50,7 @@ fn reap_all() -> bool {
 }
 
 fn signal_all(signal: Signal) {
-    for pid in descendants_of(std::process::id()) {
+    for pid in own_descendants() {
         let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // Only this process reaps its children, so that the number is theirs still; a deeper

@@ -11,6 +11,7 @@ mod ending;
 mod lease;
 pub(super) mod log;
 pub mod protocol;
+mod spawner;
 mod streams;
 
 use children::Children;
@@ -59,7 +60,7 @@ async fn serve() -> io::Result<()> {
     let (reports, queue) = mpsc::channel(REPORTS_MAX);
     let writer = tokio::spawn(write_reports(write, queue));
     let lines = FramedRead::new(read, LinesCodec::new_with_max_length(LINE_BYTES_MAX));
-    let mut children = Children::new(lock, reports);
+    let mut children = Children::new(lock, reports, spawner::Spawner::new()?);
     let lease = Lease::default();
     // Beside `follow`, which waits while a paused driver does not read its reports.
     tokio::select! {
