@@ -1,5 +1,7 @@
 //! Records in PostgreSQL, on a real server. Without PostgreSQL these tests say so and pass.
 
+#[path = "postgres/connections.rs"]
+mod connections;
 #[path = "postgres/failover.rs"]
 mod failover;
 #[path = "postgres/settings.rs"]

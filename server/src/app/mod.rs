@@ -4,6 +4,7 @@ mod access;
 mod args;
 pub(crate) mod backup;
 mod connect;
+mod connection_limit;
 mod driver;
 mod heeded;
 mod import;

@@ -1,5 +1,6 @@
 //! `doyen server`: one job server, put together.
 
+use super::connection_limit::ConnectionLimit;
 use super::request_thread::RequestThread;
 use super::stores::Stores;
 use async_trait::async_trait;
@@ -62,6 +63,7 @@ pub(super) struct Site<'a> {
     pub(super) handle: &'a HostHandle,
     pub(super) tasks: Supervisor,
     requests: RequestThread,
+    connections: ConnectionLimit,
 }
 
 impl Site<'_> {
@@ -82,6 +84,7 @@ impl Site<'_> {
         let of_api = api::Extras {
             access,
             connect,
+            connection_warning: self.connections.start(self),
             console: super::tasks::console(self),
             core_runtime,
             credentials: super::tasks::credentials(self, logins.clone())?,
@@ -139,7 +142,8 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     let (surroundings, seen) = watch::channel(Surroundings::default());
     let launcher = launcher(&config, &data_dir, &metadata, seen)?;
     let cluster_mode = Arc::clone(&launcher.mode);
-    let effects = effects(launcher, Arc::clone(&binaries));
+    let connections = ConnectionLimit::default();
+    let effects = connections.guard(&config, effects(launcher, Arc::clone(&binaries)));
     let recorder = Recorder::new(&config.recorder, &data_dir);
     let _recording = CloseOnDrop(recorder.clone());
     let parts = parts(&config, recorder, metadata.clone(), effects.clone());
@@ -153,6 +157,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
         handle: &handle,
         tasks: Supervisor::default(),
         requests: RequestThread::start()?,
+        connections,
     };
     let task = follow(handle.clone(), surroundings);
     site.tasks.spawn("the servers of new drivers", task);

@@ -116,14 +116,22 @@ impl Postgres {
     /// # Errors
     /// It cannot be had, or does not come up.
     pub async fn pgbouncer(&self, mode: &str) -> Outcome<(Running, u16)> {
+        self.pgbouncer_with(mode, "").await
+    }
+
+    /// The same, with further lines of its configuration.
+    ///
+    /// # Errors
+    /// It cannot be had, or does not come up.
+    pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Outcome<(Running, u16)> {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
         let (port, folder) = (ports::free(1)?[0], self.folder.path());
-        let name = format!("pgbouncer-{mode}");
+        let name = format!("pgbouncer-{port}");
         fs::write(folder.join("users"), "\"doyen\" \"\"\n")?;
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
              listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = users\n\
-             pool_mode = {mode}\n",
+             pool_mode = {mode}\n{lines}\n",
             self.port
         );
         fs::write(folder.join(&name), settings)?;
@@ -180,6 +188,16 @@ impl Postgres {
         self.sql("ALTER SYSTEM SET ssl = on")?;
         self.sql("ALTER SYSTEM SET ssl_ca_file = 'root.crt'")?;
         fs::write(self.data().join("pg_hba.conf"), rules)?;
+        self.kill();
+        self.restart().await
+    }
+
+    /// Restarts the server with this `max_connections`.
+    ///
+    /// # Errors
+    /// It does not come up.
+    pub async fn set_max_connections(&mut self, count: u32) -> Outcome<()> {
+        self.sql(&format!("ALTER SYSTEM SET max_connections = {count}"))?;
         self.kill();
         self.restart().await
     }

@@ -57,6 +57,8 @@ pub struct Http {
 pub struct Extras {
     pub access: Access,
     pub connect: Option<connect::Port>,
+    /// Set while the store has no connection left for a driver.
+    pub connection_warning: Reloadable<Option<String>>,
     pub console: console::Console,
     /// The runtime of core, if that is another. Probes get no response while its thread hangs.
     pub core_runtime: Option<tokio::runtime::Handle>,

@@ -190,6 +190,7 @@ pub(super) fn ready(app: &App) -> Response {
     let mut warnings = app.settings.warnings.clone();
     warnings.extend(app.service.backlog().warning());
     warnings.extend(app.service.overload_warning());
+    warnings.extend(Option::clone(&app.extras.connection_warning.get()));
     warnings.extend(app.extras.reload.get().warnings());
     warnings.extend(app.extras.credentials.get().warnings());
     let body = Readiness {

@@ -173,7 +173,7 @@ pub(super) const SETTINGS: &str = "
         FROM pg_settings WHERE name IN ('lock_timeout', 'idle_session_timeout')";
 
 /// `HOST:PORT` of each host of the URL, with a configuration for that host alone.
-fn each_host(all: &Config) -> anyhow::Result<Vec<(String, Config)>> {
+pub(super) fn each_host(all: &Config) -> anyhow::Result<Vec<(String, Config)>> {
     let (hosts, addresses, ports) = (all.get_hosts(), all.get_hostaddrs(), all.get_ports());
     let count = hosts.len().max(addresses.len());
     let fits = |length: usize| length == 0 || length == count;
@@ -287,13 +287,13 @@ pub(super) fn explain(error: &Error) -> String {
         let cause = std::error::Error::source(error);
         return cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
     };
+    if let Some(remedy) = super::capacity::remedy(reported) {
+        return format!("{}; {remedy}", reported.message());
+    }
     let remedy = match *reported.code() {
         SqlState::INVALID_PASSWORD => "; check `doyen.postgres.password-file`",
         SqlState::INSUFFICIENT_PRIVILEGE | SqlState::INVALID_SCHEMA_NAME => {
             "; the user needs CREATE on its schema, and must own Doyen's tables"
-        }
-        SqlState::TOO_MANY_CONNECTIONS => {
-            "; every server and every context needs a connection: raise `max_connections`"
         }
         SqlState::UNDEFINED_FUNCTION if reported.message().contains("gen_random_uuid") => {
             "; Doyen needs PostgreSQL 13 or later"

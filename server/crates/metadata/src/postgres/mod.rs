@@ -4,6 +4,8 @@
 //! Guards hold because commits are serialised; a few hundred a second are far more than a cluster
 //! makes. `connect.rs` finds the primary, and `history.rs` detects a failover that lost commits.
 
+#[doc(hidden)]
+pub mod capacity;
 mod connect;
 mod history;
 #[doc(hidden)]
@@ -57,13 +59,17 @@ pub struct PostgresOptions {
 
 impl PostgresOptions {
     async fn connect(&self, changes: &broadcast::Sender<Change>) -> anyhow::Result<Connection> {
+        Connection::to_primary(&self.with_password()?, changes).await
+    }
+
+    fn with_password(&self) -> anyhow::Result<Config> {
         let mut config = self.config.clone();
         if let Some(file) = &self.password_file {
             let password = named_file::read_text(file);
             let password = password.map_err(|error| anyhow!("{}: {error}", file.display()))?;
             config.password(password.trim_end());
         }
-        Connection::to_primary(&config, changes).await
+        Ok(config)
     }
 }
 

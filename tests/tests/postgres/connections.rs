@@ -1,0 +1,112 @@
+//! A PostgreSQL or PgBouncer that has no connection left for a driver.
+
+use super::server;
+use doyen_tests::api::Api;
+use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{SOON, create_spark_context as create, stop_clean};
+use doyen_tests::program::find_doyen;
+use doyen_tests::services::postgres::Postgres;
+use doyen_tests::wait;
+
+const PROCESS: &[(&str, &str)] = &[("doyen.engine", "process")];
+
+/// The URL of a user whom limits apply to, unlike a superuser.
+fn ordinary_user(server: &Postgres) -> String {
+    server
+        .sql("CREATE ROLE site LOGIN; GRANT CREATE ON SCHEMA public TO site")
+        .unwrap();
+    server.url(server.port).replace("doyen@", "site@")
+}
+
+async fn site(url: &str, servers: usize) -> Cluster {
+    let mut options = Options::new(find_doyen(), servers);
+    options.use_postgres(url);
+    Cluster::start(options).await.unwrap()
+}
+
+async fn expect_warning(api: &Api, words: &str, is_expected: bool) {
+    let shown = wait::until(words, SOON, async || {
+        let ready = api.get("/readyz").await.unwrap();
+        let warnings = ready.json()["warnings"].to_string();
+        let is_right = ready.status == 200 && warnings.contains(words) == is_expected;
+        is_right.then_some(()).ok_or(warnings)
+    });
+    shown.await.unwrap();
+}
+
+async fn expect_refusal(api: &Api, cause: &str) {
+    let refused = api.create_context("refused", PROCESS).await.unwrap();
+    let text = refused.expect(&[500]).unwrap().json().to_string();
+    for words in ["no connection left", cause, "doyen.driver-access = servers"] {
+        assert!(text.contains(words), "{text}");
+    }
+    expect_warning(api, cause, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limit_of_a_role_or_database_is_named_until_it_is_raised() {
+    needs!(Postgres);
+    let server = server().await;
+    let cluster = site(&ordinary_user(&server), 1).await;
+    let api = cluster.api(0);
+    let limit = |object: &str, count: i32| {
+        let statement = format!("ALTER {object} CONNECTION LIMIT {count}");
+        server.sql(&statement).unwrap();
+    };
+    // This driver is launched before a probe has seen the limit.
+    limit("ROLE site", 1);
+    expect_refusal(&api, "for role").await;
+    limit("DATABASE postgres", 1);
+    limit("ROLE site", -1);
+    expect_warning(&api, "for database", true).await;
+    expect_refusal(&api, "for database").await;
+    limit("DATABASE postgres", -1);
+    expect_warning(&api, "no connection left", false).await;
+    create(&api, "next", PROCESS, SOON).await.unwrap();
+    stop_clean(cluster, &["next"]).await;
+}
+
+/// Creates the one context that the store has room for, and then one more.
+async fn overfill(cluster: Cluster, cause: &str) {
+    let api = cluster.api(cluster.len() - 1);
+    create(&api, "last", PROCESS, SOON).await.unwrap();
+    expect_refusal(&api, cause).await;
+    let deleted = api.delete_context("last").await.unwrap();
+    deleted.expect(&[200, 202]).unwrap();
+    expect_warning(&api, cause, false).await;
+    stop_clean(cluster, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn max_connections_is_named_in_a_cluster() {
+    needs!(Heavy, Postgres);
+    let mut server = server().await;
+    // Three are reserved for superusers.
+    server.set_max_connections(7).await.unwrap();
+    overfill(site(&ordinary_user(&server), 3).await, "max_connections").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limits_of_pgbouncer_are_named() {
+    needs!(Heavy, Postgres, PgBouncer);
+    for limit in ["default_pool_size", "max_client_conn"] {
+        let (server, line) = (server().await, format!("{limit} = 2"));
+        let (_pooler, port) = server.pgbouncer_with("session", &line).await.unwrap();
+        overfill(site(&server.url(port), 1).await, limit).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
+    needs!(Heavy, Postgres);
+    let server = server().await;
+    let (mut options, url) = (Options::new(find_doyen(), 1), ordinary_user(&server));
+    options.extra = format!("doyen {{ binary-store = postgres, postgres.url = \"{url}\" }}\n");
+    server.sql("ALTER ROLE site CONNECTION LIMIT 1").unwrap();
+    let cluster = Cluster::start(options).await.unwrap();
+    let api = cluster.api(0);
+    expect_warning(&api, "no connection left", true).await;
+    create(&api, "next", PROCESS, SOON).await.unwrap();
+    server.sql("ALTER ROLE site CONNECTION LIMIT -1").unwrap();
+    stop_clean(cluster, &["next"]).await;
+}
