@@ -70,12 +70,25 @@ fn the_chart_refuses_incomplete_or_unsafe_values() {
         ("postgres.url=postgres://u:secret@db/d", "passwordSecret"),
         ("store=zookeeper", "zookeeper.connectionString"),
         ("store=embedded", "must be one of"),
+        ("driverAccess=proxy", "must be one of"),
         ("binaryStore=volume", "volume.claimName"),
         ("allowedOrigins={jobs.example.org}", "does not match"),
         ("replicas=2", "'replicas' not allowed"),
     ] {
         let error = refusal(&mut template(home.path(), values));
         assert!(error.contains(part), "{values}: {error}");
+    }
+}
+
+#[test]
+fn the_chart_sets_driver_access_only_if_it_is_not_the_default() {
+    needs!(Helm);
+    let home = tempfile::tempdir().unwrap();
+    let render = |values| output(&mut template(home.path(), values));
+    assert!(render("driverAccess=servers").contains(" doyen.driver-access = servers\n"));
+    // `helm upgrade --reuse-values` from an older chart has no such value.
+    for values in ["replicaCount=3", "driverAccess=direct", "driverAccess=null"] {
+        assert!(!render(values).contains("driver-access"), "{values}");
     }
 }
 

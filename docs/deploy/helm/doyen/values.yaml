@@ -16,6 +16,9 @@ imagePullSecrets: []
 store: postgres
 # Where binaries, logs and large results are kept: postgres, s3, hdfs or volume.
 binaryStore: postgres
+# How drivers reach both stores. direct: each has the stores' credentials and its own connection.
+# servers: through the servers' cluster port, with neither.
+driverAccess: direct
 
 postgres:
   # postgres://USER@HOST:5432/DATABASE, without the password.

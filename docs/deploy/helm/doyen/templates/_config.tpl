@@ -33,6 +33,9 @@ doyen.access.trusted-proxies = {{ toJson . }}
 doyen.data-dir = "/var/lib/doyen/data"
 
 doyen.store = {{ $values.store }}
+{{- if eq ($values.driverAccess | default "direct") "servers" }}
+doyen.driver-access = servers
+{{- end }}
 {{- if eq $values.store "zookeeper" }}
 spark.jobserver.zookeeperdao.connection-string = {{ required "set zookeeper.connectionString" $values.zookeeper.connectionString | toJson }}
 spark.jobserver.zookeeperdao.dir = {{ toJson $values.zookeeper.dir }}
