@@ -180,6 +180,26 @@ impl From<BuildProfile> for doyen_tests::program::Profile {
     }
 }
 
+/// `doyen.driver-access`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum DriverAccess {
+    /// Each driver connects to the stores.
+    #[default]
+    Direct,
+    /// Through the servers' cluster port.
+    Servers,
+}
+
+impl DriverAccess {
+    /// For the servers' configuration. The default is left out: older releases lack the key.
+    const fn settings(self) -> &'static str {
+        match self {
+            Self::Direct => "",
+            Self::Servers => "doyen.driver-access = servers\n",
+        }
+    }
+}
+
 /// How a verb ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {

@@ -6,9 +6,9 @@ use super::list::{add_history, pages, quick_job};
 use super::machine::Machine;
 use super::shared::{Beside, Ground, StoreKind, name};
 use super::stats::{Times, rounded};
-use super::{report, start_cluster_on, stop_cluster};
+use super::{built_servers, report, stop_cluster};
 use crate::say::{self, Step};
-use crate::{BenchCommon, Verdict};
+use crate::{BenchCommon, DriverAccess, Verdict};
 use clap::Args;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::load::millis;
@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// Which store the servers share.
     #[arg(long, value_enum, default_value_t = StoreKind::Embedded)]
     store: StoreKind,
+    /// How drivers reach the stores.
+    #[arg(long, value_enum, default_value_t)]
+    driver_access: DriverAccess,
     /// Contexts of the smaller site; the larger one has ten times as many. 0 leaves them out.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=100))]
     contexts: u32,
@@ -72,6 +75,10 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let machine = Machine::before();
     let (mut result, mut rows, mut worst) = (Map::new(), Vec::new(), 0.0_f64);
     result.insert("store".to_owned(), name(&options.store).into());
+    result.insert(
+        "driver_access".to_owned(),
+        name(&options.driver_access).into(),
+    );
     for (axis, what, size) in axes {
         result.insert(what.to_owned(), size.into());
         if size == 0 {
@@ -107,7 +114,13 @@ impl<'a> Site<'a> {
     /// Three servers and one context, which has run more than a page of jobs.
     async fn start(options: &'a Options) -> Outcome<Self> {
         let ground = Ground::Loopback(options.store);
-        let (cluster, beside) = start_cluster_on(ground, &options.common, SERVERS).await?;
+        let mut servers = built_servers(&options.common, SERVERS)?;
+        servers.extra.push_str(options.driver_access.settings());
+        let drivers = match options.driver_access {
+            DriverAccess::Direct => options.contexts * FACTOR,
+            DriverAccess::Servers => 0,
+        };
+        let (cluster, beside) = ground.start_for(servers, drivers).await?;
         let api = cluster.api(0);
         api.upload_executable("quick", quick_job()?).await?;
         api.create_process_context(&context(0)).await?;

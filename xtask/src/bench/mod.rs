@@ -31,6 +31,7 @@ use doyen_tests::Outcome;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::program::{Profile, build_doyen, target};
 use serde_json::{Map, Value};
+pub(crate) use shared::name;
 use shared::{Beside, Ground, StoreKind};
 
 /// Builds the program and starts `servers` servers with the embedded store.
@@ -46,11 +47,16 @@ async fn start_cluster_on(
     common: &BenchCommon,
     servers: usize,
 ) -> Outcome<(Cluster, Beside)> {
+    ground.start(built_servers(common, servers)?).await
+}
+
+/// Builds the program, and returns the options for so many servers of it.
+fn built_servers(common: &BenchCommon, servers: usize) -> Outcome<Options> {
     let profile = Profile::from(common.profile);
     let step = Step::begin(format!("build doyen ({})", profile.folder()));
     let program = build_doyen(profile)?;
     step.done("");
-    ground.start(Options::new(&program, servers)).await
+    Ok(Options::new(&program, servers))
 }
 
 /// Ends a bench: stops everything in order, and says if something was left over.

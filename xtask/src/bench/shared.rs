@@ -12,6 +12,8 @@ use std::any::Any;
 
 /// ZooKeeper is three servers, as in production; one lone job server has one.
 const ZOOKEEPERS: usize = 3;
+/// PostgreSQL's default `max_connections`.
+const DEFAULT_CONNECTIONS: u32 = 100;
 
 /// Which store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -25,7 +27,7 @@ pub(crate) enum StoreKind {
 }
 
 /// A choice as it is written on the command line.
-pub(super) fn name(choice: &impl ValueEnum) -> String {
+pub(crate) fn name(choice: &impl ValueEnum) -> String {
     let value = choice.to_possible_value();
     value.map_or_else(String::new, |value| value.get_name().to_owned())
 }
@@ -62,7 +64,16 @@ impl Ground {
     ///
     /// # Errors
     /// Something does not come up.
-    pub(super) async fn start(self, mut options: Options) -> Outcome<(Cluster, Beside)> {
+    pub(super) async fn start(self, options: Options) -> Outcome<(Cluster, Beside)> {
+        self.start_for(options, 0).await
+    }
+
+    /// The same, with room in PostgreSQL for the connections of so many drivers.
+    pub(super) async fn start_for(
+        self,
+        mut options: Options,
+        drivers: u32,
+    ) -> Outcome<(Cluster, Beside)> {
         let title = format!("start {} servers", options.servers);
         let mut store: Option<Box<dyn Any + Send>> = None;
         match self {
@@ -89,7 +100,12 @@ impl Ground {
                 store = Some(Box::new(started));
             }
             Self::Loopback(StoreKind::Postgres) => {
-                let server = say::step("start PostgreSQL", Postgres::start()).await?;
+                let mut server = say::step("start PostgreSQL", Postgres::start()).await?;
+                if drivers > 0 {
+                    server
+                        .set_max_connections(DEFAULT_CONNECTIONS + drivers)
+                        .await?;
+                }
                 options.use_postgres(&server.url(server.port));
                 store = Some(Box::new(server));
             }

@@ -2,10 +2,10 @@
 //! itself, and to a job or a statement that does nothing.
 
 use super::machine::Machine;
-use super::report;
 use super::stats::{Times, rounded};
+use super::{name, report};
 use crate::say::{self, Step};
-use crate::{BenchCommon, Verdict, python};
+use crate::{BenchCommon, DriverAccess, Verdict, python};
 use clap::{Args, ValueEnum};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options as Servers};
@@ -55,6 +55,9 @@ pub(crate) struct JobOptions {
     /// The time between one job's answer and the next job, as `250ms`.
     #[arg(long, default_value = "0ms", value_name = "TIME", value_parser = pause)]
     pause: Duration,
+    /// How drivers reach the stores.
+    #[arg(long, value_enum, default_value_t)]
+    driver_access: DriverAccess,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -114,7 +117,8 @@ pub(crate) async fn context(options: ContextOptions) -> Outcome<Verdict> {
 pub(crate) async fn job(options: JobOptions) -> Outcome<Verdict> {
     let has_spark = options.language != Language::Process;
     let python = has_spark.then(python::spark_python).transpose()?;
-    let (cluster, jar) = start(&options.common, python.as_deref()).await?;
+    let settings = options.driver_access.settings();
+    let (cluster, jar) = start_with(&options.common, python.as_deref(), settings).await?;
     let api = cluster.api(0);
     prepare_process_context(&api).await?;
     if has_spark {
@@ -135,6 +139,10 @@ pub(crate) async fn job(options: JobOptions) -> Outcome<Verdict> {
     let jobs = repeat(&api, job, options.pause, length);
     let (times, per_second) = say::step("jobs that do nothing", jobs).await?;
     let mut result = Map::new();
+    result.insert(
+        "driver_access".to_owned(),
+        name(&options.driver_access).into(),
+    );
     result.insert("p50_ms".to_owned(), times.json(50));
     result.insert("p99_ms".to_owned(), times.json(99));
     result.insert("per_second".to_owned(), rounded(per_second).into());

@@ -7,7 +7,7 @@ mod report;
 mod scene;
 
 use crate::say::{self, Step};
-use crate::{BenchCommon, Verdict, bench};
+use crate::{BenchCommon, DriverAccess, Verdict, bench};
 use clap::Args;
 use doyen_tests::built::build_package;
 use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
@@ -42,6 +42,9 @@ pub(crate) struct Options {
     /// restarts. Also stops, kills and pauses the driver and its container.
     #[arg(long, conflicts_with = "cluster_mode")]
     containers: bool,
+    /// How drivers reach the stores.
+    #[arg(long, value_enum, default_value_t)]
+    driver_access: DriverAccess,
 }
 
 impl Options {
@@ -61,7 +64,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let program = build_doyen(options.common.profile.into())?;
     let simulator = build_package("doyen-sim")?;
     step.done("");
-    let mut scene = Scene::start(&program, options.mode()).await?;
+    let mut scene = Scene::start(&program, options.mode(), options.driver_access).await?;
     let start = Instant::now();
     let step = Step::begin(format!("{} minutes of faults", options.minutes));
     let mut past = Vec::new();
@@ -77,6 +80,8 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     let (mut result, doubles) = (lines(start, &past, &account), wrong.len());
     result.insert("double_holders".to_owned(), doubles.into());
     result.insert("restarts".to_owned(), restarts.into());
+    let access = bench::name(&options.driver_access);
+    result.insert("driver_access".to_owned(), access.as_str().into());
     result.extend(of_floods);
     wrong.extend(floods.wrong);
     wrong.extend(stuck.map(|error| error.to_string()));
@@ -93,7 +98,7 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     }
     say::note(format!("the clients' history: {}", file.display()));
     let page = folder.join("availability.html");
-    fs::write(&page, report::html(start, &past, &account.samples))?;
+    fs::write(&page, report::html(start, &past, &account.samples, &access))?;
     say::note(format!("availability over time: {}", page.display()));
     if !wrong.is_empty() {
         site.cluster.save_logs(&folder)?;

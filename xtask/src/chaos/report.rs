@@ -25,13 +25,19 @@ struct Second {
 }
 
 /// The page: how long calls took, second by second, over the faults of that time.
-pub(super) fn html(start: Instant, past: &[Past], samples: &[Sample]) -> String {
+pub(super) fn html(
+    start: Instant,
+    past: &[Past],
+    samples: &[Sample],
+    driver_access: &str,
+) -> String {
     let seconds = by_second(start, samples);
     let mut page = format!(
         "<!doctype html><meta charset=\"utf-8\"><title>Availability</title><style>{STYLE}</style>\
          <h1>Availability under faults</h1><p>A column is a second: the longest call sent in it, \
          green; red if one failed. Its height grows with the root of the time, and is full at \
-         {} s. Bands are faults, paler until all servers were Up again.</p>",
+         {} s. Bands are faults, paler until all servers were Up again.</p>\
+         <p>doyen.driver-access = {driver_access}</p>",
         FULL_MS / 1000.0
     );
     for (line, part) in seconds.chunks(LINE_SECONDS).enumerate() {
@@ -144,7 +150,8 @@ mod tests {
             up: at(1_500),
             ended: Vec::new(),
         }];
-        let page = html(start, &past, &samples);
+        let page = html(start, &past, &samples, "servers");
+        assert!(page.contains("driver-access = servers"));
         assert_eq!(page.matches("class=\"bad\"").count(), 1);
         assert_eq!(
             page.matches("the holder killed").count(),

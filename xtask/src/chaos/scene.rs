@@ -2,7 +2,7 @@
 
 use super::floods::Floods;
 use super::plan::{Mode, SERVERS, Turn, ZOOKEEPERS};
-use crate::{python, say};
+use crate::{DriverAccess, python, say};
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Options;
 use doyen_tests::http::Client;
@@ -46,9 +46,10 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) async fn start(program: &Path, mode: Mode) -> Outcome<Self> {
+    pub(super) async fn start(program: &Path, mode: Mode, access: DriverAccess) -> Outcome<Self> {
         let mut options = Options::new(program, SERVERS);
         SETTINGS.clone_into(&mut options.extra);
+        options.extra.push_str(access.settings());
         let mut jar = None;
         options.in_containers = mode == Mode::Containers;
         if mode != Mode::Hosts {
@@ -104,6 +105,7 @@ impl Scene {
             self.site.cluster.come_back().await?;
         }
         if self.restarts() > restarts {
+            past.what.push_str("; the context restarted");
             past.up = Instant::now();
             self.restarts.push(past.from..past.up);
         }
