@@ -229,6 +229,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Call::Rest(ticket, query, found) => {
                 let mut whole = self.store.read(query, found.stamp);
                 whole.join(found);
+                whole.more.extend(found.more.iter().cloned());
                 let (ticket, outcome) = (*ticket, ReadOutcome::Snapshot(whole));
                 let input = Input::Read { ticket, outcome };
                 Event::StoreAnswer(call.life, call.sent, Box::new(input))

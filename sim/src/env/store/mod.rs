@@ -118,17 +118,18 @@ pub(crate) fn torn(
     query: &Query,
     random: &mut Random,
 ) -> Option<(Query, Query)> {
-    let count = (query.keys.len() + query.folders.len()) as u64;
+    let count = (query.keys.len() + query.folders.len() + query.pages.len()) as u64;
     if profile == StoreProfile::Local || count < 2 || random.below(4) != 0 {
         return None;
     }
     let place = usize::try_from(random.below(count - 1)).unwrap_or_default() + 1;
     let (mut first, mut rest) = (query.clone(), query.clone());
-    first.pages.clear();
     let in_first = |index: usize| index < place;
     let mut index = 0..;
     Arc::make_mut(&mut first.keys).retain(|_| index.next().is_some_and(in_first));
     first.folders.retain(|_| index.next().is_some_and(in_first));
+    (first.pages).retain(|_, _| index.next().is_some_and(in_first));
+    (rest.pages).retain(|folder, _| !first.pages.contains_key(folder));
     Arc::make_mut(&mut rest.keys).retain(|key| !first.keys.contains(key));
     rest.folders
         .retain(|folder| !first.folders.contains(folder));
