@@ -76,7 +76,7 @@ impl Stores {
         data_dir: &Path,
     ) -> Result<Self, Failure> {
         let watched = Watched::Part {
-            records: heeded.records().to_vec(),
+            records: heeded.watched(),
             folder: heeded.jobs().clone(),
         };
         let stores = Self::open_with(settings, data_dir, Probing::Off, watched)?;

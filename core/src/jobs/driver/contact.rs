@@ -21,7 +21,7 @@ const HEARTBEATS_MAX: usize = 1_024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contact {
     links: BTreeSet<Identity>,
-    /// The last roster that was not empty.
+    /// The last roster that was not empty, without the members that were removed since.
     roster: Roster,
     /// The servers that each server named in its last confirmation.
     named: BTreeMap<Address, Vec<Identity>>,
@@ -50,7 +50,10 @@ impl Contact {
                 }
             }
             LinkEvent::Down { peer } => {
-                self.links.remove(&peer);
+                if self.links.remove(&peer) && self.links.is_empty() {
+                    // No server is left to name the others.
+                    env.records.mark();
+                }
             }
             // The transport dials again; a server that is gone leaves the roster.
             LinkEvent::Refused { .. } | LinkEvent::Silent { .. } => {}
@@ -62,6 +65,8 @@ impl Contact {
                 if dialled && self.rejected.get(&address) != Some(&reason) {
                     env.warn(format!("{address} refused this driver: {reason}"));
                     self.rejected.insert(address, reason);
+                    // The secret may have changed.
+                    env.records.mark();
                 }
             }
         }
@@ -101,9 +106,21 @@ impl Contact {
         let servers = servers.get(..bound).unwrap_or(servers);
         let known = self.named.get(&from.address).map(Vec::as_slice);
         if known != Some(servers) && (known.is_some() || self.named.len() < bound) {
+            let earlier = self.named.remove(&from.address).unwrap_or_default();
+            // A server may not know a new member yet, but one that it stops naming was removed.
+            for removed in earlier.iter().filter(|member| !servers.contains(member)) {
+                self.roster.listed.retain(|member| member != removed);
+                self.named.remove(&removed.address);
+            }
             self.named.insert(from.address.clone(), servers.to_vec());
             self.settled = false;
         }
+    }
+
+    /// The highest number of members that the roster or a server names.
+    pub(super) fn members(&self) -> usize {
+        let named = self.named.values().map(Vec::len);
+        named.fold(self.roster.listed.len(), usize::max)
     }
 
     /// When the last heartbeat that was confirmed was sent (E8).

@@ -44,7 +44,7 @@ pub(super) struct Env {
     pub(super) records: Reader,
     /// Reads of the context's jobs.
     pub(super) listing: Listing,
-    /// The number of members.
+    /// The number of members; the highest, if the roster and the servers disagree.
     pub(super) servers: usize,
     /// The context as it was read last.
     pub(super) read: Option<Versioned<ContextRecord>>,
@@ -81,9 +81,10 @@ impl Keys {
     }
 
     /// Whether a change of this key requires a new read of those records. The driver status does
-    /// not: the driver writes it itself.
+    /// not: the driver writes it itself. Nor does `cluster`, which changes for all drivers at once
+    /// in a failover (E9).
     pub(super) fn are_standing(&self, key: &Key) -> bool {
-        *key == self.context || *key == self.owner || *key == cluster_key()
+        *key == self.context || *key == self.owner
     }
 
     /// The key of a job that is not in a terminal state.

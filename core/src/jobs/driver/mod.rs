@@ -187,6 +187,7 @@ impl DriverProcess {
             }
             Message::DriverHeard { sequence, servers } => {
                 self.contact.heard(from, sequence, &servers, &self.env);
+                self.env.servers = self.contact.members();
             }
             // These messages are for servers.
             Message::Contact { .. }

@@ -21,10 +21,17 @@ impl Heeded {
         Self(Keys::new(&Layout::new(cluster), context))
     }
 
-    /// The single records that it follows. Besides these, only its jobs matter.
+    /// The single records that it reads. Besides these, only its jobs matter.
     #[must_use]
     pub fn records(&self) -> [Key; 4] {
         self.0.standing()
+    }
+
+    /// Those of [`Self::records`] that a store should watch for it: its own context's.
+    #[must_use]
+    pub fn watched(&self) -> Vec<Key> {
+        let keys = &self.0;
+        vec![keys.context.clone(), keys.owner.clone(), keys.life.clone()]
     }
 
     /// The folder of its jobs.
@@ -92,8 +99,8 @@ impl DriverProcess {
         match follow(&mut self.cluster, found, &key, "the cluster") {
             Ok(Some(cluster)) if cluster.value.id == self.env.launch.cluster => {
                 let cluster = &cluster.value;
-                self.env.servers = cluster.roster.listed.len();
                 self.contact.observe(&cluster.roster);
+                self.env.servers = self.contact.members();
                 if self.secret.as_ref() != Some(&cluster.secret) {
                     self.secret = Some(cluster.secret.clone());
                     let credentials = Credentials {

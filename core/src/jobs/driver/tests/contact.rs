@@ -210,11 +210,47 @@ fn it_dials_servers_that_came_after_it_started() {
         cluster.roster.generation = cluster.roster.generation.next();
         cluster.roster.listed = vec![server(2)];
     });
+    world.pass(Duration::from_secs(10));
     let ports: BTreeSet<u16> = world.dials[before + 1]
         .iter()
         .map(crate::identity::Address::port)
         .collect();
     assert_eq!(ports, BTreeSet::from([1, 2]));
+}
+
+fn dialled(world: &World) -> Vec<u16> {
+    let addresses = world.dials.last().unwrap().iter();
+    addresses.map(crate::identity::Address::port).collect()
+}
+
+#[test]
+fn e9_it_follows_a_failover_without_reading_the_store() {
+    let mut world = World::ready(&context());
+    for port in [1, 2] {
+        world.link(port);
+        world.server_names(port, &[1, 2]);
+    }
+    let reads = world.reads;
+    world.tell(Input::Link(LinkEvent::Down { peer: server(1) }));
+    world.change_cluster(|cluster| cluster.roster.listed = vec![server(2), server(3)]);
+    world.server_names(2, &[2, 3]);
+    assert_eq!((dialled(&world), world.reads), (vec![2, 3], reads));
+}
+
+#[test]
+fn e9_it_reads_the_roster_when_its_last_connection_breaks_or_a_server_rejects_it() {
+    let (address, reason) = (server(2).address, "wrong secret".to_owned());
+    for event in [
+        LinkEvent::Down { peer: server(1) },
+        LinkEvent::Rejected { address, reason },
+    ] {
+        let mut world = World::ready(&context());
+        world.link(1);
+        world.change_cluster(|cluster| cluster.roster.listed = vec![server(3)]);
+        assert_eq!(dialled(&world), [1, 2]);
+        world.tell(Input::Link(event));
+        assert_eq!(dialled(&world), [3]);
+    }
 }
 
 #[test]
@@ -252,11 +288,14 @@ fn its_view_shows_itself_and_whom_it_is_connected_with() {
 fn e9_each_secret_of_its_cluster_is_handed_to_the_transport_once_and_none_of_another() {
     let mut world = World::ready(&context());
     world.change_cluster(|cluster| cluster.roster.listed.push(server(9)));
+    world.pass(Duration::from_secs(10));
     world.change_cluster(|cluster| cluster.secret = Secret("new".into()));
+    world.pass(Duration::from_secs(10));
     world.change_cluster(|cluster| {
         cluster.id = ClusterId::new("two");
         cluster.secret = Secret("foreign".into());
     });
+    world.pass(Duration::from_secs(10));
     let given = world.credentials.iter().flatten();
     let secrets: Vec<&str> = given.map(|one| one.secret.0.as_str()).collect();
     assert_eq!(secrets, ["secret", "new"]);

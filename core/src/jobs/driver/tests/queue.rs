@@ -1,6 +1,6 @@
 //! The queue: jobs that are acknowledged and wait for a slot (rule J2).
 
-use super::world::{Answers, World, context, job, job_id, server};
+use super::world::{Answers, World, context, job, job_id};
 use crate::config::Config;
 use crate::identity::JobId;
 use crate::input::{Command, EffectReport, Input};
@@ -176,7 +176,7 @@ fn a_server_that_comes_gets_its_share_of_the_room_and_no_more() {
     let mut world = world(100);
     (1..=2).for_each(|number| world.submit(&job(number)));
     assert_eq!(room(&world), 49);
-    world.change_cluster(|cluster| cluster.roster.listed.push(server(9)));
+    world.server_names(1, &[1, 2, 9]);
     assert_eq!(room(&world), 33);
 }
 
@@ -212,7 +212,7 @@ fn a_context_that_ends_offers_no_room() {
 
 /// A host need not deliver the changes that a driver ignores.
 #[test]
-fn a_driver_heeds_its_own_context_and_the_roster() {
+fn a_driver_heeds_only_its_own_context() {
     use crate::identity::ContextId;
     use crate::jobs::driver::Heeded;
     let world = world(1);
@@ -220,7 +220,7 @@ fn a_driver_heeds_its_own_context_and_the_roster() {
     let heeded = Heeded::new(&super::world::launch().cluster, &own);
     let other = ContextId::new("other");
     for (key, is_heeded) in [
-        (cluster_key(), true),
+        (cluster_key(), false),
         (layout.context(&own), true),
         (layout.owner(&own), true),
         (layout.job(&own, &job_id(1)), true),
@@ -232,6 +232,10 @@ fn a_driver_heeds_its_own_context_and_the_roster() {
     ] {
         assert_eq!(heeded.has(&Change::Record(key.clone())), is_heeded, "{key}");
     }
+    assert_eq!(
+        heeded.watched(),
+        [layout.context(&own), layout.owner(&own), layout.life(&own)]
+    );
     assert!(heeded.has(&Change::Everything));
 }
 

@@ -388,6 +388,18 @@ impl World {
         self.other(|transaction| transaction.put_any(cluster_key(), encode(&record)));
     }
 
+    /// A server names these members in a confirmation.
+    pub(super) fn server_names(&mut self, port: u16, members: &[u16]) {
+        let servers = members.iter().copied().map(server).collect();
+        self.tell(Input::Message {
+            from: server(port),
+            message: Message::DriverHeard {
+                sequence: 0,
+                servers,
+            },
+        });
+    }
+
     pub(super) fn change_owner(&mut self, change: impl FnOnce(&mut OwnerRecord)) {
         let key = self.layout.owner(&context_id());
         let mut record = self.owner();
