@@ -9,8 +9,10 @@ use crate::wire::Message;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// At this many known drivers, disconnected ones are forgotten.
+/// At this many known drivers, disconnected ones are forgotten. A higher limit of contexts raises
+/// it to [`DRIVERS_PER_CONTEXT`] for each.
 pub(crate) const DRIVERS_MAX: usize = 4_096;
+const DRIVERS_PER_CONTEXT: usize = 4;
 /// The minimum interval between two reports of the same driver to the holder.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -63,6 +65,9 @@ impl Contacts {
     pub(super) fn heartbeat(&mut self, node: &mut NodeHandle<'_>, heartbeat: Heartbeat) -> bool {
         let (from, sequence) = (heartbeat.from.clone(), heartbeat.sequence);
         let linked = node.is_connected(&from);
+        if self.context_of(from.incarnation) != Some(&heartbeat.context) {
+            self.forget_owner(&from);
+        }
         if heartbeat.owns && linked {
             self.owners.insert(heartbeat.context.clone(), from.clone());
         }
@@ -90,8 +95,16 @@ impl Contacts {
             return false;
         };
         contact.linked = false;
-        self.owners.retain(|_, driver| driver != peer);
+        self.forget_owner(peer);
         true
+    }
+
+    fn forget_owner(&mut self, driver: &Identity) {
+        if let Some(context) = self.context_of(driver.incarnation).cloned()
+            && self.driver_of(&context) == Some(driver)
+        {
+            self.owners.remove(&context);
+        }
     }
 
     /// The connected drivers, as members without a vote (E9).
@@ -120,13 +133,18 @@ impl Contacts {
 
     fn heard(&mut self, node: &NodeHandle<'_>, driver: Incarnation) -> &mut Contact {
         let now = node.now();
-        if self.drivers.len() >= DRIVERS_MAX && !self.drivers.contains_key(&driver) {
+        let max = DRIVERS_MAX.max(
+            node.limits()
+                .contexts_max
+                .saturating_mul(DRIVERS_PER_CONTEXT),
+        );
+        if self.drivers.len() >= max && !self.drivers.contains_key(&driver) {
             // Drop lost drivers first. If that is not enough, also drop those that are connected
             // only to other servers.
             let lost_after = node.times().driver_lost_after;
             self.drivers
                 .retain(|_, contact| contact.linked || now.since(contact.heard) < lost_after);
-            if self.drivers.len() >= DRIVERS_MAX {
+            if self.drivers.len() >= max {
                 self.drivers.retain(|_, contact| contact.linked);
             }
         }

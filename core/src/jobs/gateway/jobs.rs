@@ -472,7 +472,7 @@ impl JobRequest {
                 let mut known = KnownContext::new(&record, &owner, life.as_ref());
                 let next = self.write(node, layout, &mut known);
                 if self.creation.is_none() {
-                    contexts.learn(layout, &self.job.context_name, known);
+                    contexts.learn(layout, node.limits(), &self.job.context_name, known);
                 }
                 next
             }

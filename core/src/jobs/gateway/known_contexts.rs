@@ -2,6 +2,7 @@
 //! without a read, guarded by the cached versions (rules J1, W3). A failed guard or a change event
 //! costs one read.
 
+use crate::config::Limits;
 use crate::identity::ContextId;
 use crate::records::context::{ContextRecord, LifeRecord, OwnerRecord};
 use crate::records::layout::Layout;
@@ -10,7 +11,7 @@ use crate::store::key::Key;
 use crate::store::transaction::{Change, Transaction, Version};
 use std::collections::BTreeMap;
 
-/// The cache's capacity, above the default limit on contexts. When it is full it is cleared,
+/// The cache's capacity, unless the limit on contexts is higher. When it is full it is cleared,
 /// including the counts of used queue credits.
 const KNOWN_MAX: usize = 1_024;
 
@@ -73,32 +74,38 @@ impl KnownContext {
 /// The known contexts by their names.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownContexts {
-    by_name: BTreeMap<String, KnownContext>,
+    /// Each with its keys in `names`.
+    by_name: BTreeMap<String, (KnownContext, [Key; 3])>,
     /// For each record that was read, the name of its context.
     names: BTreeMap<Key, String>,
 }
 
 impl KnownContexts {
     pub(super) fn get(&mut self, name: &str) -> Option<&mut KnownContext> {
-        self.by_name.get_mut(name)
+        self.by_name.get_mut(name).map(|(known, _)| known)
     }
 
-    pub(super) fn learn(&mut self, layout: &Layout, name: &str, known: KnownContext) {
-        if self.by_name.len() >= KNOWN_MAX {
+    pub(super) fn learn(
+        &mut self,
+        layout: &Layout,
+        limits: &Limits,
+        name: &str,
+        known: KnownContext,
+    ) {
+        self.forget(name);
+        if self.by_name.len() >= KNOWN_MAX.max(limits.contexts_max) {
             *self = Self::default();
         }
-        self.forget(name);
-        for key in [layout.context(&known.context), layout.owner(&known.context)] {
-            self.names.insert(key, name.to_owned());
-        }
+        let id = &known.context;
+        let keys = [layout.context(id), layout.owner(id), layout.life(id)];
         self.names
-            .insert(layout.life(&known.context), name.to_owned());
-        self.by_name.insert(name.to_owned(), known);
+            .extend(keys.clone().map(|key| (key, name.to_owned())));
+        self.by_name.insert(name.to_owned(), (known, keys));
     }
 
     pub(super) fn forget(&mut self, name: &str) {
-        if self.by_name.remove(name).is_some() {
-            self.names.retain(|_, of| of != name);
+        for key in self.by_name.remove(name).iter().flat_map(|(_, keys)| keys) {
+            self.names.remove(key);
         }
     }
 
