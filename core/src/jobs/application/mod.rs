@@ -26,7 +26,8 @@ use crate::records::context::{IntentNumber, OwnerRecord};
 use crate::records::layout::Layout;
 use crate::splitmix::mix;
 use crate::store::decode;
-use crate::store::transaction::Snapshot;
+use crate::store::key::Key;
+use crate::store::transaction::{Snapshot, Stored};
 use std::fmt;
 use std::str::FromStr;
 
@@ -96,12 +97,19 @@ impl Tag {
     /// record, or of their folder, that began after the submission.
     #[must_use]
     pub fn standing(&self, cluster: &ClusterId, found: &Snapshot) -> Standing {
+        let folder = Layout::new(cluster).owners();
+        let mut owners = found.in_folder(&folder);
+        self.standing_in(
+            cluster,
+            owners.find(|(key, _)| digest(key.name()) == self.context),
+        )
+    }
+
+    fn standing_in(&self, cluster: &ClusterId, owner: Option<(&Key, &Stored)>) -> Standing {
         if self.cluster != cluster_digest(cluster) {
             return Standing::Foreign;
         }
-        let folder = Layout::new(cluster).owners();
-        let mut owners = found.in_folder(&folder);
-        match owners.find(|(key, _)| digest(key.name()) == self.context) {
+        match owner {
             None => self.standing_by(None),
             Some((key, stored)) => decode::<OwnerRecord>(key, "an owner", stored)
                 .map_or(Standing::Awaited, |record| {

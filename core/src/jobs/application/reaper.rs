@@ -2,17 +2,19 @@
 //! superseded or timed out, of submissions whose answer was lost, and of drivers that were declared
 //! lost. Their executors go with them (rule E14).
 
-use super::{Application, ManagerRequest, ManagerResponse, Standing, Tag};
+use super::{Application, ManagerRequest, ManagerResponse, Standing, Tag, digest};
 use crate::identity::ClusterId;
 use crate::jobs::application::executors::Executors;
 use crate::jobs::task::{Reply, Step, Task, found};
 use crate::planted::planted;
 use crate::records::layout::Layout;
-use crate::store::transaction::{Query, ReadOutcome};
+use crate::store::transaction::{Query, ReadOutcome, Snapshot};
 use crate::time::Time;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
+
+const OWNERS_PER_READ: usize = 1_000;
 
 /// The task that kills abandoned applications. Each run is one round, and returns whether the
 /// manager listed anything alive.
@@ -21,6 +23,8 @@ pub struct Reaper {
     cluster: ClusterId,
     applications: Vec<Application>,
     remains: Vec<Executors>,
+    /// The read in flight, and the owner records of the pages before it.
+    reading: Option<(Query, Snapshot)>,
     /// The tags found abandoned in the last round. Each application gets one round to exit by
     /// itself, as after a graceful stop.
     abandoned: BTreeSet<Tag>,
@@ -40,6 +44,7 @@ impl Reaper {
             cluster,
             applications: Vec::new(),
             remains: Vec::new(),
+            reading: None,
             abandoned: BTreeSet::new(),
             kills: VecDeque::new(),
         }
@@ -52,19 +57,47 @@ impl Reaper {
             self.abandoned.clear();
             return Step::Done(false);
         }
-        Step::Read(Query::default().with_folder(Layout::new(&self.cluster).owners()))
+        let query =
+            Query::default().with_page(Layout::new(&self.cluster).owners(), OWNERS_PER_READ);
+        self.read(query, Snapshot::default())
     }
 
-    fn plan_kills(&mut self, owners: ReadOutcome) {
+    fn read(&mut self, query: Query, owners: Snapshot) -> Next {
+        self.reading = Some((query.clone(), owners));
+        Step::Read(query)
+    }
+
+    /// A missing owner means an abandoned application, so nothing is decided before the last page.
+    fn was_read(&mut self, outcome: ReadOutcome) -> Next {
+        let (query, mut owners) = self.reading.take().unwrap_or_default();
+        let page = found(outcome);
+        if let Some(page) = &page {
+            owners.join(page);
+            if let Some(next) = query.next_pages(page) {
+                return self.read(next, owners);
+            }
+        }
+        self.plan_kills(
+            page.is_some_and(|page| page.more.is_empty())
+                .then_some(owners),
+        );
+        self.next_kill()
+    }
+
+    fn plan_kills(&mut self, owners: Option<Snapshot>) {
         let (applications, remains) = (take(&mut self.applications), take(&mut self.remains));
         let earlier = take(&mut self.abandoned);
-        let owners = found(owners);
         planted!(ReapsWithoutRecords => let owners = Some(owners.unwrap_or_default()));
         let Some(owners) = owners else {
             return;
         };
+        let folder = Layout::new(&self.cluster).owners();
+        let owners: BTreeMap<_, _> = owners
+            .in_folder(&folder)
+            .map(|owner| (digest(owner.0.name()), owner))
+            .collect();
         let is_abandoned = |tag: &Tag| {
-            let standing = tag.standing(&self.cluster, &owners);
+            let standing = tag.standing_in(&self.cluster, owners.get(&tag.context).copied());
             planted!(ReapsAwaited if standing == Standing::Awaited => return true);
             standing == Standing::Abandoned
         };
@@ -105,10 +138,7 @@ impl Task for Reaper {
                 self.remains = remains;
                 self.read_owners()
             }
-            Reply::Read(owners) => {
-                self.plan_kills(owners);
-                self.next_kill()
-            }
+            Reply::Read(outcome) => self.was_read(outcome),
             Reply::Response(ManagerResponse::KillSent) => self.next_kill(),
             other => unreachable!("the reaper did not ask for {other:?}"),
         }

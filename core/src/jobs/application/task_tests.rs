@@ -152,3 +152,27 @@ fn an_application_is_killed_after_two_rounds_in_a_row_that_show_it_abandoned() {
         Step::Done(true)
     );
 }
+
+#[test]
+fn an_owner_behind_the_first_page_protects_its_application() {
+    let (layout, mut store) = (Layout::new(&cluster()), StoreModel::new());
+    for context in (0..1_500).map(|n| n.to_string()).chain(["c".to_owned()]) {
+        let key = layout.owner(&ContextId::new(context.as_str()));
+        let write = Transaction::new(TransactionId(context));
+        store.commit(&write.create(key, r#"{"intent":2}"#.into()), Stamp(1));
+    }
+    let [old, awaited] = [1, 2].map(|intent| application(tag(intent, intent), State::Running));
+    let mut reaper = Reaper::new(cluster());
+    let rounds = [(); 2].map(|()| {
+        reaper.next(Time::ZERO, listed(&[awaited.clone(), old.clone()]));
+        let remains = ManagerResponse::Remains(Vec::new());
+        let (mut step, mut reads) = (reaper.next(Time::ZERO, Reply::Response(remains)), 0);
+        while let Step::Read(query) = &step {
+            let page = ReadOutcome::Snapshot(store.read(query, Stamp(1)));
+            (step, reads) = (reaper.next(Time::ZERO, Reply::Read(page)), reads + 1);
+        }
+        (step, reads)
+    });
+    let kill = Step::Request(ManagerRequest::Kill(old));
+    assert_eq!(rounds, [(Step::Done(true), 2), (kill, 2)]);
+}

@@ -1,10 +1,12 @@
 //! Reads of the store, and waits for it and for the cluster.
 
 use super::{Error, Service};
+use doyen_core::records::context::ContextRecord;
 use doyen_core::records::layout::Layout;
 use doyen_core::store::content::Record;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, Snapshot};
+use doyen_core::time::Stamp;
 use doyen_stores::records::records;
 use doyen_support::retry::RetryPolicy;
 use std::future::Future;
@@ -112,6 +114,13 @@ impl Service {
         Ok(records(&snapshot, &folder, what))
     }
 
+    /// All live contexts, spares included, and the store's time when their first page was read.
+    pub(super) async fn read_contexts(&self) -> Result<(Vec<ContextRecord>, Stamp), Error> {
+        let folders = vec![self.layout()?.contexts()];
+        self.read_stamped_pages(folders, "a context", std::convert::identity)
+            .await
+    }
+
     /// The folders with the same parent as this one that have records, and maybe more; `None` if the
     /// store cannot tell now.
     pub(super) async fn folders_beside(&self, any: &Key) -> Option<Vec<Key>> {
@@ -131,17 +140,27 @@ impl Service {
         what: &'static str,
         keep: impl Fn(T) -> U,
     ) -> Result<Vec<U>, Error> {
-        let mut found = Vec::new();
+        Ok(self.read_stamped_pages(folders, what, keep).await?.0)
+    }
+
+    async fn read_stamped_pages<T: Record, U>(
+        &self,
+        folders: Vec<Key>,
+        what: &'static str,
+        keep: impl Fn(T) -> U,
+    ) -> Result<(Vec<U>, Stamp), Error> {
+        let (mut found, mut stamp) = (Vec::new(), None);
         let mut pages = Some(folders.into_iter().fold(Query::default(), |query, folder| {
             query.with_page(folder, RECORDS_PER_READ)
         }));
         while let Some(query) = pages {
             let snapshot = self.read(query.clone()).await?;
+            stamp.get_or_insert(snapshot.stamp);
             for folder in query.pages.keys() {
                 found.extend(records(&snapshot, folder, what).into_iter().map(&keep));
             }
             pages = query.next_pages(&snapshot);
         }
-        Ok(found)
+        Ok((found, stamp.unwrap_or_default()))
     }
 }

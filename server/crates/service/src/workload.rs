@@ -6,8 +6,6 @@ use doyen_core::records::context::ContextRecord;
 use doyen_core::records::context::ContextState::{Restarting, Running, Started, Stopping};
 use doyen_core::records::job::JobState;
 use doyen_core::records::quota::Resource;
-use doyen_core::store::transaction::Query;
-use doyen_stores::records::records;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
@@ -51,11 +49,8 @@ pub async fn get(service: &Service) -> Option<Workload> {
 }
 
 async fn count(service: &Service) -> Result<Workload, Error> {
-    let folder = service.layout()?.contexts();
-    let query = Query::default().with_folder(folder.clone());
-    let snapshot = service.read(query).await?;
+    let (mut contexts, now) = service.read_contexts().await?;
     let jobs = jobs::list::all_live(service).await?;
-    let mut contexts: Vec<ContextRecord> = records(&snapshot, &folder, "a context");
     let pools = spares::of_contexts(service, &contexts).await?;
     contexts.retain(|context| !context.is_spare());
     // These take many reads and the files of logins. The other gauges do not depend on that.
@@ -75,9 +70,7 @@ async fn count(service: &Service) -> Result<Workload, Error> {
     let unstable = contexts.iter().filter_map(|context| {
         let (policy, restarts) = (context.restart_policy()?, context.restarts());
         // The record's count is reset only by the next failure.
-        let ready_ms = restarts
-            .ready
-            .map(|at| snapshot.stamp.0.saturating_sub(at.0));
+        let ready_ms = restarts.ready.map(|at| now.0.saturating_sub(at.0));
         let is_stable = ready_ms.is_some_and(|ms| ms >= policy.reset_after_ms);
         (!is_stable).then_some(restarts.consecutive)
     });
@@ -87,7 +80,7 @@ async fn count(service: &Service) -> Result<Workload, Error> {
             workload.running_jobs += 1;
         } else if job.state == JobState::Submitted && job.queued {
             workload.queued_jobs += 1;
-            let wait = Duration::from_millis(snapshot.stamp.0.saturating_sub(job.started.0));
+            let wait = Duration::from_millis(now.0.saturating_sub(job.started.0));
             workload.longest_wait = workload.longest_wait.max(wait);
         }
     }

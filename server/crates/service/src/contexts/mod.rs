@@ -123,8 +123,7 @@ pub(super) fn listed_name<'a>(
 
 /// The contexts of all users that have not ended.
 pub(super) async fn all_live(service: &Service) -> Result<Vec<ContextRecord>, Error> {
-    let folder = service.layout()?.contexts();
-    let mut contexts: Vec<ContextRecord> = service.read_folder(folder, "a context").await?;
+    let (mut contexts, _) = service.read_contexts().await?;
     contexts.retain(|context| !context.state.is_final() && !context.is_spare());
     Ok(contexts)
 }

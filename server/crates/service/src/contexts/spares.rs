@@ -184,8 +184,7 @@ pub async fn list(service: &Service, caller: &Caller) -> Result<Vec<PoolStatus>,
     if !caller.has(Permission::AllUsers) {
         return Ok(Vec::new());
     }
-    let folder = service.layout()?.contexts();
-    let contexts = service.read_folder(folder, "a context").await?;
+    let (contexts, _) = service.read_contexts().await?;
     let mut pools = of_contexts(service, &contexts).await?;
     for pool in &mut pools {
         let refused = match lock(&service.templates).get(&pool.name) {

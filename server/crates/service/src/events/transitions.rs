@@ -14,7 +14,7 @@ use doyen_core::store::Versioned;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Change, Query};
 use doyen_core::time::Stamp;
-use doyen_stores::records::{record, records};
+use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -192,12 +192,10 @@ impl Tracker {
 
     /// Learns the current states: at the start, and after notifications were lost.
     async fn list(&mut self) -> Result<(), Error> {
-        let folder = self.layout.contexts();
-        let query = Query::default().with_folder(folder.clone());
-        let contexts = self.service.read(query).await?;
+        let (contexts, now) = self.service.read_contexts().await?;
         let jobs = all_live(&self.service).await?;
         let mut gone: BTreeSet<Key> = self.live.keys().cloned().collect();
-        for context in records::<ContextRecord>(&contexts, &folder, "a context") {
+        for context in contexts {
             gone.remove(&self.layout.ended(&context.id));
             self.see_context(context);
         }
@@ -210,7 +208,7 @@ impl Tracker {
         if self.channel.is_ready.send_replace(true) {
             self.send(Event::Missed("the server lost notifications of the store"));
         } else {
-            self.since = Stamp(contexts.stamp.0.saturating_sub(STAMP_LAG_MS));
+            self.since = Stamp(now.0.saturating_sub(STAMP_LAG_MS));
         }
         Ok(())
     }

@@ -36,7 +36,7 @@ async fn folders(service: &Service, layout: &Layout) -> Result<Vec<Key>, Error> 
         if let Some(used) = service.folders_beside(&any).await {
             return Ok(used);
         }
-        service.read_folder(folder, "a context").await?
+        service.read_contexts().await?.0
     } else {
         records(&few, &folder, "a context")
     };
