@@ -494,6 +494,10 @@ mod catalogue {
         CreatorKeepsRights "creator-keeps-rights" ["authorized_changes"],
         /// The oldest waiting job gets the slot, whoever had the last one (Q6).
         QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],
+
+        // Large sites
+        /// A new holder checks the limits against the contexts that it has read so far (S9).
+        CountsContextsReadSoFar "counts-contexts-read-so-far" ["sane_records"],
     }
 
     thread_local! {

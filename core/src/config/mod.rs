@@ -102,7 +102,8 @@ pub struct Limits {
     pub held_max: usize,
     /// Servers in the roster; every member gossips its full state.
     pub members_max: usize,
-    /// Contexts that have not ended.
+    /// Contexts that have not ended (`doyen.max-contexts`). Their settings may have 1 MiB for each
+    /// 250 of this limit, and at least 4 MiB.
     pub contexts_max: usize,
     /// How many members monitor each member (`monitored-by-nr-of-members`).
     pub monitored_by: usize,
@@ -159,6 +160,13 @@ impl Default for Times {
             adhoc_idle: ms(60_000),
             cleanup_after: Duration::from_secs(72 * 3600),
         }
+    }
+}
+
+impl Limits {
+    /// The limit on the settings of all live contexts, which the holder keeps in memory (C1).
+    pub(crate) fn settings_mib_max(&self) -> usize {
+        (self.contexts_max / 250).max(4)
     }
 }
 

@@ -58,9 +58,7 @@ impl GatewayOp {
 /// A store operation of the supervisor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SupervisorOp {
-    ReadAll(Epoch),
-    /// An older page of `call/`.
-    ReadCalls(Epoch),
+    /// A read that keeps the holder's view current.
     Refresh(Epoch),
     /// A batch that expires overdue context operations.
     Expire(Epoch),
@@ -74,9 +72,7 @@ pub(crate) enum SupervisorOp {
 
 impl SupervisorOp {
     pub(crate) const fn epoch(&self) -> Epoch {
-        let (Self::ReadAll(epoch)
-        | Self::ReadCalls(epoch)
-        | Self::Refresh(epoch)
+        let (Self::Refresh(epoch)
         | Self::Expire(epoch)
         | Self::DeleteRefusals(epoch)
         | Self::Call(epoch, _)

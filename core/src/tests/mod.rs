@@ -17,6 +17,7 @@ mod joining;
 mod kills;
 mod known_contexts;
 mod large_clusters;
+mod large_sites;
 mod laws;
 mod leave;
 mod load;

@@ -11,7 +11,7 @@ use crate::store::transaction::Change;
 
 fn listings(world: &World) -> usize {
     let all = world.queries.iter();
-    all.filter(|one| one.folders.contains(&layout().contexts()))
+    all.filter(|one| one.pages.contains_key(&layout().contexts()))
         .count()
 }
 

@@ -1,5 +1,4 @@
-//! The holder reads all calls and contexts in one answer of the store: their settings are bounded
-//! together.
+//! The holder keeps all calls and contexts in memory, so their settings are limited together.
 
 use super::fixtures::{call_id, context_id, creation, deletion, gateway, new_job};
 use super::world::{World, layout, secs};

@@ -283,7 +283,7 @@ fn s8_the_turn_is_kept_for_challenges_too() {
 
 /// S9, in order: claim; then everything is read in a round after it; only then decisions.
 #[test]
-fn s9_the_new_holder_reads_everything_after_its_claim_before_it_is_ready() {
+fn s9_the_new_holder_reads_the_first_pages_after_its_claim_before_it_is_ready() {
     let mut world = World::member(2, &[1, 2, 3], 1);
     world.pass(ms(50));
     world.slow_reads = true;
@@ -292,13 +292,13 @@ fn s9_the_new_holder_reads_everything_after_its_claim_before_it_is_ready() {
     let folders: Vec<_> = world
         .queries
         .iter()
-        .filter(|one| !one.folders.is_empty())
+        .filter(|one| !one.pages.is_empty())
         .collect();
     assert_eq!(folders.len(), 1);
     let l = layout();
     assert!(folders[0].pages.contains_key(&l.calls()));
     for folder in [l.contexts(), l.owners(), l.lives()] {
-        assert!(folders[0].folders.contains(&folder));
+        assert!(folders[0].pages.contains_key(&folder));
     }
     let ready = |world: &World| {
         let is = |event: &ClusterEvent| matches!(event, ClusterEvent::OfficeReady { .. });

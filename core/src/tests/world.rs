@@ -74,7 +74,7 @@ pub(super) struct World {
     pub(super) torn: Option<Key>,
     /// Answers of reads wait for [`World::release_reads`].
     pub(super) slow_reads: bool,
-    /// How many pages of folders were read, other than `call/`.
+    /// How many pages of folders were read, other than those of the holder's view.
     pub(super) pages: usize,
     pub(super) holding: BTreeSet<Key>,
     pub(super) held: VecDeque<(Ticket, Transaction)>,
@@ -406,7 +406,9 @@ impl World {
             }
             Output::Read { ticket, query } => {
                 let folders = query.pages.keys();
-                self.pages += folders.filter(|key| key.name() != "call").count();
+                self.pages += folders
+                    .filter(|key| !["call", "context", "owner", "life"].contains(&key.name()))
+                    .count();
                 self.answer_read(ticket, query);
             }
             Output::Send { to, message } => self.sent.push((to, message)),

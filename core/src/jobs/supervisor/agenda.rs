@@ -7,33 +7,60 @@ use crate::jobs::purpose::NodeHandle;
 use crate::records::call::CallState;
 use crate::records::context::ContextState;
 use crate::time::Time;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
-/// The contexts to evaluate. Any change adds a context, and it stays until it is *resting*:
-/// running, with its driver connected.
+/// The contexts to evaluate. Any change adds a context, and it stays until it is running.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Agenda {
     contexts: BTreeSet<ContextId>,
-    /// Whether the next step also evaluates the resting contexts.
-    has_all: bool,
-    /// The earliest time at which the driver of a resting context can time out.
-    rest_until: Option<Time>,
+    /// When each running context is evaluated again, by context and by time.
+    due: BTreeMap<ContextId, Time>,
+    timers: BTreeSet<(Time, ContextId)>,
+    /// The contexts whose records are expected to change: all but those that are *resting*, which
+    /// means running with a connected driver.
+    active: BTreeSet<ContextId>,
+    /// The last context that [`Self::next_active`] returned, if more follow.
+    cursor: Option<ContextId>,
 }
 
 impl Agenda {
     pub(super) fn add(&mut self, context: &ContextId) {
         if !self.contexts.contains(context) {
             self.contexts.insert(context.clone());
+            self.active.insert(context.clone());
+            if let Some((context, at)) = self.due.remove_entry(context) {
+                self.timers.remove(&(at, context));
+            }
         }
     }
 
-    pub(super) const fn add_all(&mut self) {
-        self.has_all = true;
+    /// Takes a context off the agenda until this time, or until it changes.
+    pub(super) fn postpone(&mut self, context: &ContextId, until: Time) {
+        if let Some(context) = self.contexts.take(context) {
+            self.due.insert(context.clone(), until);
+            self.timers.insert((until, context));
+        }
     }
 
+    /// The same for a resting context.
     pub(super) fn rest(&mut self, context: &ContextId, until: Time) {
-        self.contexts.remove(context);
-        self.rest_until = Some(self.rest_until.map_or(until, |known| known.min(until)));
+        self.postpone(context, until);
+        self.active.remove(context);
+    }
+
+    /// At most `count` active contexts. Repeated calls return all of them in turn.
+    pub(super) fn next_active(&mut self, count: usize) -> Vec<ContextId> {
+        let after = self.cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut rest = self.active.range((after, Bound::Unbounded));
+        let next: Vec<_> = rest.by_ref().take(count).cloned().collect();
+        self.cursor = rest.next().and(next.last()).cloned();
+        next
+    }
+
+    /// The contexts on the agenda, among which are all that are not running.
+    pub(super) fn contexts(&self) -> impl Iterator<Item = &ContextId> {
+        self.contexts.iter()
     }
 }
 
@@ -47,24 +74,26 @@ impl Supervisor {
             "news of a resting context puts it on the agenda"
         );
         for context in self.agenda.contexts.clone() {
+            if self.reads.awaits_creation(&context) {
+                continue;
+            }
             if self.view.contexts.contains_key(&context) {
                 self.evaluate(node, &context, drivers);
             } else if !self.may_appear(&context, now) {
                 self.locals.remove(&context);
                 self.agenda.contexts.remove(&context);
+                self.agenda.active.remove(&context);
             }
         }
-        if let Some(until) = self.agenda.rest_until {
+        if let Some(&(until, _)) = self.agenda.timers.first() {
             self.wake(until);
         }
     }
 
     fn complete_agenda(&mut self, now: Time) {
         let agenda = &mut self.agenda;
-        if std::mem::take(&mut agenda.has_all) || agenda.rest_until.is_some_and(|at| now >= at) {
-            agenda.rest_until = None;
-            let all = self.view.contexts.keys().chain(self.locals.keys());
-            all.for_each(|context| agenda.add(context));
+        while let Some((_, context)) = agenda.timers.first().filter(|(at, _)| now >= *at).cloned() {
+            agenda.add(&context);
         }
         // A read may show an accepted call before the change of its context.
         for call in self.view.calls.accepted() {
@@ -86,7 +115,7 @@ impl Supervisor {
         let owner = owner.and_then(|record| record.value.owner.as_ref());
         let contact = owner.and_then(|owner| drivers.get(owner.driver));
         context.is_some_and(|context| context.value.state == ContextState::Running)
-            && contact.is_some_and(|contact| contact.linked)
+            && (contact.is_some_and(|contact| contact.linked) || self.agenda.active.contains(id))
             && (self.locals.get(id)).is_some_and(|local| !local.busy && local.over.is_none())
     }
 }

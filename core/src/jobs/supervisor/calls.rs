@@ -23,8 +23,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The limit on the total settings of all live contexts, which must fit one response of the store.
-const LIVE_SETTINGS_MIB_MAX: usize = 4;
 /// The limit on decisions that are in flight or wait for a retry (C8).
 const DECISIONS_MAX: usize = 64;
 
@@ -38,7 +36,9 @@ enum Decision {
 
 impl Supervisor {
     pub(super) fn decide_calls(&mut self, node: &mut NodeHandle<'_>) {
-        let now = node.now();
+        let (now, Some(layout)) = (node.now(), node.layout()) else {
+            return;
+        };
         self.call_retries.retain(|_, at| *at > now);
         self.keyless.retain(|id| self.view.calls.get(id).is_some());
         if let Some(at) = self.call_retries.values().min().copied() {
@@ -59,6 +59,11 @@ impl Supervisor {
             let name = call.value.operation.context_name();
             // A change of this name is in flight. Decide this call once its outcome is known.
             if changing.contains(name) {
+                continue;
+            }
+            if !self.look_up(&layout, &call.value) {
+                // Later calls of this name keep their order.
+                changing.insert(name.to_owned());
                 continue;
             }
             let Some(decision) = self.decide(node, &call) else {
@@ -149,7 +154,7 @@ impl Supervisor {
         let spare = self.spare_for(creation);
         // A spare already counts as a live context.
         let limit = match spare {
-            Some(_) => self.settings_limit_against(creation),
+            Some(_) => self.settings_limit_against(node, creation),
             None => self.limit_against(node, creation),
         };
         if let Some(limit) = limit {
@@ -177,17 +182,20 @@ impl Supervisor {
         if count >= max {
             return Some(format!("{max} live contexts"));
         }
-        self.settings_limit_against(creation)
+        self.settings_limit_against(node, creation)
     }
 
-    fn settings_limit_against(&self, creation: &CallOperation) -> Option<String> {
-        let (contexts, calls) = (&self.view.contexts, &self.view.calls);
-        let live = contexts.values().map(|one| one.value.settings.len());
-        let coming = self.being_made().filter_map(|id| calls.get(id));
+    fn settings_limit_against(
+        &self,
+        node: &NodeHandle<'_>,
+        creation: &CallOperation,
+    ) -> Option<String> {
+        let coming = self.being_made().filter_map(|id| self.view.calls.get(id));
         let coming = coming.map(|call| &call.value.operation).chain([creation]);
-        let bytes: usize = live.chain(coming.map(CallOperation::settings_bytes)).sum();
-        (bytes > LIVE_SETTINGS_MIB_MAX << 20)
-            .then(|| format!("{LIVE_SETTINGS_MIB_MAX} MiB of settings in all live contexts"))
+        let coming: usize = coming.map(CallOperation::settings_bytes).sum();
+        let max = node.limits().settings_mib_max();
+        ((self.view.settings_bytes + coming).div_ceil(1 << 20) > max)
+            .then(|| format!("{max} MiB of settings in all live contexts"))
     }
 
     /// The calls whose new context is being committed.

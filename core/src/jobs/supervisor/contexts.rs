@@ -313,8 +313,11 @@ impl Supervisor {
         }
         if stopping {
             self.kill_if_overdue(node, id, records, owner, &local);
-        } else if linked && records.context.value.state == ContextState::Running {
-            self.agenda.rest(id, lost);
+        } else if records.context.value.state == ContextState::Running {
+            match self.local(id).verify_at.filter(|_| !linked) {
+                Some(check) => self.agenda.postpone(id, check.min(lost)),
+                None => self.agenda.rest(id, lost),
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 //! | phase | the supervisor |
 //! |---|---|
 //! | idle | does nothing: this server does not hold the singleton |
-//! | taking over | reads the contexts and the newest calls (the same round trip is S9's barrier) |
+//! | taking over | reads the newest contexts and calls (the same round trip is S9's barrier) |
 //! | serving | finishes endings, recovers intents and settles calls, as records change |
 
 mod agenda;
@@ -14,11 +14,13 @@ mod contexts;
 mod ending;
 mod expiry;
 mod known_calls;
+mod lookups;
 mod placement;
 mod progress;
 mod reads;
 mod refusals;
 mod restart;
+mod scan;
 mod spares;
 mod view;
 
@@ -70,6 +72,8 @@ pub(crate) struct Supervisor {
     /// Calls whose idempotency key is already deleted, so that settling must not delete it again.
     keyless: BTreeSet<CallId>,
     reads: reads::Reads,
+    scan: scan::Scan,
+    lookups: lookups::Lookups,
     expiry: expiry::Expiry,
     refusals: refusals::Refusals,
     relist_at: Time,
@@ -93,7 +97,7 @@ impl Supervisor {
         (self.phase, self.epoch) = (Phase::TakingOver, node.epoch());
         self.spares.since = node.now();
         self.relist_at = node.now().after(node.times().pulse);
-        self.reads.wants_all = true;
+        self.reads.wants_relist = true;
         self.refresh(node);
     }
 
@@ -116,7 +120,10 @@ impl Supervisor {
             return;
         }
         match change {
-            Change::Everything => self.reads.wants_all = true,
+            Change::Everything => {
+                self.reads.wants_relist = true;
+                self.scan.repeat();
+            }
             Change::Record(key) => {
                 if let Some(layout) = node.layout().filter(|layout| View::holds(layout, key)) {
                     self.mark_changed(&layout, key.clone());
@@ -215,7 +222,7 @@ impl Supervisor {
         }
         if node.now() >= self.relist_at {
             self.relist_at = node.now().next(node.times().pulse);
-            self.reads.wants_all = true;
+            self.reads.wants_relist = true;
             self.refresh(node);
         } else if self.reads.retry_at.is_some_and(|at| node.now() >= at) {
             self.refresh(node);
@@ -225,9 +232,13 @@ impl Supervisor {
         }
         self.clean_up(node);
         self.delete_refusals(node);
-        if !self.has_changes && self.due.is_none_or(|due| node.now() < due) {
-            return;
+        if self.has_changes || self.due.is_some_and(|due| node.now() >= due) {
+            self.decide_all(node, drivers);
         }
+        self.continue_scan(node);
+    }
+
+    fn decide_all(&mut self, node: &mut NodeHandle<'_>, drivers: &Contacts) {
         self.has_changes = false;
         self.due = None;
         self.find_ready_spares(node, drivers);
@@ -235,7 +246,9 @@ impl Supervisor {
         self.decide_calls(node);
         self.expire_calls(node);
         self.evaluate_agenda(node, drivers);
-        self.keep_pools(node);
+        if self.scan.is_complete() {
+            self.keep_pools(node);
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
@@ -326,9 +339,7 @@ impl Supervisor {
             }
             SupervisorOp::CleanupDelete(_) => return self.cleanup_committed(node, outcome),
             SupervisorOp::DeleteRefusals(_) => return self.refusals.answered(node.now(), outcome),
-            SupervisorOp::ReadAll(_)
-            | SupervisorOp::ReadCalls(_)
-            | SupervisorOp::Refresh(_)
+            SupervisorOp::Refresh(_)
             | SupervisorOp::EndingRead(..)
             | SupervisorOp::CleanupRead(_) => return,
         }
@@ -358,8 +369,11 @@ impl Supervisor {
             }
         }
         // The name may belong to a context that is not in the view.
-        self.reads.wants_all |=
-            refused.is_some_and(|operation| operation.key().is_in(&layout.context_names()));
+        if let Some(name) = refused.map(Operation::key)
+            && name.is_in(&layout.context_names())
+        {
+            self.mark_changed(layout, name.clone());
+        }
     }
 
     fn local(&mut self, context: &ContextId) -> &mut Progress {

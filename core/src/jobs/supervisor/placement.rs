@@ -84,12 +84,11 @@ impl Supervisor {
         self.placer.pending.retain(|id, _| is_pending(id));
         self.placer.avoided.retain(|_, until| node.now() < *until);
 
-        let others = live.values().filter(|other| other.value.id != context.id);
-        let servers = others.filter_map(|other| other.value.server());
-        let servers = servers.chain(self.placer.pending.values().map(String::as_str));
         let load = |member: &&Identity| {
             let address = member.address.to_string();
-            servers.clone().filter(|server| *server == address).count()
+            let pending = self.placer.pending.values();
+            pending.filter(|server| **server == address).count()
+                + self.view.placed_on(&address, &context.id)
         };
         let available = node.members().iter().filter(|member| {
             planted!(PlacesOnLeaving => return node.is_alive(member));

@@ -1,20 +1,25 @@
-//! Keeps the holder's view current with one bounded read at a time (rules C8, S9).
+//! Keeps the holder's view current with one bounded read at a time (rules C8, S9, S10).
 //!
 //! | kind of read | when |
 //! |---|---|
-//! | all contexts, and the newest page of `call/` | at take-over, and with every store heartbeat |
+//! | the newest page of `call/`, a page of contexts | at take-over, and with every store heartbeat |
 //! | single records | after an event, a hint, or a commit that failed |
 //! | the next older page of `call/` | when the pages before it are processed |
+//! | a page of contexts alone | while the pass over them is urgent: see `scan` |
 //!
 //! The kinds take turns, so neither a backlog nor a read that keeps failing blocks the others.
 
+use super::lookups::Lookups;
+use super::scan::covered;
 use super::view::View;
 use super::{Phase, RETRY, Supervisor};
+use crate::config::Limits;
 use crate::identity::{CallId, ContextId};
 use crate::jobs::purpose::{NodeHandle, Purpose, SupervisorOp};
 use crate::output::ClusterEvent;
-use crate::records::context::{ContextRecord, ContextState};
+use crate::records::context::ContextState;
 use crate::records::layout::Layout;
+use crate::store::RecordError;
 use crate::store::key::Key;
 use crate::store::transaction::{Page, Query, ReadOutcome, Snapshot, Stored, Transaction, written};
 use crate::time::{Stamp, Time};
@@ -27,10 +32,17 @@ const PAGE_RECORDS_MAX: usize = 256;
 const PAGE_HALVINGS_MAX: u32 = 4;
 /// Beyond this count the oldest events are dropped; the page reads find their operations later.
 const ANNOUNCED_MAX: usize = 10_000;
+/// The most changed records that one read requests. It is halved like a page.
+const DIRTY_RECORDS_MAX: usize = 1_024;
+/// The active contexts that are read again with a store heartbeat, if not all contexts fit a page.
+const ACTIVE_CONTEXTS_MAX: usize = 64;
+/// An urgent pass lets so many reads go first, since clients wait for those.
+const SCAN_YIELDS_MAX: u32 = 4;
 
 #[derive(Clone, Copy, Debug, Default)]
 enum Kind {
-    All,
+    Relist,
+    Scan,
     Records,
     #[default]
     Page,
@@ -39,11 +51,15 @@ enum Kind {
 /// The pending reads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
-    pub(super) wants_all: bool,
-    /// Whether all contexts were read in this tenure.
-    has_all: bool,
+    pub(super) wants_relist: bool,
     /// Records that may have changed; they are read together.
     dirty: BTreeSet<Key>,
+    /// Those that did not fit the last read. They go before records that changed later.
+    overflow: BTreeSet<Key>,
+    /// Contexts that are not evaluated until the record of their creation is read.
+    unread_creations: BTreeMap<ContextId, Key>,
+    /// The reads since the last page of contexts.
+    scan_yields: u32,
     /// Operations that may be new; they are read a page at a time.
     announced: BTreeSet<Key>,
     /// The name in `call/` before which the next page begins.
@@ -60,6 +76,10 @@ pub(super) struct Reads {
 }
 
 impl Reads {
+    pub(super) fn awaits_creation(&self, context: &ContextId) -> bool {
+        self.unread_creations.contains_key(context)
+    }
+
     const fn page_records(&self) -> usize {
         PAGE_RECORDS_MAX >> self.halvings
     }
@@ -76,7 +96,11 @@ impl Reads {
 
     fn take_records(&mut self) -> Option<Query> {
         let count = self.page_records();
-        let mut keys = take(&mut self.dirty);
+        if self.overflow.is_empty() {
+            self.overflow = take(&mut self.dirty);
+        }
+        let dirty = std::iter::from_fn(|| self.overflow.pop_first());
+        let mut keys: BTreeSet<Key> = dirty.take(DIRTY_RECORDS_MAX >> self.halvings).collect();
         keys.extend(std::iter::from_fn(|| self.announced.pop_last()).take(count));
         (!keys.is_empty()).then(|| Query::keys(keys))
     }
@@ -107,27 +131,58 @@ impl Supervisor {
         };
         self.view.calls.set_time(node.store_time_reached());
         let turns = match self.reads.last {
-            Kind::All if self.reads.has_all => [Kind::Records, Kind::Page, Kind::All],
-            Kind::Records => [Kind::Page, Kind::All, Kind::Records],
-            Kind::All | Kind::Page => [Kind::All, Kind::Records, Kind::Page],
-        };
-        for kind in turns {
-            if let Some((query, op)) = self.next_read(&layout, kind) {
-                self.reads.last = kind;
-                self.reads.is_reading = true;
-                return node.read(query, Purpose::Supervisor(op));
+            Kind::Relist if self.phase == Phase::Serving => {
+                [Kind::Records, Kind::Page, Kind::Relist]
             }
+            Kind::Records => [Kind::Page, Kind::Relist, Kind::Records],
+            Kind::Relist | Kind::Scan | Kind::Page => [Kind::Relist, Kind::Records, Kind::Page],
+        };
+        let overdue = (self.reads.scan_yields >= SCAN_YIELDS_MAX).then_some(Kind::Scan);
+        for kind in overdue.into_iter().chain(turns) {
+            self.start_read(node, &layout, kind);
         }
     }
 
-    fn next_read(&mut self, layout: &Layout, kind: Kind) -> Option<(Query, SupervisorOp)> {
-        let reads = &mut self.reads;
+    /// Goes on with an urgent pass. It follows the decisions of a step, so that their look-ups go
+    /// first.
+    pub(super) fn continue_scan(&mut self, node: &mut NodeHandle<'_>) {
+        if self.scan.is_urgent()
+            && self.reads.retry_at.is_none()
+            && let Some(layout) = node.layout()
+        {
+            self.refresh(node);
+            self.start_read(node, &layout, Kind::Scan);
+        }
+    }
+
+    fn start_read(&mut self, node: &mut NodeHandle<'_>, layout: &Layout, kind: Kind) {
+        if !self.reads.is_reading
+            && let Some(query) = self.next_read(layout, node.limits(), kind)
+        {
+            let reads = &mut self.reads;
+            (reads.last, reads.is_reading) = (kind, true);
+            reads.scan_yields = match kind {
+                Kind::Records | Kind::Page if self.scan.is_urgent() => reads.scan_yields + 1,
+                Kind::Records | Kind::Page | Kind::Relist | Kind::Scan => 0,
+            };
+            node.read(
+                query,
+                Purpose::Supervisor(SupervisorOp::Refresh(self.epoch)),
+            );
+        }
+    }
+
+    fn next_read(&mut self, layout: &Layout, limits: &Limits, kind: Kind) -> Option<Query> {
+        let (reads, scan) = (&mut self.reads, &mut self.scan);
         match kind {
-            Kind::All => take(&mut reads.wants_all).then(|| {
-                let query = reads.with_page(View::query(layout), layout, String::new());
-                (query, SupervisorOp::ReadAll(self.epoch))
+            Kind::Relist => take(&mut reads.wants_relist).then(|| {
+                let contexts = scan.next_query(layout, limits, reads.halvings);
+                reads.with_page(contexts, layout, String::new())
             }),
-            Kind::Records => Some((reads.take_records()?, SupervisorOp::Refresh(self.epoch))),
+            Kind::Scan => {
+                (scan.is_urgent()).then(|| scan.next_query(layout, limits, reads.halvings))
+            }
+            Kind::Records => reads.take_records(),
             Kind::Page => {
                 let cursor = reads.cursor.clone()?;
                 let calls = &self.view.calls;
@@ -136,10 +191,7 @@ impl Supervisor {
                     .saturating_sub(self.expiry.postponed());
                 let has_room = overdue < PAGE_RECORDS_MAX
                     && (take(&mut reads.is_page_due) || calls.open_count() < PAGE_RECORDS_MAX);
-                has_room.then(|| {
-                    let query = reads.with_page(Query::default(), layout, cursor);
-                    (query, SupervisorOp::ReadCalls(self.epoch))
-                })
+                has_room.then(|| reads.with_page(Query::default(), layout, cursor))
             }
         }
     }
@@ -156,7 +208,9 @@ impl Supervisor {
         };
         let ReadOutcome::Snapshot(found) = outcome else {
             let reads = &mut self.reads;
-            reads.wants_all |= matches!(reads.last, Kind::All);
+            reads.wants_relist |= matches!(reads.last, Kind::Relist);
+            reads.dirty.append(&mut reads.overflow);
+            reads.dirty.extend(reads.unread_creations.values().cloned());
             reads.halvings = reads.halvings.saturating_add(1).min(PAGE_HALVINGS_MAX);
             reads.retry_at = Some(node.now().after(RETRY));
             let newer = take(&mut reads.newer);
@@ -166,13 +220,19 @@ impl Supervisor {
             self.mark_unread_creations(&layout);
             return;
         };
+        let is_relist = matches!(self.reads.last, Kind::Relist);
+        if is_relist {
+            self.reads.is_page_due = true;
+            self.mark_active(&layout, query, found);
+        }
         self.take_snapshot(node, &layout, query, found);
-        let is_complete = match self.reads.last {
-            Kind::All => found.more.is_empty() || !self.mark_unread_creations(&layout),
-            Kind::Records => true,
-            Kind::Page => false,
-        };
-        if self.phase == Phase::TakingOver && is_complete {
+        if is_relist && found.more.contains(&layout.calls()) {
+            self.mark_unread_creations(&layout);
+        }
+        if self.scan.is_complete() {
+            self.lookups = Lookups::default();
+        }
+        if self.phase == Phase::TakingOver && is_relist {
             self.phase = Phase::Serving;
             self.relist_at = node.now().after(node.times().pulse);
             node.event(ClusterEvent::OfficeReady { epoch: self.epoch });
@@ -181,20 +241,60 @@ impl Supervisor {
         self.refresh(node);
     }
 
-    /// Marks the unread creations of contexts that are not running, and returns whether there are
-    /// any. A creation is settled together with a change of its context (C2), so it cannot wait for
-    /// its page.
-    fn mark_unread_creations(&mut self, layout: &Layout) -> bool {
-        let contexts = self.view.contexts.values().map(|context| &context.value);
-        let mut keys = contexts
-            .filter(|context| context.state != ContextState::Running && !context.is_spare())
-            .map(ContextRecord::creation)
-            .filter(|call| !self.view.calls.is_accepted(call))
-            .map(|call| layout.call(&call))
-            .peekable();
-        let has_any = keys.peek().is_some();
+    /// S10: a lost event of an active context does not wait for that context's page.
+    fn mark_active(&mut self, layout: &Layout, query: &Query, found: &Snapshot) {
+        let is_whole = |folder: &Key| {
+            let page = query.pages.get(folder);
+            page.is_some_and(|page| page.after.is_empty()) && !found.more.contains(folder)
+        };
+        if ![layout.contexts(), layout.owners(), layout.lives()]
+            .iter()
+            .all(is_whole)
+        {
+            for id in self.agenda.next_active(ACTIVE_CONTEXTS_MAX) {
+                self.mark_context(layout, &id);
+            }
+        }
+    }
+
+    fn mark_unread_creations(&mut self, layout: &Layout) {
+        let contexts = self.agenda.contexts();
+        let keys: Vec<Key> = contexts
+            .filter_map(|id| self.unread_creation(layout, id))
+            .collect();
         self.reads.dirty.extend(keys);
-        has_any
+    }
+
+    /// The creation of a context that is not running, unless it is known. A creation is settled
+    /// together with a change of its context (C2), so it cannot wait for its page.
+    fn unread_creation(&self, layout: &Layout, id: &ContextId) -> Option<Key> {
+        let context = &self.view.contexts.get(id)?.value;
+        let may_be_awaited = context.state != ContextState::Running && !context.is_spare();
+        let call = may_be_awaited.then(|| context.creation())?;
+        (!self.view.calls.is_accepted(&call)).then(|| layout.call(&call))
+    }
+
+    fn take_record(
+        &mut self,
+        layout: &Layout,
+        key: &Key,
+        stored: Option<&Stored>,
+    ) -> Result<(), RecordError> {
+        if !View::holds(layout, key) {
+            return self.name_was_read(layout, key, stored);
+        }
+        let id = ContextId::new(key.name());
+        let is_new = !self.view.contexts.contains_key(&id);
+        self.agenda.add(&id);
+        self.view.absorb(layout, key, stored)?;
+        if is_new
+            && self.reads.cursor.is_some()
+            && let Some(call) = self.unread_creation(layout, &id)
+        {
+            self.reads.dirty.insert(call.clone());
+            self.reads.unread_creations.insert(id, call);
+        }
+        Ok(())
     }
 
     fn take_snapshot(
@@ -205,28 +305,31 @@ impl Supervisor {
         found: &Snapshot,
     ) {
         let mut errors = Vec::new();
-        if matches!(self.reads.last, Kind::All) {
-            self.agenda.add_all();
-            self.reads.has_all = true;
-            self.reads.is_page_due = true;
-            errors = self.view.replace_contexts(layout, found);
+        let calls = layout.calls();
+        if !query.pages.is_empty() {
+            self.reads.halvings = self.reads.halvings.saturating_sub(1);
         }
-        if let Some(page) = query.pages.get(&layout.calls()) {
-            let next = query.next_pages(found);
-            let next = next.and_then(|mut next| Some(next.pages.pop_first()?.1.after));
-            let names = next.as_deref().unwrap_or_default()..page.start();
+        if let Some(page) = query.pages.get(&calls) {
+            let names = covered(&calls, page, found);
+            let next = found.more.contains(&calls).then(|| names.start.to_owned());
             errors.extend(self.view.replace_calls(layout, &names, found));
             let reads = &mut self.reads;
-            reads.halvings = reads.halvings.saturating_sub(1);
             // Reading the newest page does not restart a scan of the older ones.
             if matches!(reads.last, Kind::Page) || reads.cursor.is_none() || next.is_none() {
                 reads.cursor = next;
             }
         }
+        for (folder, page) in query.pages.iter().filter(|(folder, _)| **folder != calls) {
+            let names = covered(folder, page, found);
+            for (key, stored) in self.view.differences(layout, folder, &names, found) {
+                errors.extend(self.take_record(layout, &key, stored).err());
+            }
+            self.scan.advance(folder, &names);
+        }
+        (self.reads.unread_creations).retain(|_, call| !query.keys.contains(call));
         for key in query.keys.iter() {
-            self.agenda.add(&ContextId::new(key.name()));
             let stored = found.records.get(key).map(|stored| &**stored);
-            errors.extend(self.view.absorb(layout, key, stored).err());
+            errors.extend(self.take_record(layout, key, stored).err());
         }
         for (key, stored) in take(&mut self.reads.newer) {
             errors.extend(self.view.absorb(layout, &key, stored.as_ref()).err());

@@ -6,7 +6,7 @@ use crate::records::context::{ContextRecord, LifeRecord, OwnerRecord};
 use crate::records::layout::Layout;
 use crate::store::content::Record;
 use crate::store::key::Key;
-use crate::store::transaction::{Query, Snapshot, Stored, Version};
+use crate::store::transaction::{Snapshot, Stored, Version};
 use crate::store::{RecordError, Versioned, decode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,40 +24,41 @@ pub(super) struct View {
     pub(super) lives: Records<ContextId, LifeRecord>,
     /// The contexts that are unclaimed spares, so that a step need not scan all contexts.
     pub(super) spares: BTreeSet<ContextId>,
+    /// The contexts by name. A name has two while the end of the earlier one is unread.
+    names: BTreeSet<(String, ContextId)>,
+    /// How many contexts each server has launched.
+    placed: BTreeMap<String, usize>,
+    /// The size of all contexts' settings.
+    pub(super) settings_bytes: usize,
 }
 
 impl View {
-    /// The query that reads all contexts.
-    pub(super) fn query(layout: &Layout) -> Query {
-        Query {
-            folders: [layout.contexts(), layout.owners(), layout.lives()].into(),
-            ..Query::default()
-        }
-    }
-
     /// Whether a key belongs to the view.
     pub(super) fn holds(layout: &Layout, key: &Key) -> bool {
         let mut folders = layout.decided_from().into_iter();
         folders.any(|folder| key.is_in(folder))
     }
 
-    /// Replaces the contexts with the result of [`Self::query`], and returns the errors of
-    /// unreadable records. Unchanged records are not decoded again.
-    pub(super) fn replace_contexts(
-        &mut self,
+    /// The records that differ from a page of contexts, owners or driver statuses that covers these
+    /// names, each with its stored value.
+    pub(super) fn differences<'a>(
+        &self,
         layout: &Layout,
-        found: &Snapshot,
-    ) -> Vec<RecordError> {
-        let mut old = std::mem::take(self);
-        self.calls = std::mem::take(&mut old.calls);
-        let calls = layout.calls();
-        (found.records.iter())
-            .filter(|(key, _)| !key.is_in(&calls))
-            .filter_map(|(key, stored)| self.take(&mut old, layout, key, Some(stored)).err())
-            .collect()
+        folder: &'a Key,
+        names: &Range<&str>,
+        found: &'a Snapshot,
+    ) -> Vec<(Key, Option<&'a Stored>)> {
+        if *folder == layout.contexts() {
+            differences(&self.contexts, folder, names, found)
+        } else if *folder == layout.owners() {
+            differences(&self.owners, folder, names, found)
+        } else {
+            differences(&self.lives, folder, names, found)
+        }
     }
 
-    /// Like `replace_contexts`, for a page of `call/` that covers these names.
+    /// Applies a page of `call/` that covers these names, and returns the errors of unreadable
+    /// records.
     pub(super) fn replace_calls(
         &mut self,
         layout: &Layout,
@@ -89,14 +90,29 @@ impl View {
         Ok(())
     }
 
-    /// Updates one record to its current stored value.
+    /// Updates one record to its current stored value. An unreadable record leaves the view.
     pub(super) fn absorb(
         &mut self,
         layout: &Layout,
         key: &Key,
         stored: Option<&Stored>,
     ) -> Result<(), RecordError> {
-        self.take(&mut Self::default(), layout, key, stored)
+        let id = ContextId::new(key.name());
+        let [calls, contexts, owners, lives] = layout.decided_from();
+        if key.is_in(calls) {
+            self.take_call(key, stored)
+        } else if key.is_in(contexts) {
+            self.unindex(&id);
+            let taken = put(&mut self.contexts, id.clone(), key, "a context", stored);
+            self.index(id);
+            taken
+        } else if key.is_in(owners) {
+            put(&mut self.owners, id, key, "an owner", stored)
+        } else if key.is_in(lives) {
+            put(&mut self.lives, id, key, "a driver's status", stored)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether a write that we learn of late is already outdated: the view's record is newer, or it
@@ -122,53 +138,83 @@ impl View {
         wrote.is_some_and(|wrote| known.map_or(was_there, |known| known > wrote.version))
     }
 
-    fn take(
-        &mut self,
-        old: &mut Self,
-        layout: &Layout,
-        key: &Key,
-        stored: Option<&Stored>,
-    ) -> Result<(), RecordError> {
-        let context = || ContextId::new(key.name());
-        let [calls, contexts, owners, lives] = layout.decided_from();
-        if key.is_in(calls) {
-            self.take_call(key, stored)
-        } else if key.is_in(contexts) {
-            let maps = (&mut self.contexts, &mut old.contexts);
-            let (taken, id) = (put(maps, context(), key, "a context", stored), context());
-            if (self.contexts.get(&id)).is_some_and(|known| known.value.is_spare()) {
-                self.spares.insert(id);
-            } else {
-                self.spares.remove(&id);
-            }
-            taken
-        } else if key.is_in(owners) {
-            let maps = (&mut self.owners, &mut old.owners);
-            put(maps, context(), key, "an owner", stored)
-        } else if key.is_in(lives) {
-            let maps = (&mut self.lives, &mut old.lives);
-            put(maps, context(), key, "a driver's status", stored)
-        } else {
-            Ok(())
+    fn index(&mut self, id: ContextId) {
+        let Some(context) = self.contexts.get(&id).map(|known| &known.value) else {
+            return;
+        };
+        self.settings_bytes += context.settings.len();
+        if let Some(server) = context.server() {
+            *self.placed.entry(server.to_owned()).or_default() += 1;
         }
+        if context.is_spare() {
+            self.spares.insert(id.clone());
+        }
+        self.names.insert((context.name.clone(), id));
+    }
+
+    fn unindex(&mut self, id: &ContextId) {
+        let Some(context) = self.contexts.get(id).map(|known| &known.value) else {
+            return;
+        };
+        self.settings_bytes -= context.settings.len();
+        let placed = context
+            .server()
+            .and_then(|server| self.placed.remove_entry(server));
+        if let Some((server, count @ 2..)) = placed {
+            self.placed.insert(server, count - 1);
+        }
+        self.spares.remove(id);
+        self.names.remove(&(context.name.clone(), id.clone()));
     }
 
     /// The live context with this name.
     pub(super) fn named(&self, name: &str) -> Option<&Versioned<ContextRecord>> {
-        self.contexts
-            .values()
-            .find(|context| context.value.name == name)
-            .map(|context| &**context)
+        let mut from = self.names.range((name.to_owned(), ContextId::new(""))..);
+        let (_, id) = from.next().filter(|(found, _)| found == name)?;
+        self.contexts.get(id).map(|context| &**context)
     }
+
+    /// How many contexts other than `except` this server has launched.
+    pub(super) fn placed_on(&self, server: &str, except: &ContextId) -> usize {
+        let own = self
+            .contexts
+            .get(except)
+            .and_then(|known| known.value.server());
+        self.placed.get(server).copied().unwrap_or(0) - usize::from(own == Some(server))
+    }
+
+    /// Whether the context, its owner and its driver status are all known.
+    pub(super) fn has_all_records(&self, id: &ContextId) -> bool {
+        self.contexts.contains_key(id)
+            && self.owners.contains_key(id)
+            && self.lives.contains_key(id)
+    }
+}
+
+fn differences<'a, T>(
+    known: &Records<ContextId, T>,
+    folder: &'a Key,
+    names: &Range<&str>,
+    found: &'a Snapshot,
+) -> Vec<(Key, Option<&'a Stored>)> {
+    let gone = (known.range(ContextId::new(names.start)..))
+        .take_while(|(id, _)| id.as_str() < names.end)
+        .map(|(id, _)| (folder.child(id.as_str()), None))
+        .filter(|(key, _)| !found.records.contains_key(key));
+    let changed = found.in_folder(folder).filter(|(key, stored)| {
+        (known.get(&ContextId::new(key.name()))).is_none_or(|record| !record.is_of(stored))
+    });
+    gone.chain(changed.map(|(key, stored)| (key.clone(), Some(stored))))
+        .collect()
 }
 
 fn version<K: Ord, T>(records: &Records<K, T>, id: &K) -> Option<Version> {
     records.get(id).map(|record| record.version)
 }
 
-/// Puts a record into `map`. Reuses the decoded record in `old` if it is of the same write.
+/// Puts a record into `map`. The same write is not decoded again.
 fn put<K: Ord, T: Record>(
-    (map, old): (&mut Records<K, T>, &mut Records<K, T>),
+    map: &mut Records<K, T>,
     id: K,
     key: &Key,
     what: &'static str,
@@ -178,7 +224,7 @@ fn put<K: Ord, T: Record>(
         map.remove(&id);
         return Ok(());
     };
-    let known = old.remove(&id).filter(|known| known.is_of(stored));
+    let known = map.remove(&id).filter(|known| known.is_of(stored));
     let record = known.map_or_else(|| decode(key, what, stored).map(Arc::new), Ok)?;
     map.insert(id, record);
     Ok(())

@@ -77,7 +77,7 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     for (folder, list) in folders.into_iter().zip(join_all(lists).await) {
         children.insert(folder, names(list)?);
     }
-    // Together: a new holder waits for three folders and a page, which need not cost four round trips.
+    // Together: several folders and a page need not cost a round trip each.
     let mut keys = Vec::new();
     for folder in &query.folders {
         let names = children.get(folder).map_or(&[][..], Vec::as_slice);

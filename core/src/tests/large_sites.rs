@@ -1,0 +1,230 @@
+//! The holder of many contexts: what it reads before it decides, and at rest (rules S9, S10).
+
+use super::fixtures::{context_id, creation, deletion, is_running};
+use super::world::{World, config, layout, ms, s, secs};
+use crate::identity::{Address, Identity, Incarnation};
+use crate::input::{Input, LinkEvent};
+use crate::records::Rest;
+use crate::records::call::{CallOperation, CallOutcome, CallState};
+use crate::records::context::{ContextState, DriverPhase, IntentNumber, LifeRecord, NameRecord};
+use crate::store::encode;
+use crate::store::transaction::{Change, Query, Transaction, TransactionId};
+use crate::wire::Message;
+
+/// The number of an operation that no context of a site has.
+const CALL: u64 = 100_000;
+
+/// Server 2, which is not the holder yet, and the running contexts `c1` to `c<count>`.
+fn site(count: u64, contexts_max: usize, settings: &str) -> World {
+    let model = World::with_context();
+    let mut context = model.context(1).unwrap();
+    let owner = encode(&model.owner(1));
+    let life = model.get::<LifeRecord>(&layout().life(&context.id));
+    let life = encode(&life.unwrap().value);
+    let mut config = config();
+    config.limits.contexts_max = contexts_max;
+    let (mut world, layout) = (World::member_with(2, &[1, 2], 1, config), layout());
+    context.settings = settings.into();
+    for n in 1..=count {
+        (context.id, context.name) = (context_id(n), format!("c{n}"));
+        let name = NameRecord {
+            context: context_id(n),
+            rest: Rest::new(),
+        };
+        let write = Transaction::new(TransactionId(format!("site{n}")))
+            .create(layout.context_name(&context.name), encode(&name))
+            .create(layout.context(&context.id), encode(&context))
+            .create(layout.owner(&context.id), owner.clone())
+            .create(layout.life(&context.id), life.clone());
+        world.store.commit(&write, world.stamp());
+    }
+    // All name the same driver, so that all are connected.
+    world.driver_is_linked(1);
+    world
+}
+
+fn records_read(world: &World) -> usize {
+    let found = |query: &Query| world.store.read(query, world.stamp()).records.len();
+    world.queries.iter().map(found).sum()
+}
+
+/// Takes the singleton with this operation waiting. Returns the store operations that have ended
+/// when it is decided, its own commit included, and the records that they read.
+fn cost_of_first_decision(world: &mut World, n: u64, operation: CallOperation) -> (usize, usize) {
+    world.others_call(n, operation);
+    world.forget();
+    world.slow_reads = true;
+    world.takes_office(&s(2));
+    let mut reads = 0;
+    while world.call(n) == Some(CallState::Open) {
+        let response = world.slow.pop_front().unwrap();
+        world.tell(response);
+        reads += 1;
+    }
+    world.queries.truncate(reads);
+    let cost = (reads + world.commits.len(), records_read(world));
+    world.takes_office(&s(1));
+    world.slow_reads = false;
+    world.release_reads();
+    cost
+}
+
+#[test]
+fn s9_the_first_decision_costs_no_more_with_10_000_contexts_than_with_100() {
+    let [small, large] = [100, 10_000].map(|count| {
+        let mut world = site(count, 16_000, "{}");
+        let costs = [
+            (0, deletion("none")),
+            (1, creation("c1")),
+            (2, deletion("c1")),
+        ]
+        .map(|(n, operation)| cost_of_first_decision(&mut world, CALL + n, operation));
+        assert_eq!(world.settled(CALL), Some(CallOutcome::ContextNotFound));
+        assert_eq!(world.settled(CALL + 1), Some(CallOutcome::ContextExists));
+        assert_eq!(world.context(1).unwrap().state, ContextState::Stopping);
+        costs
+    });
+    assert_eq!(small, large);
+    assert_eq!(large, [(5, 98), (6, 102), (6, 103)]);
+}
+
+#[test]
+fn s9_a_creation_waits_until_all_contexts_are_counted() {
+    let mut world = site(9_999, 10_000, "{}");
+    world.others_call(CALL + 1, creation("one-too-many"));
+    let cost = cost_of_first_decision(&mut world, CALL, creation("last"));
+    assert!(world.context(CALL).is_some());
+    let limit = "10000 live contexts".to_owned();
+    assert_eq!(
+        world.settled(CALL + 1),
+        Some(CallOutcome::TooMany { limit })
+    );
+    assert!(
+        cost.0 < 50 && cost.1 < 30_100,
+        "each is read once: {cost:?}"
+    );
+}
+
+#[test]
+fn c1_a_higher_limit_admits_more_settings_than_fit_one_response() {
+    let settings = "x".repeat(64 * 1024);
+    let mut world = site(127, 2_000, &settings);
+    let (name, adhoc) = ("last".to_owned(), false);
+    world.others_call(
+        CALL,
+        CallOperation::CreateContext {
+            name,
+            settings,
+            adhoc,
+        },
+    );
+    world.others_call(CALL + 1, creation("small"));
+    world.takes_office(&s(2));
+    assert!(world.context(CALL).is_some());
+    let limit = "8 MiB of settings in all live contexts".to_owned();
+    assert_eq!(
+        world.settled(CALL + 1),
+        Some(CallOutcome::TooMany { limit })
+    );
+}
+
+/// The holder of 999 contexts, which gets no events.
+fn unwatched_holder() -> World {
+    let mut world = site(999, 1_000, "{}");
+    world.takes_office(&s(2));
+    world.pass(ms(100));
+    world.watched = false;
+    world
+}
+
+const ENDED: DriverPhase = DriverPhase::Ended {
+    orderly: true,
+    error: None,
+};
+
+#[test]
+fn s10_lost_events_are_made_up_for_at_one_page_for_each_store_heartbeat() {
+    let mut world = unwatched_holder();
+    let ending = [1, 500, 999];
+    for n in ending {
+        world.driver_says(n, ENDED);
+    }
+    world.pass(secs(8));
+    assert!(ending.iter().all(|n| world.ended(*n).is_some()));
+    world.forget();
+    world.pass(secs(2));
+    assert!(records_read(&world) < 800, "{}", records_read(&world));
+}
+
+#[test]
+fn s10_a_lost_event_of_a_starting_context_does_not_wait_for_its_page() {
+    let mut world = unwatched_holder();
+    world.watched = true;
+    world.others_call(0, creation("oldest"));
+    world.watched = false;
+    world.driver_takes(0);
+    world.driver_is_ready(0);
+    assert!(!is_running(&world, 0));
+    world.pass(secs(2));
+    assert!(is_running(&world, 0));
+}
+
+#[test]
+fn s10_after_a_lost_watch_all_contexts_are_read_without_a_pause() {
+    let mut world = unwatched_holder();
+    world.pass(secs(2));
+    // The pass that is under way has left one of them behind.
+    world.driver_says(999, ENDED);
+    world.driver_says(1, ENDED);
+    world.tell(Input::StoreChanged(Change::Everything));
+    assert!(world.ended(999).is_some() && world.ended(1).is_some());
+}
+
+#[test]
+fn c8_a_flood_of_events_is_read_in_parts() {
+    let mut world = unwatched_holder();
+    world.driver_says(999, ENDED);
+    let keys = (1..=999)
+        .map(context_id)
+        .flat_map(|id| [layout().context(&id), layout().life(&id)]);
+    world.watched = true;
+    world.tell_changes(keys.collect());
+    world.run();
+    assert!(world.ended(999).is_some());
+    assert_eq!(
+        world.queries.iter().map(|query| query.keys.len()).max(),
+        Some(1_024)
+    );
+}
+
+#[test]
+fn e8_a_higher_limit_keeps_the_drivers_that_other_servers_report() {
+    let mut world = site(0, 10_000, "{}");
+    for driver in (1_000..11_000).map(Incarnation) {
+        world.says(&s(1), Message::DriverSeen { driver });
+    }
+    assert_eq!(world.server.node.service().drivers.len(), 10_001);
+}
+
+#[test]
+fn a_driver_that_disconnects_takes_only_its_own_hints_away() {
+    let mut world = World::holder();
+    let [old, new] = [7, 8].map(|n| Identity::new(Address::new("host", 0), Incarnation(n)));
+    for (peer, n) in [(&old, 1), (&old, 2), (&new, 2)] {
+        world.tell(Input::Link(LinkEvent::Up { peer: peer.clone() }));
+        let heartbeat = Message::DriverBeat {
+            sequence: n,
+            context: context_id(n),
+            context_name: "etl".into(),
+            intent: IntentNumber(1),
+            owns: true,
+        };
+        world.says(peer, heartbeat);
+    }
+    world.tell(Input::Link(LinkEvent::Down { peer: old }));
+    let drivers = &world.server.node.service().drivers;
+    assert_eq!(
+        [1, 2].map(|n| drivers.driver_of(&context_id(n))),
+        [None, Some(&new)]
+    );
+}
