@@ -238,7 +238,7 @@ const SUBJECTS: [(&str, &str); 12] = [
         "Contexts and jobs",
         "spark.master spark.home spark.context spark.jobserver.max-jobs \
          spark.jobserver.context- spark.jobserver.dao-cleanup spark.jobserver.named-object \
-         doyen.engine doyen.max-queued doyen.job-config-roots doyen.spares",
+         doyen.engine doyen.max-contexts doyen.max-queued doyen.job-config-roots doyen.spares",
     ),
     (
         "Cluster mode",

@@ -26,6 +26,7 @@ pub(super) fn core(
     config.times = times(values, client_deadline);
     config.down_if_alone = values.switch("custom-downing.oldest-auto-downing.down-if-alone");
     config.limits = Limits {
+        contexts_max: number("doyen.max-contexts") as usize,
         jobs_per_context: number("spark.jobserver.max-jobs-per-context"),
         queued_per_context: number("doyen.max-queued-jobs-per-context"),
         ..Limits::default()

@@ -45,6 +45,13 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "Engine of contexts that do not set their own: spark, or process for executables.",
     ),
     key(
+        "doyen.max-contexts",
+        Whole(1_000, 16_000),
+        "1000",
+        "Live contexts in the cluster, 1000 to 16000. Their settings may have 4 MiB for each \
+         1000. Raise it only when all servers know this key.",
+    ),
+    key(
         "doyen.max-queued-jobs-per-context",
         Whole(0, 1_000),
         "0",
