@@ -145,7 +145,7 @@ fn is_gone(process: &ProcessId) -> bool {
 pub fn kill(data_dir: &Path, context: &ContextId, owner: &Owner) -> EffectReport {
     let origin = Origin::of(&owner.process);
     if origin == Origin::ThisNamespace {
-        end_driver(&owner.process);
+        end_driver(&owner.process, &mark(context, owner.driver));
     }
     // Unlike a pid, a mark names this attempt in every namespace that shows it.
     if origin.is_this_kernel() {
@@ -250,11 +250,14 @@ pub(super) fn open(pid: u32) -> Option<OwnedFd> {
 }
 
 /// The handle is opened before the process is verified, so that it cannot come to mean another one.
-fn end_driver(process: &ProcessId) {
+/// The driver itself has recorded its pid, and could have named any process without its mark.
+fn end_driver(process: &ProcessId, mark: &str) {
     let Some(handle) = open(process.pid) else {
         return;
     };
-    if process_table::start_time_of(process.pid) != Some(process.start_time) {
+    if process_table::start_time_of(process.pid) != Some(process.start_time)
+        || process_table::variable_of(process.pid, ATTEMPT).as_deref() != Some(mark)
+    {
         return;
     }
     let _ = pidfd_send_signal(&handle, Signal::TERM);

@@ -301,6 +301,10 @@ async fn a_kill_hits_exactly_the_attempt_that_it_names() {
         driver.try_wait().unwrap().is_none(),
         "another process was hit"
     );
+    // A driver has recorded the process of another attempt as its own.
+    let mut forged = host.owner(other.id());
+    forged.driver = Incarnation(8);
+    host.report_of(kill(forged)).await;
     host.release_lock(owner.driver);
     let reaper = std::thread::spawn(move || driver.wait());
     assert_eq!(verdict(host.report_of(kill(owner)).await), Verdict::Dead);

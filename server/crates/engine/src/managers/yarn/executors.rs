@@ -1,18 +1,32 @@
 //! The executors of earlier attempts (rule E14). On YARN an application includes its executors.
 
-use super::{Yarn, report};
+use super::Yarn;
+use super::report::{self, Report};
 use crate::managers::manager::{Application, Manager, State};
 use doyen_core::jobs::application::executors::{Earlier, ExecutorState, Executors};
+use serde::Deserialize;
+use serde_json::Value;
 
 impl Yarn {
     pub(super) async fn executors_of(&self, earlier: &Earlier) -> anyhow::Result<Vec<Executors>> {
         let listed = self.applications().await;
         let ids = listed.iter().flatten().map(|app| app.id.as_str());
-        let Some(mut missing) = earlier.missing_from(ids) else {
+        let Some(mut missing) = earlier
+            .missing_from(ids)
+            .filter(|missing| report::is_id(&missing.id))
+        else {
             return Ok(of_earlier(listed?, earlier));
         };
+        let answer = self.get(&format!("apps/{}", missing.id)).await;
+        let answer = answer.ok().map(|answer| answer.body);
+        if answer
+            .as_ref()
+            .is_some_and(|answer| is_foreign(answer, earlier))
+        {
+            return Ok(of_earlier(listed?, earlier));
+        }
         // A list may be denied or filtered where a kill by id still works.
-        if !self.has_ended(&missing.id).await {
+        if !answer.as_ref().is_some_and(has_ended) {
             missing.state = ExecutorState::Running;
         }
         if let Err(why) = &listed {
@@ -22,15 +36,22 @@ impl Yarn {
         executors.push(missing);
         Ok(executors)
     }
+}
 
-    /// Whether the ResourceManager has ended or forgotten it, so that another kill would not help.
-    async fn has_ended(&self, id: &str) -> bool {
-        let answer = self.get(&format!("apps/{id}")).await;
-        answer.is_ok_and(|answer| {
-            let state = answer.body["app"]["state"].as_str();
-            answer.body.is_null() || state.is_some_and(report::is_terminal)
-        })
-    }
+/// Whether the ResourceManager has ended or forgotten it, so that another kill would not help.
+fn has_ended(answer: &Value) -> bool {
+    answer.is_null()
+        || answer["app"]["state"]
+            .as_str()
+            .is_some_and(report::is_terminal)
+}
+
+/// A driver may have reported any id, also another spelling of one that is listed.
+fn is_foreign(answer: &Value, earlier: &Earlier) -> bool {
+    let report = Report::deserialize(&answer["app"]).unwrap_or_default();
+    report
+        .tag()
+        .is_some_and(|tag| !earlier.includes(&report.id, Some(tag)))
 }
 
 /// An exit can be confirmed only for a short time. So of the applications that have ended, only the
@@ -55,6 +76,15 @@ fn of_earlier(mut applications: Vec<Application>, earlier: &Earlier) -> Vec<Exec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reported_id_does_not_lead_to_the_application_of_another_context() {
+        let earlier = Earlier::new("doyen_1_2_5_4".parse().unwrap(), None);
+        let tagged = |tags: &str| serde_json::json!({"app": {"applicationTags": tags}});
+        assert!(is_foreign(&tagged("doyen,doyen_1_3_1_4"), &earlier));
+        assert!(!is_foreign(&tagged("doyen,doyen_1_2_1_4"), &earlier));
+        assert!(!report::is_id("application_7_0001/../../info"));
+    }
 
     #[test]
     fn an_application_that_ended_before_the_last_attempt_causes_no_warning() {

@@ -74,9 +74,7 @@ impl Yarn {
     /// Kills an application, also one of client mode. One that has ended or is unknown is no error.
     /// The REST API is tried first; RPC, which takes seconds, only if that denies the request.
     pub(super) async fn kill_by_id(&self, id: &str) -> anyhow::Result<()> {
-        let numbers = id.strip_prefix("application_").unwrap_or_default();
-        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        if !matches!(numbers.split_once('_'), Some((a, b)) if is_number(a) && is_number(b)) {
+        if !report::is_id(id) {
             bail!("`{id}` is not the id of an application of YARN");
         }
         let proxy_user = self.target.properties.get("spark.proxy.user");

@@ -50,6 +50,13 @@ pub(super) fn is_terminal(state: &str) -> bool {
     matches!(state, "FINISHED" | "FAILED" | "KILLED")
 }
 
+/// Whether a text has the form `application_<cluster>_<number>`.
+pub(super) fn is_id(text: &str) -> bool {
+    let numbers = text.strip_prefix("application_").unwrap_or_default();
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
+    matches!(numbers.split_once('_'), Some((a, b)) if is_number(a) && is_number(b))
+}
+
 /// The reports in an answer to `GET /ws/v1/cluster/apps`.
 pub(super) fn list(mut answer: Value) -> anyhow::Result<Vec<Report>> {
     let apps = answer.get_mut("apps").context("the answer has no `apps`")?;
