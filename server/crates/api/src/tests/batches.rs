@@ -134,6 +134,27 @@ async fn a_batch_that_ends_during_an_outage_runs_until_its_driver_has_closed_the
 }
 
 #[tokio::test]
+async fn a_batch_whose_driver_has_removed_its_log_does_not_fail_the_list() {
+    let world = World::new();
+    for _ in 0..2 {
+        world.send("POST /batches", &[], BATCH).await;
+    }
+    let log = LogRecord {
+        segments: vec![Segment::new(IntentNumber::default(), 0, 10)],
+        tail_start: 10,
+        closed: true,
+        lines: serde_json::from_value(json!({"segments": [0], "tail": 2, "tail_start": 10}))
+            .unwrap(),
+        ..LogRecord::default()
+    };
+    put_batch_after_an_outage(&world, &log);
+    let listed = world.get("/batches").await.json();
+    let missing = "[doyen: a part of the log is missing from the binary store]";
+    assert_eq!(listed["sessions"][0]["log"], json!([missing]), "{listed}");
+    assert_eq!(listed["sessions"][1]["state"], "starting");
+}
+
+#[tokio::test]
 async fn what_livy_passes_on_to_spark_is_accepted() {
     let batch = json!({
         "file": "hdfs:///app.py",

@@ -213,12 +213,16 @@ pub async fn progress(
         return Ok(BTreeMap::new());
     }
     let snapshot = service.read(query).await?;
-    let records = snapshot.records.values();
-    let records = records.filter_map(|stored| stored.value.read::<ProgressRecord>().ok());
-    let all = records.flat_map(|record| record.jobs);
-    Ok(all
-        .filter(|(id, _)| live.clone().any(|job| job.id == *id))
-        .collect())
+    let records = snapshot.records.iter();
+    let records: BTreeMap<_, ProgressRecord> = records
+        .filter_map(|(key, stored)| Some((key, stored.value.read().ok()?)))
+        .collect();
+    // Only a job's own driver reports on it.
+    let reported = |job: &JobRecord| {
+        let record = records.get(&progress_key(&layout, &job.context))?;
+        Some((job.id.clone(), *record.jobs.get(&job.id)?))
+    };
+    Ok(live.filter_map(reported).collect())
 }
 
 /// Whether [`kill`] would accept this caller, so that a page can tell before it offers a button.

@@ -94,7 +94,7 @@ pub(super) fn charge_tail(memory: &Share, lines: &[String]) -> Result<(), Error>
     charge(memory, 2 * bytes.saturating_sub(USUAL_BYTES))
 }
 
-fn note(text: &str) -> String {
+pub(super) fn note(text: &str) -> String {
     format!("[doyen: {}]", text.replace(['\n', '\r'], " "))
 }
 

@@ -40,7 +40,7 @@ pub async fn list(
     let Page { total, items } = super::list(service, client, kind, from, size).await?;
     let memory = &service.limits.memory.empty_share(client.caller.name());
     let described = stream::iter(items).map(|report| async move {
-        let object = (client.patiently(|| describe(service, client, &report))).await?;
+        let object = (client.patiently(|| describe_listed(service, client, &report))).await?;
         log::charge_tail(memory, &object.log).map(|()| object)
     });
     let items = described.buffered(READS_MAX).try_collect().await?;
@@ -141,6 +141,31 @@ pub(super) async fn describe(
             true => log.page(service, LineRange::TAIL).await?.lines,
             false => Vec::new(),
         },
+    })
+}
+
+/// What one driver has damaged or removed must not fail the list of all.
+async fn describe_listed(
+    service: &Service,
+    client: &Client<'_>,
+    report: &Report,
+) -> Result<Object, Error> {
+    /// A segment is also missing for a moment when its driver has just replaced it.
+    const TRIES: usize = 3;
+    let mut damage = String::new();
+    for _ in 0..TRIES {
+        match describe(service, client, report).await {
+            Err(error @ (Error::Internal(_) | Error::Unavailable { .. })) => {
+                damage = error.to_string()
+            }
+            other => return other,
+        }
+    }
+    Ok(Object {
+        record: report.object.clone(),
+        state: state_name(report, true),
+        application: Default::default(),
+        log: Vec::from_iter((client.caller.has(Permission::JobsLog)).then(|| log::note(&damage))),
     })
 }
 
