@@ -105,6 +105,8 @@ impl Site<'_> {
             callback_hosts: config.jobs.callbacks.allowed_hosts.clone(),
             callback_counts: super::tasks::callbacks(self)?,
             has_engine_user: config.security.access.engine_user.is_some(),
+            allowed_settings: (config.contexts.driver_access == DriverAccess::Servers)
+                .then(|| config.contexts.cluster_mode.allowed_settings.clone()),
             logins,
             upload_policy: config.security.access.uploads,
             followers: super::tasks::followers(self),

@@ -4,6 +4,7 @@
 mod credential;
 mod failover;
 mod scale;
+mod settings;
 
 use doyen_tests::api::Api;
 use serde_json::{Value, json};

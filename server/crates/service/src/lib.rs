@@ -90,6 +90,8 @@ pub struct Extras {
     pub callback_counts: Arc<Counts>,
     /// Whether jobs run as `doyen.engine-user`.
     pub has_engine_user: bool,
+    /// `doyen.cluster-mode.allowed-settings`; `None` if drivers open the stores themselves.
+    pub allowed_settings: Option<Vec<String>>,
     /// They know the users and roles that a grant may name.
     pub logins: Option<Arc<Logins>>,
     pub upload_policy: UploadPolicy,

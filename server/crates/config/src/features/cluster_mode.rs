@@ -11,6 +11,7 @@ const WORK_DIR: &str = "doyen.cluster-mode.work-dir";
 const PROGRAMS_DIR: &str = "doyen.cluster-mode.programs-dir";
 const JAR_DIR: &str = "doyen.cluster-mode.jar-dir";
 const WORKER_FILES: &str = "doyen.cluster-mode.worker-files";
+pub const ALLOWED_SETTINGS: &str = "doyen.cluster-mode.allowed-settings";
 
 /// What a driver gets of the configuration, besides the paths in `doyen.job-config-roots`.
 pub(crate) const SHIPPED: &[&str] = &[
@@ -71,6 +72,13 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "Files that workers have themselves, by the key that names the server's, e.g. \
          { doyen.s3.credentials-file = /etc/doyen/s3 }. Other files are copied once, at the launch.",
     ),
+    key(
+        ALLOWED_SETTINGS,
+        Kind::Any,
+        "[]",
+        "Further Spark settings that users who are locked to cluster mode may set, with \
+         doyen.driver-access = servers. A name that ends with a dot covers all that begin with it.",
+    ),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -81,6 +89,7 @@ pub struct ClusterModeSettings {
     pub jar_dir: Option<PathBuf>,
     /// Paths on workers, by key.
     pub worker_files: BTreeMap<String, PathBuf>,
+    pub allowed_settings: Vec<String>,
 }
 
 pub(crate) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
@@ -106,6 +115,7 @@ pub(crate) fn read(context: &mut Context<'_>) -> ClusterModeSettings {
         programs_dir: directory(context, PROGRAMS_DIR),
         jar_dir: directory(context, JAR_DIR),
         worker_files,
+        allowed_settings: super::data::texts(context, ALLOWED_SETTINGS),
     }
 }
 

@@ -47,6 +47,15 @@ impl<'a> Policy<'a> {
         Ok(())
     }
 
+    /// Whether this caller's code never runs on a server's host.
+    pub(super) fn requires_cluster_mode(&self) -> bool {
+        (self.0.get(DEPLOY_MODE)).is_some_and(|rules| !allows(rules, "client"))
+    }
+
+    pub(super) fn has_rule(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// Checks one setting of a request.
     pub(crate) fn check(&self, path: &str, text: &str) -> Result<(), Error> {
         let key = canonical(path.trim_start_matches('.'));
@@ -141,7 +150,7 @@ pub(super) fn is_spelling(path: &str, key: &str) -> bool {
 }
 
 /// The settings that have a value, with the text that Spark gets.
-fn values(layer: &Layer) -> impl Iterator<Item = (&str, String)> {
+pub(super) fn values(layer: &Layer) -> impl Iterator<Item = (&str, String)> {
     (layer.values.iter()).filter_map(|(path, (_, value))| Some((path.as_str(), text_of(value)?)))
 }
 

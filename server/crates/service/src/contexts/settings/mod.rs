@@ -7,6 +7,7 @@ pub mod fit;
 mod isolation;
 pub(crate) mod locks;
 pub(crate) mod reuse;
+mod submission;
 
 use crate::{Error, Service, private_uploads};
 use doyen_auth::caller::Caller;
@@ -335,7 +336,9 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     class_path::refuse_resolved(service, &asked)?;
     let mut settings = merged(&asked, &service.settings.context_defaults);
     let locks = service.extras.locks.get();
-    locks::Policy::of(&locks, &asked.caller).enforce(&asked, &mut settings)?;
+    let rules = locks::Policy::of(&locks, &asked.caller);
+    rules.enforce(&asked, &mut settings)?;
+    submission::check(service.extras.allowed_settings.as_deref(), &rules, &asked)?;
     let invalid = |error: SettingError| Error::Invalid(error.to_string());
     context_settings::check(&settings.flat()).map_err(invalid)?;
     let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(invalid)?;

@@ -2,7 +2,7 @@
 
 use super::class_path::KEYS;
 use super::locks::{Policy, is_spelling};
-use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user};
+use super::{Layer, PROXY_USER, bounded, isolation, names_proxy_user, submission};
 use crate::class_path::texts;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
@@ -47,7 +47,10 @@ pub(crate) fn check(service: &Service, caller: &Caller, text: &str) -> Result<Re
     let mut locked = stored.clone();
     (locked.values).retain(|path, _| !is_supplied(path));
     (locked.values).extend((defaults.values.into_iter()).filter(|(path, _)| is_supplied(path)));
-    Policy::of(&service.extras.locks.get(), caller).enforce(&asked, &mut locked)?;
+    let locks = service.extras.locks.get();
+    let rules = Policy::of(&locks, caller);
+    rules.enforce(&asked, &mut locked)?;
+    submission::check(service.extras.allowed_settings.as_deref(), &rules, &asked)?;
     let text = if locked.values == stored.values && locked.state == stored.state {
         text.to_owned()
     } else {
