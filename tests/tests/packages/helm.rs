@@ -125,6 +125,7 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
         "binaryStore=volume,volume.claimName=shared,replicaCount=1,hostNames={jobs.example.org},\
          auth.oidc.issuer=https://sso.example.org,auth.oidc.audience=doyen",
         "spark.master=k8s://https://kubernetes.default.svc,spark.deployMode=cluster,\
+         driverAccess=servers,\
          rbac.create=true,allowedOrigins={https://jobs.example.org},trustedProxies={10.42.0.5}",
     ] {
         let objects = output(&mut template(folder.path(), values));

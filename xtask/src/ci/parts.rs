@@ -7,6 +7,7 @@ use super::runner::Runner;
 use super::{Steps, Tools, fuzz, simulations, tables};
 use crate::sim::Flavour;
 use clap::ValueEnum;
+use doyen_tests::cluster::DRIVER_ACCESS;
 use doyen_tests::needs::Need;
 use doyen_tests::running::run;
 use doyen_tests::services::debian::apt;
@@ -17,6 +18,24 @@ use std::process::Command;
 
 /// What the `kerberos` feature is built with.
 const KERBEROS_PACKAGES: [&str; 2] = ["libkrb5-dev", "libclang-dev"];
+
+/// The tests of every kind of record and object that drivers use.
+const THROUGH_SERVERS: &[&str] = &[
+    "access::engine_user::",
+    "access::sharing::",
+    "applications::",
+    "basics::",
+    "clients::livy_",
+    "clients::rerun::",
+    "clients::sql::",
+    "cluster_mode::",
+    "connect::",
+    "data::",
+    "jvm::data_files::",
+    "lifecycle::",
+    "observe::",
+    "spares::",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Part {
@@ -38,6 +57,8 @@ pub(super) enum Part {
     ClusterMode,
     /// Cluster mode on YARN and Kubernetes
     ClusterManagers,
+    /// Tests of what drivers do, again with `doyen.driver-access = servers`
+    DriverAccess,
     /// Tests on Spark 4
     #[value(name = "spark-4")]
     Spark4,
@@ -103,6 +124,7 @@ impl Part {
             | Self::HeavySpark
             | Self::ClusterMode
             | Self::ClusterManagers
+            | Self::DriverAccess
             | Self::Spark4
             | Self::PlainSpark
             | Self::Upgrade0_1_0
@@ -125,13 +147,18 @@ impl Part {
 
     fn run_tests(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
         let runner = steps.step("lint and build", || Runner::build(&tools.nextest, &[]))?;
-        let is_ours = |test: &Test| Self::of(test) == self;
+        let is_ours = |test: &Test| match self {
+            Self::DriverAccess => is_repeated_through_servers(test),
+            _ => Self::of(test) == self,
+        };
         let ours = || runner.tests.iter().filter(|test| is_ours(test));
         if ours().next().is_none() {
             return Err(trouble(format!("no test belongs to the part {self}")));
         }
         let provided = steps.step("prerequisites", || Provided::for_tests(ours(), scope))?;
         let tests = runner.select(is_ours, "waiting", &provided, steps)?;
+        let through_servers = (self == Self::DriverAccess).then_some((DRIVER_ACCESS, "servers"));
+        let tests = tests.map(|tests| tests.envs(through_servers));
         tests.map_or(Ok(()), |tests| steps.step("tests", || tests.run()))
     }
 
@@ -148,6 +175,12 @@ impl fmt::Display for Part {
         let value = self.to_possible_value().ok_or(fmt::Error)?;
         f.write_str(value.get_name())
     }
+}
+
+fn is_repeated_through_servers(test: &Test) -> bool {
+    test.binary == "doyen-tests::programs"
+        && !test.is_heavy()
+        && (THROUGH_SERVERS.iter()).any(|module| test.name.starts_with(module))
 }
 
 fn features(steps: &mut Steps) -> Outcome<()> {
