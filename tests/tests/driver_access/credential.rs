@@ -229,7 +229,7 @@ impl Intruder {
         else {
             panic!("the neighbour's payloads are not spilled");
         };
-        let content = || stream::iter([Ok("forged".into())]).boxed();
+        let content = || stream::iter([Ok("[1]".into())]).boxed();
         for name in [config, result, other.class_path[0].hash.as_ref().unwrap()] {
             for outcome in [
                 self.binaries.get(name).await.map(drop),
@@ -240,6 +240,15 @@ impl Intruder {
                 assert!(error.contains("is not open to this driver"), "{error}");
             }
         }
+        let spliced = r#"1,"jobId":"other""#;
+        let name = doyen_stores::binaries::checked::name_of(
+            &format!("result-{}", self.job),
+            spliced.as_bytes(),
+        );
+        let put = self
+            .binaries
+            .put(&name, stream::iter([Ok(spliced.into())]).boxed());
+        assert_eq!(put.await.unwrap_err().to_string(), "a result must be JSON");
         let misnamed = format!("{}-result-{}", "0".repeat(64), self.job);
         let error = self.binaries.put(&misnamed, content()).await.unwrap_err();
         assert!(error.to_string().contains("damaged"), "{error}");

@@ -70,8 +70,11 @@ impl Jobs {
             self.absent(id, done, env);
         }
         if matches!(scope, Scope::Named(_)) {
-            for job in self.table.values_mut() {
-                job.await_read = job.await_read.filter(|awaited| *awaited > read);
+            for (id, job) in &mut self.table {
+                let was_due = job.await_read.take_if(|awaited| *awaited <= read).is_some();
+                if was_due && !self.asked.contains(id) {
+                    job.await_read = Some(env.listing.name(id));
+                }
             }
             self.asked.clear();
         }

@@ -26,6 +26,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(super) const WAITING_MAX: usize = 64;
 /// How many ended jobs are remembered, so that a stale listing does not bring them back.
 const ENDED_MAX: usize = 1_024;
+/// How many jobs in doubt one read settles. A server takes no larger query (V2).
+const IN_DOUBT_MAX: usize = 128;
 /// The size limit of an error's message in a record.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;
 /// The size limit of a stack trace in a record.
@@ -288,6 +290,10 @@ impl Jobs {
     /// The jobs whose outcome must be looked up.
     pub(super) fn in_doubt(&self) -> BTreeSet<JobId> {
         let doubtful = |(id, job): (&JobId, &Job)| job.await_read.map(|_| id.clone());
-        self.table.iter().filter_map(doubtful).collect()
+        self.table
+            .iter()
+            .filter_map(doubtful)
+            .take(IN_DOUBT_MAX)
+            .collect()
     }
 }

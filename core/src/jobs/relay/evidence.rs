@@ -54,12 +54,19 @@ impl Evidence {
     /// Takes a fenced transaction that was committed.
     pub(super) fn see_commit(&mut self, now: Time, scope: &Scope, made: &Transaction, at: Stamp) {
         self.clock = (now, at);
-        self.confirmed = Some(now);
+        if !self.has_ended {
+            self.confirmed = Some(now);
+        }
         for (key, stored) in written(made, at) {
             if key == scope.owner {
                 self.owner = stored.map(Arc::new);
             } else if key.is_in(&scope.jobs) {
                 self.see_job(&key, stored.map(Arc::new));
+                // Its log may follow after a server has removed a refused job.
+                let job = JobId::new(key.name());
+                if !self.proved.contains(&job) {
+                    remember(&mut self.proved, job);
+                }
             }
         }
     }
@@ -116,7 +123,7 @@ impl Evidence {
                 && (owner.owner.as_ref()).is_none_or(|owner| owner.driver == scope.attempt.driver)
         };
         match stored.map(|stored| stored.value.read::<OwnerRecord>()) {
-            Some(Ok(owner)) if is_own(&owner) => self.confirmed = Some(now),
+            Some(Ok(owner)) if is_own(&owner) && !self.has_ended => self.confirmed = Some(now),
             // A damaged record neither grants nor revokes.
             Some(Err(_)) => {}
             Some(Ok(_)) | None => self.has_ended = true,

@@ -63,6 +63,9 @@ pub enum Denial {
     /// The transaction is none of those that drivers make.
     #[error("drivers make no transaction of this form")]
     Form,
+    /// A query asks for more than drivers do.
+    #[error("a driver may not read so much at once")]
+    TooLarge,
     /// A record is damaged, or changes more than a driver may.
     #[error("a driver may not write this to `{key}`: {why}")]
     Content {

@@ -22,5 +22,5 @@ mod writes;
 pub use file_rights::{FileRights, NamedFiles, Undecided};
 pub use messages::{Denial, ObjectAccess, Request, Response};
 pub use route::{LinkId, Route, RouteOutput};
-pub use scope::AttemptId;
+pub use scope::{AttemptId, job_of_result};
 pub use server::{Relay, RelayOutput};

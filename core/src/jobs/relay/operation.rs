@@ -133,6 +133,12 @@ impl Operation {
                 let proof = prove(env, object.job.as_slice(), found, denial)?;
                 return Ok(proof.unwrap_or(Step::Done(Response::Allowed { bytes_max })));
             }
+            // All that an ended attempt can still see, so it costs the store no more.
+            (Stage::Read(..), None)
+                if env.evidence.has_ended() && !env.evidence.is_current(env.now) =>
+            {
+                return Ok(Step::Read(Query::default()));
+            }
             (Stage::Read(query, jobs), None) => {
                 let mut query = query.clone();
                 for job in jobs {

@@ -19,6 +19,8 @@ const SETTINGS_BYTES_MAX: u64 = 4 << 20;
 const ROWS_BYTES_MAX: u64 = 16 << 20;
 const RESULT_BYTES_MAX: u64 = 64 << 20;
 const PAGE_RECORDS_MAX: usize = 1_024;
+/// A driver reads 256 jobs by name, and two records of each of 128 that are in doubt.
+const KEYS_MAX: usize = 520;
 /// The reports about a context, besides its log.
 const REPORTS: [&str; 3] = ["progress", "objects", "connect"];
 
@@ -145,6 +147,9 @@ impl Scope {
                 jobs.push(job);
             }
         }
+        if query.keys.len() > KEYS_MAX || jobs.len() > 1 {
+            return Err(Denial::TooLarge);
+        }
         Ok(jobs)
     }
 
@@ -194,7 +199,8 @@ fn is_id(text: &str) -> bool {
 }
 
 /// The job of `<SHA-256>-result-<job>`.
-pub(super) fn job_of_result(name: &str) -> Option<JobId> {
+#[must_use]
+pub fn job_of_result(name: &str) -> Option<JobId> {
     let (hash, job) = name.split_once("-result-")?;
     let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
     (is_hash && is_id(job)).then(|| JobId::new(job))

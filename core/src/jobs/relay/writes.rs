@@ -12,9 +12,10 @@ use crate::records::job::{JobError, JobRecord, JobState, Payload};
 use crate::records::long_lived::create_final;
 use crate::records::reports::Segment;
 use crate::records::restart::RestartPolicy;
+use crate::records::restore::TRANSACTION_PREFIX;
 use crate::store::content::{Content, Record};
 use crate::store::key::Key;
-use crate::store::transaction::{Operation, Stored, Transaction, Version};
+use crate::store::transaction::{Operation, Stored, TRANSACTION_BYTES_MAX, Transaction, Version};
 use crate::time::Stamp;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ const STATUS_BYTES_MAX: usize = 8 << 10;
 const JOB_GROWTH_MAX: usize = 2 << 10;
 /// The sum of the limits to which a driver cuts the texts of an error.
 const ERROR_BYTES_MAX: usize = 32 << 10;
+/// A restore must be able to write it with another id and key.
+const REPORT_BYTES_MAX: usize = TRANSACTION_BYTES_MAX - 1_024;
 const ID_BYTES_MAX: usize = 128;
 /// The history keeps a job until some time after its end, so that may not lie far ahead.
 const AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -80,7 +83,11 @@ impl Write {
     /// Checks all that the transaction shows by itself.
     pub(super) fn parse(scope: &Scope, transaction: &Transaction) -> Result<Self, Denial> {
         let id = &transaction.id.0;
-        if id.len() > ID_BYTES_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+        // The id of a restore says when its records were written.
+        if id.len() > ID_BYTES_MAX
+            || id.starts_with(TRANSACTION_PREFIX)
+            || !id.bytes().all(|byte| byte.is_ascii_graphic())
+        {
             return Err(Denial::Form);
         }
         let (first, second, rest) = match transaction.operations.as_slice() {
@@ -201,6 +208,7 @@ fn report(scope: &Scope, operation: &Operation) -> Result<Write, Denial> {
     };
     match operation {
         Operation::Create { value, .. } | Operation::Put { value, .. } => {
+            require(value.len() <= REPORT_BYTES_MAX, key, "it is too large")?;
             // Unlike a struct, a map is not read from an array.
             decoded::<Rest>(key, value)?;
             let report: Report = decoded(key, value)?;

@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 /// calls, and then the jobs and contexts that have not ended. Each step lists its folders again.
 pub const READ_FIRST: [&[&str]; 2] = [&["key", "callback", "imported"], &["job", "context"]];
 
-const TRANSACTION_PREFIX: &str = "restore/";
+pub(crate) const TRANSACTION_PREFIX: &str = "restore/";
 
 /// A record in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

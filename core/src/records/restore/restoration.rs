@@ -365,7 +365,9 @@ impl Restoration {
                 *value = Value::from(self.layout.root().child(path).as_str());
             }
         }
+        // A driver can write numbers that grow when they are encoded again, past any limit (W6).
         Some(encode(&fields))
+            .filter(|new| new.len() <= record.value.len().max(TRANSACTION_BYTES_MAX / 2))
     }
 }
 

@@ -1,21 +1,22 @@
 //! Moves an object between a driver and the binary store, once the relay has allowed it.
 
 use crate::wire::{Frame, ObjectError, Reader, Transfer, WORKING_INTERVAL, Writer, unexpected};
-use doyen_core::jobs::relay::{NamedFiles, ObjectAccess, Undecided};
+use doyen_core::jobs::relay::{NamedFiles, ObjectAccess, Undecided, job_of_result};
 use doyen_core::records::layout::Layout;
 use doyen_runtime::store::{BinaryDao, BinaryError, Reach};
 use doyen_stores::binaries::checked::checked;
 use doyen_stores::binaries::is_transient;
 use futures_util::{StreamExt, TryStreamExt};
+use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, BufReader, Seek};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::fs::File;
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
@@ -24,7 +25,9 @@ const TRANSFERS_MAX: usize = 64;
 /// The uploads that go on to the store at once. S3's client holds a part of each in memory.
 const PUTS_MAX: usize = 8;
 /// An upload holds a place and a file for at most this long before it is complete.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// After so long without a place, a driver is sent to another server.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// More than the end of a data file's name, which may lie across two pieces.
 const OVERLAP_BYTES: usize = 64;
@@ -52,6 +55,27 @@ pub(super) async fn working<T>(
     }
 }
 
+async fn turn<'a>(
+    writer: &mut Writer,
+    places: &'a Semaphore,
+) -> Result<SemaphorePermit<'a>, ObjectError> {
+    let place = working(writer, timeout(TURN_TIMEOUT, places.acquire())).await?;
+    let busy = || ObjectError::Unreachable("this server is moving too many objects".to_owned());
+    place.ok().and_then(Result::ok).ok_or_else(busy)
+}
+
+/// A result becomes a part of responses and callbacks as it is, so it must be one JSON value.
+async fn require_json(file: File) -> Result<File, ObjectError> {
+    let mut file = file.into_std().await;
+    let check = tokio::task::spawn_blocking(move || {
+        let parsed = serde_json::from_reader::<_, IgnoredAny>(BufReader::new(&file));
+        parsed.map_err(|_| ObjectError::Content("a result must be JSON".to_owned()))?;
+        file.rewind()?;
+        Ok(File::from_std(file))
+    });
+    check.await.map_err(io::Error::other)?
+}
+
 impl Objects {
     pub(super) fn new(binaries: Arc<dyn BinaryDao>, spool_dir: PathBuf) -> Self {
         Self {
@@ -74,7 +98,7 @@ impl Objects {
         let failed = |error| self.error_of(error);
         match access {
             ObjectAccess::Get => {
-                let _turn = working(writer, self.downloads.acquire()).await?;
+                let _turn = turn(writer, &self.downloads).await?;
                 let mut content =
                     (working(writer, self.binaries.get(name)).await?).map_err(failed)?;
                 writer.send(&Transfer::Ready).await?;
@@ -84,12 +108,15 @@ impl Objects {
                 Ok(())
             }
             ObjectAccess::Put => {
-                let _turn = working(writer, self.uploads.acquire()).await?;
+                let _turn = turn(writer, &self.uploads).await?;
                 writer.send(&Transfer::Ready).await?;
                 let file = timeout(UPLOAD_TIMEOUT, self.spool(reader, bytes_max)).await;
-                let content =
-                    ReaderStream::with_capacity(file.map_err(io::Error::from)??, PIECE_BYTES);
+                let mut file = file.map_err(io::Error::from)??;
                 let _turn = working(writer, self.puts.acquire()).await?;
+                if job_of_result(name).is_some() {
+                    file = working(writer, require_json(file)).await??;
+                }
+                let content = ReaderStream::with_capacity(file, PIECE_BYTES);
                 let put = self
                     .binaries
                     .put(name, checked(name, content.err_into().boxed()));
