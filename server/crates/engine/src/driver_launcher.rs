@@ -231,6 +231,9 @@ impl Shared {
         environment.extend(environment::of_attempt(&setup.context, setup.incarnation));
         let temporary = self.folder.temporary().to_string_lossy().into_owned();
         environment.insert("TMPDIR".into(), temporary);
+        if std::env::var_os(PLACED).is_some() {
+            super::keeper_client::require_sweep();
+        }
         let started = job::make_folders(&self.folder)
             .and_then(|()| Keeper::start(&setup.keeper, &setup.lock, &environment));
         let keeper = started.map_err(|e| refuse(format!("the engine cannot be started: {e}")))?;

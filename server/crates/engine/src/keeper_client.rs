@@ -4,7 +4,6 @@ use super::attempt::{kill_in_own_session, kill_marked};
 use super::keeper::protocol::{ChildSpec, Command, Exit, LINE_BYTES_MAX, Report, Rung};
 use super::lock::DriverLock;
 use super::process_table;
-use super::spark::placed::PLACED;
 use super::{environment, held};
 use rustix::process::WaitIdOptions;
 use std::collections::BTreeMap;
@@ -30,11 +29,12 @@ const EVENTS_MAX: usize = 64;
 /// The keeper's grace of 1.5 s, and what SIGKILL needs.
 const END_WITHIN: Duration = Duration::from_secs(6);
 
-static HAS_RUN_SITE_SCRIPT: AtomicBool = AtomicBool::new(false);
+static IS_SWEEP_REQUIRED: AtomicBool = AtomicBool::new(false);
 
-/// Call it before this process runs `spark-env.sh` itself: no keeper adopts what that leaves behind.
-pub(crate) fn note_site_script() {
-    HAS_RUN_SITE_SCRIPT.store(true, Ordering::Relaxed);
+/// Call it if the attempt may get processes that no keeper adopts: the children of the JVM in cluster
+/// mode, or what `spark-env.sh` leaves behind when the driver runs it.
+pub(crate) fn require_sweep() {
+    IS_SWEEP_REQUIRED.store(true, Ordering::Relaxed);
 }
 
 /// How a keeper is started.
@@ -257,12 +257,11 @@ async fn route_reports(read: OwnedReadHalf, routes: &Routes) {
 }
 
 /// A keeper exits with 0 only when it has no descendant. That does not cover the driver's own
-/// helpers, such as a compiler, nor in cluster mode the children of the JVM above the driver.
+/// helpers, such as a compiler.
 fn is_driver_alone(keeper: ExitStatus) -> bool {
     keeper.success()
-        && !HAS_RUN_SITE_SCRIPT.load(Ordering::Relaxed)
+        && !IS_SWEEP_REQUIRED.load(Ordering::Relaxed)
         && !process_table::has_child(WaitIdOptions::empty())
-        && std::env::var_os(PLACED).is_none()
 }
 
 /// Kills what carries the attempt's mark or is in the driver's session, but this process and those

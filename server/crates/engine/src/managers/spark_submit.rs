@@ -60,7 +60,7 @@ pub(super) async fn execute(
     let kerberos = kerberos_option(&target.environment).unwrap_or_default();
     // This JVM lives for seconds, so the optimising compiler only costs time.
     let java_options = format!("-XX:TieredStopAtLevel=1 {kerberos}");
-    crate::keeper_client::note_site_script();
+    crate::keeper_client::require_sweep();
     let mut command = Command::new(&program);
     command.arg("--properties-file").arg(file.path());
     command

@@ -153,7 +153,7 @@ impl Installation {
         if has_hadoop(&self.jars()) {
             return Ok(Vec::new());
         }
-        crate::keeper_client::note_site_script();
+        crate::keeper_client::require_sweep();
         let mut bash = Command::new("bash");
         bash.args(["-c", PRINT_DIST_CLASS_PATH]);
         bash.env_clear()
