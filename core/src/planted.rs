@@ -494,6 +494,40 @@ mod catalogue {
         CreatorKeepsRights "creator-keeps-rights" ["authorized_changes"],
         /// The oldest waiting job gets the slot, whoever had the last one (Q6).
         QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],
+
+        // Drivers that reach the store through servers
+        /// A driver gets the `cluster` record with the secret (V2).
+        RelayShowsSecret "relay-shows-secret" ["driver_confinement"],
+        /// A driver reads the terminal record of any job (V2).
+        RelayShowsAnyResult "relay-shows-any-result" ["driver_confinement"],
+        /// A driver reads the live jobs of any context (V2).
+        RelayOpensAnyJob "relay-opens-any-job" ["driver_confinement"],
+        /// A driver is notified of the changes of other contexts (V2).
+        RelayNotifiesNeighbours "relay-notifies-neighbours" ["driver_confinement"],
+        /// A driver changes any field of its own jobs (V3).
+        RelayTrustsJobFields "relay-trusts-job-fields" ["driver_confinement"],
+        /// A job's result may name any object (V3).
+        RelayTrustsResultName "relay-trusts-result-name" ["driver_confinement"],
+        /// The current version of `owner` is a fence for any attempt of the context (V3).
+        RelayTakesAnyFence "relay-takes-any-fence" ["driver_confinement"],
+        /// A write whose guard is out of date is denied instead of refused (V3).
+        RelayDeniesStaleGuard "relay-denies-stale-guard" ["transparent_relay"],
+        /// Any job in the history counts as the context's own (V4).
+        RelayProvesAnyJob "relay-proves-any-job" ["driver_confinement"],
+        /// An attempt that has ended still reads its context's records (V4).
+        RelayServesEndedAttempt "relay-serves-ended-attempt" ["driver_confinement"],
+        /// A driver stays with a server whose operations fail (V5).
+        RouteStaysWithServer "route-stays-with-server" ["continuous_store_access"],
+        /// A driver only ever tries one server (V5).
+        RouteKnowsOneServer "route-knows-one-server" ["continuous_store_access"],
+        /// A commit that was sent to one server is sent to the next one too (V5).
+        RouteResendsCommit "route-resends-commit" ["transparent_relay"],
+        /// A commit without a response counts as not sent (V5).
+        RouteTimeoutIsUnsent "route-timeout-is-unsent" ["transparent_relay"],
+        /// A server sends all operations of drivers to the store at once (V6).
+        RelayWithoutWindow "relay-without-window" ["continuous_store_access", "harmless_load"],
+        /// The operations of all drivers wait in one line, leases too (V6).
+        RelayInArrivalOrder "relay-in-arrival-order" ["continuous_store_access", "fair_goodput"],
     }
 
     thread_local! {

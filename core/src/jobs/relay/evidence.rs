@@ -3,6 +3,7 @@
 
 use super::scope::Scope;
 use crate::identity::JobId;
+use crate::planted::planted;
 use crate::records::context::OwnerRecord;
 use crate::records::job::JobRecord;
 use crate::store::key::Key;
@@ -72,6 +73,7 @@ impl Evidence {
         }
         let is_own = found.records.contains_key(&live)
             || (found.records.get(&done)).is_some_and(|done| is_own_job(scope, done));
+        planted!(RelayProvesAnyJob if found.records.contains_key(&done) => return true);
         if is_own {
             remember(&mut self.proved, job.clone());
         }

@@ -17,6 +17,8 @@ mod queue;
 mod route;
 mod scope;
 mod server;
+#[cfg(test)]
+mod tests;
 mod writes;
 
 pub use file_rights::{FileRights, NamedFiles, Undecided};

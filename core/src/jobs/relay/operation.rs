@@ -9,6 +9,7 @@ use super::writes::{Obstacle, Write};
 use crate::identity::JobId;
 use crate::jobs::retention::class_path_objects;
 use crate::jobs::task::{Reply, Step, Task};
+use crate::planted::planted;
 use crate::records::cluster::{ClusterRecord, Secret};
 use crate::records::data::{DataRecord, is_data_object};
 use crate::records::job::{JobRecord, Payload};
@@ -156,6 +157,7 @@ impl Operation {
                     Ok(Response::Snapshot(without_files(shown, forbidden)))
                 });
             }
+            (Stage::Get(_), _) if env.evidence.has_ended() => return Err(Denial::NotOwner),
             (Stage::Get(name), None) => return Ok(begin_get(env, name)),
             (Stage::Get(name), Some(found)) => {
                 prove(env, &[], Some(found), || Denial::NotOwner)?;
@@ -201,6 +203,7 @@ fn commit(env: &mut Env<'_>, made: &Transaction, write: &Write, found: Option<&S
         })),
         // The store would have said so at the moment of the read.
         Err(Obstacle::Version(operation)) => {
+            planted!(RelayDeniesStaleGuard => return Err(Denial::NotOwner));
             let refused = CommitOutcome::Refused { operation };
             Ok(Step::Done(Response::Commit(refused)))
         }
@@ -239,10 +242,15 @@ fn visible(
 ) -> Result<Snapshot, Denial> {
     let scope = env.scope;
     // The `owner` record is how a driver learns that its attempt has ended.
-    let only_owner = env.evidence.has_ended()
-        && !env.evidence.is_current(env.now)
-        && query.keys.contains(&scope.owner);
+    let has_ended = env.evidence.has_ended();
+    planted!(RelayServesEndedAttempt if env.evidence.is_current(env.now) => let has_ended = false);
+    let only_owner = has_ended && query.keys.contains(&scope.owner);
     if !only_owner {
+        // Its last logs and reports are all that an attempt may still store after its end.
+        let is_report = |key| matches!(scope.subject(key), Ok(Subject::Log(_) | Subject::Report));
+        if has_ended && !(query.pages.is_empty() && query.keys.iter().all(is_report)) {
+            return Err(Denial::NotOwner);
+        }
         prove(env, &[], Some(found), || Denial::NotOwner)?;
         for job in jobs {
             let denial = || Denial::Record(scope.layout.log(job.as_str()));
@@ -255,7 +263,10 @@ fn visible(
             Subject::Owner => Arc::clone(stored),
             _ if only_owner => return None,
             Subject::Cluster => without_secret(stored)?,
-            Subject::Done if !is_own_job(scope, stored) => return None,
+            Subject::Done if !is_own_job(scope, stored) => {
+                planted!(RelayShowsAnyResult => return Some((key.clone(), Arc::clone(stored))));
+                return None;
+            }
             // Its owner is not known.
             Subject::DataFile if stored.value.read::<DataRecord>().is_err() => blank_file(stored),
             _ => Arc::clone(stored),
@@ -270,6 +281,7 @@ fn visible(
 
 fn without_secret(stored: &Stored) -> Option<Arc<Stored>> {
     let mut cluster: ClusterRecord = stored.value.read().ok()?;
+    planted!(RelayShowsSecret => return Some(with_value(stored, &cluster)));
     cluster.secret = Secret(String::new());
     cluster.rest.clear();
     Some(with_value(stored, &cluster))

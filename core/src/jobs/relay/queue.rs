@@ -4,6 +4,7 @@
 use crate::identity::Incarnation;
 use crate::input::Ticket;
 use crate::load::{Access, Window};
+use crate::planted::planted;
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -84,6 +85,7 @@ impl<T> Queue<T> {
         }
         drop_expired(&mut self.urgent, &self.waiting);
         let is_beyond = !self.urgent.is_empty() && self.beyond_window.len() < URGENT_MAX;
+        planted!(RelayWithoutWindow => let is_beyond = true);
         if !is_beyond && !self.window.has_room() {
             return None;
         }

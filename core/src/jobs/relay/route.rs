@@ -5,6 +5,7 @@ use super::messages::{Request, Response};
 use crate::config::Times;
 use crate::identity::{Address, Incarnation};
 use crate::input::Ticket;
+use crate::planted::planted;
 use crate::store::transaction::CommitOutcome;
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -226,6 +227,7 @@ impl Route {
                     Response::Unavailable(format!("no server is reachable ({})", self.cause))
                 }
             };
+            planted!(RouteTimeoutIsUnsent => let outcome = Response::Unavailable(String::new()));
             self.complete(now, *ticket, outcome);
         }
         if let State::Waiting { until, is_idle } = self.state
@@ -296,6 +298,7 @@ impl Route {
             self.rounds = 0;
             self.tried.clear();
         } else if let Some(sent) = pending.sent.filter(|sent| health.succeeded <= Some(*sent)) {
+            planted!(RouteStaysWithServer => return);
             let patience = self.timeout * self.rounds.saturating_add(1).min(PATIENCE_MAX);
             if now.since(*health.failing.get_or_insert(sent)) >= patience {
                 self.leave(now, "it does not respond, or does not reach the store");
@@ -325,6 +328,7 @@ impl Route {
         self.requests.retain(|ticket, pending| {
             let was_sent = pending.sent.take().is_some();
             let is_unknown = was_sent && matches!(pending.request, Request::Commit(_));
+            planted!(RouteResendsCommit => let is_unknown = false);
             if is_unknown {
                 let outcome = Response::Commit(CommitOutcome::Unknown);
                 (self.outputs).push_back(RouteOutput::Complete(*ticket, outcome));
@@ -358,7 +362,9 @@ impl Route {
         let draw = crate::splitmix::mix(self.driver.0.wrapping_add(self.link.0));
         let index = draw.checked_rem(equals.len() as u64);
         let server = index.and_then(|index| equals.get(usize::try_from(index).ok()?));
-        self.state = match server.map(|server| (*server).clone()) {
+        let server = server.copied();
+        planted!(RouteKnowsOneServer => let server = self.seeds.first());
+        self.state = match server.cloned() {
             Some(server) => {
                 (self.outputs).push_back(RouteOutput::Connect(self.link, server.clone()));
                 State::Using {

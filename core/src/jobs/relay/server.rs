@@ -11,6 +11,7 @@ use crate::identity::{ContextId, Incarnation};
 use crate::input::Ticket;
 use crate::jobs::task::{Reply, Step};
 use crate::load::Access;
+use crate::planted::planted;
 use crate::records::context::IntentNumber;
 use crate::records::kind::RecordKind;
 use crate::records::layout::Layout;
@@ -157,9 +158,14 @@ impl Relay {
             return;
         };
         let first = AttemptId::new(context.clone(), IntentNumber(0), Incarnation(0));
-        let sessions = self.sessions.range_mut(first..);
-        for (attempt, session) in sessions.take_while(|(attempt, _)| attempt.context == context) {
-            if session.evidence.is_current(now) {
+        let sessions = self.sessions.range(first..);
+        for (attempt, session) in sessions {
+            if attempt.context != context {
+                planted!(RelayNotifiesNeighbours => self.outputs.push_back(notify(attempt, change.clone())));
+                break;
+            }
+            let is_owner = session.evidence.is_current(now) && !session.evidence.has_ended();
+            if is_owner || *key == session.scope.owner {
                 self.outputs.push_back(notify(attempt, change.clone()));
             } else if !session.evidence.has_ended() {
                 // This names no job, and the driver's reads will show whether it is current.
@@ -232,6 +238,7 @@ impl Relay {
             true => Turn::Urgent,
             false => Turn::Of(open.attempt.driver),
         };
+        planted!(RelayInArrivalOrder => let turn = Turn::Of(Incarnation(0)));
         let until = now.after(self.store_timeout);
         match open.operation.next(&mut env, reply) {
             Ok(Step::Read(query)) => {

@@ -6,9 +6,10 @@
 use super::messages::Denial;
 use super::scope::{SEGMENT_BYTES_MAX, Scope, Subject, job_of_result};
 use crate::identity::JobId;
+use crate::planted::planted;
 use crate::records::Rest;
 use crate::records::context::{DriverPhase, IntentNumber, LifeRecord, OwnerRecord};
-use crate::records::job::{JobError, JobRecord, JobState, Payload};
+use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use crate::records::long_lived::create_final;
 use crate::records::reports::Segment;
 use crate::records::restart::RestartPolicy;
@@ -134,6 +135,7 @@ impl Write {
             let owner: OwnerRecord = decoded(&guard.key, &guarded(guard)?.value)?;
             let is_so = owner.intent == scope.attempt.intent
                 && owner.owner.as_ref().map(|owner| owner.driver) == driver;
+            planted!(RelayTakesAnyFence => let is_so = true);
             (is_so.then_some(owner)).ok_or(Obstacle::Denied(Denial::NotOwner))
         };
         let driver = Some(scope.attempt.driver);
@@ -254,6 +256,7 @@ fn ended_job(
     match &job.result {
         Some(Payload::Object(name)) => {
             let is_own = job_of_result(name).as_ref() == Some(id);
+            planted!(RelayTrustsResultName => let is_own = true);
             require(is_own, key, "its result is not an object of this job")?;
         }
         Some(Payload::Inline(text)) => {
@@ -270,6 +273,12 @@ fn job_change(key: &Key, stored: &Stored, new: &JobRecord, now: Stamp) -> Result
     let old: JobRecord = decoded(key, &stored.value)?;
     let is_revived = old.state.is_final() && !new.state.is_final();
     require(!is_revived, key, "the job was refused")?;
+    if let JobState::Refused {
+        refusal: JobRefusal::ValidationFailed { error } | JobRefusal::LoadingFailed { error },
+    } = &new.state
+    {
+        require(is_cut(error), key, "it is too large")?;
+    }
     let known = old.starts();
     let starts = new.starts().into_iter();
     let starts = starts.filter(|start| !known.contains(start));
@@ -295,6 +304,7 @@ fn job_change(key: &Key, stored: &Stored, new: &JobRecord, now: Stamp) -> Result
             allowed.config = new.config.clone();
         }
     }
+    planted!(RelayTrustsJobFields => return Ok(()));
     require(allowed == *new, key, "it changes what was submitted")
 }
 
