@@ -175,6 +175,9 @@ impl Sink for Judge<'_> {
         if let TaskSeen::ChangeRequested { .. } | TaskSeen::LivyRequested { .. } = seen {
             self.facts.asked = at;
         }
+        if let TaskSeen::RouteStarted { node } = seen {
+            self.facts.relayed.insert(*node);
+        }
         self.facts.load.observe(at, seen);
         self.tracker.task_seen(seen);
         if self.violation.is_none() {

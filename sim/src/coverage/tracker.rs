@@ -9,6 +9,7 @@ use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen, Written};
 use doyen_core::identity::{CallId, ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::jobs::catalog::ChangeError;
+use doyen_core::jobs::relay::Response;
 use doyen_core::output::{Answer, ClusterEvent, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::cluster::{ClusterRecord, Roster};
@@ -103,6 +104,11 @@ impl Tracker {
             } if !self.submitted.insert((context.clone(), intent)) => {
                 CoveragePoint::ApplicationResubmitted
             }
+            TaskSeen::RouteMoved { .. } => CoveragePoint::DriverMoved,
+            TaskSeen::RelayResponded {
+                response: Response::Denied(_),
+                ..
+            } => CoveragePoint::DriverDenied,
             TaskSeen::Reaped { .. } => CoveragePoint::ApplicationReaped,
             TaskSeen::ExecutorsStarted {
                 is_warned: true, ..

@@ -5,6 +5,7 @@ use super::hosts::AttemptId;
 use super::launcher::KillInProgress;
 use super::load::LoadEvent;
 use super::manager::ManagerEvent;
+use super::relay::RelayEvent;
 use super::store::StoreCall;
 use super::tasks::TaskEvent;
 use crate::trace::seen::NodeId;
@@ -81,6 +82,8 @@ pub(crate) enum Event<E> {
     Task(Life, Box<TaskEvent>),
     /// Something happens in the cluster manager or on a worker.
     Manager(ManagerEvent),
+    /// Something happens between a driver and the server that it reaches the store through.
+    Relay(Box<RelayEvent>),
     /// The fault with this index begins.
     FaultBegins(usize),
     /// It ends.
@@ -125,6 +128,7 @@ impl<E: BackendEvent> Event<E> {
             | Self::Task(life, _)
             | Self::Load(LoadEvent::Step(life))
             | Self::Kill(life, _) => Some(*life),
+            Self::Relay(event) => event.recipient(),
             Self::Backend(_)
             | Self::CarryOut(_)
             | Self::Store(_)
@@ -162,6 +166,7 @@ impl<E: BackendEvent> Event<E> {
             Self::DriverStarts(_) | Self::Engine(..) | Self::Manager(_) => (0, 16),
             Self::Kill(life, _) => (life.node.0, 17),
             Self::Callback(life, _) | Self::Task(life, _) => (life.node.0, 18),
+            Self::Relay(_) => (0, 19),
             Self::Snapshot => (u16::MAX, 255),
         }
     }

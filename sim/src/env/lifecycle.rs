@@ -26,6 +26,8 @@ pub(crate) const RESTART_DELAY: (u64, u64) = (1_000_000, 1_500_000);
 /// A process that wakes more often than this in one millisecond is in a busy loop.
 const WAKES_PER_MILLI_MAX: u32 = 50;
 
+/// The secret of every simulated cluster.
+pub(crate) const SECRET: &str = "simulated";
 /// What the runtime tells waiting clients when its process stops.
 const STOPPING: &str = "this process is stopping";
 
@@ -41,7 +43,7 @@ impl ProcessSpec {
     pub(crate) fn server(config: ValidConfig, identity: Identity, random: u64) -> Self {
         let founding = Founding {
             cluster: ClusterId::new(format!("{:08x}", random & 0xffff_ffff)),
-            secret: Secret("simulated".to_owned()),
+            secret: Secret(SECRET.to_owned()),
         };
         Self::Server(config, identity, founding)
     }
@@ -98,6 +100,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     pub(super) fn start_process(&mut self, id: NodeId, spec: ProcessSpec) {
         self.begin_life(id, spec.identity().clone());
+        if let ProcessSpec::Driver(_, launch) = &spec {
+            self.start_route(id, launch);
+        }
         X::start(self, id, spec);
     }
 
@@ -200,6 +205,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         process.outputs.clear();
         process.backlog.clear();
         X::end(self, id, how);
+        self.close_links(self.nodes[id].life);
         let seen = Seen::Ended {
             node: id,
             identity: &self.nodes[id].identity,

@@ -14,6 +14,7 @@
 //! | [`paths`] | partitions, and slow or lossy links |
 //! | [`store`] | the metadata store: latency, lost responses, watches |
 //! | [`hosts`], `launcher`, [`job_processes`], `leases` | machines, and the drivers and jobs on them |
+//! | `relay` | drivers that reach the store through servers |
 //! | `teardown` | the end of all processes on a host |
 //! | `manager`, `objects` | the cluster manager with its workers, and the binary store |
 //! | `tasks` | core's background tasks, which use those two; Livy's batches and sessions |
@@ -41,6 +42,7 @@ pub(crate) mod outputs;
 pub mod paths;
 pub(crate) mod phases;
 pub mod random;
+mod relay;
 pub mod store;
 mod targets;
 pub(crate) mod tasks;
@@ -100,6 +102,7 @@ pub(crate) struct Env<X: Executor, S> {
     /// Only if the schedule gives the store a capacity.
     store_queue: Option<StoreQueue>,
     load: LoadClients,
+    links: relay::Links,
     hosts: Hosts,
     /// Only if the schedule uses it.
     manager: Option<Manager>,
@@ -173,6 +176,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ),
             streams,
             unsent: Vec::new(),
+            links: relay::Links::default(),
             hosts: Hosts::default(),
             manager: None,
             objects: schedule.uses_objects().then(Objects::default),
@@ -236,6 +240,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             process: node::ProcessState::default(),
         });
         id
+    }
+
+    /// The server that listens at an address.
+    pub(crate) fn server_at(&self, address: &Address) -> Option<NodeId> {
+        let mut servers = self.nodes.servers();
+        let found = servers.find(|node| node.identity.address == *address);
+        found.map(|node| node.id)
     }
 
     /// Reports an observation to the sink.

@@ -8,6 +8,7 @@ use super::hosts::{AttemptId, HostId};
 use super::load::Door;
 use super::outputs::CrashPoints;
 use super::random::{Purpose, Random, Streams};
+use super::relay::{RelayHost, RouteHost};
 use super::store::Watch;
 use super::tasks::Tasks;
 use crate::trace::seen::NodeId;
@@ -94,6 +95,12 @@ pub(crate) struct ProcessState<E> {
     pub(crate) tasks: Tasks,
     /// The admission of a server, in a run with a load.
     pub(crate) door: Option<Box<Door>>,
+    /// Of a server, once a driver has connected to it for the store.
+    pub(crate) relay: Option<Box<RelayHost>>,
+    /// Of a driver that reaches the store through servers.
+    pub(crate) route: Option<Box<RouteHost>>,
+    /// When the next step of either is planned.
+    pub(crate) relay_step: Time,
     /// A millisecond, and the number of timer wake-ups in it.
     pub(crate) wakes: (u64, u32),
     /// Whether it was caught in a busy loop.
@@ -114,6 +121,9 @@ impl<E> Default for ProcessState<E> {
             callbacks: Sender::default(),
             tasks: Tasks::default(),
             door: None,
+            relay: None,
+            route: None,
+            relay_step: Time::ZERO,
             wakes: (0, 0),
             spins: false,
         }
@@ -129,6 +139,11 @@ impl<X: Executor> Node<X> {
     /// Whether its process is paused by SIGSTOP, or its machine is suspended.
     pub(crate) const fn is_paused(&self) -> bool {
         self.process.pauses > 0
+    }
+
+    /// Whether it is a driver that reaches the store through servers.
+    pub(crate) const fn is_relayed(&self) -> bool {
+        self.process.route.is_some()
     }
 
     /// Keeps one of the backend's events until the paused process resumes.

@@ -248,7 +248,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let digits = job.as_str().get(job.as_str().len().saturating_sub(2)..);
         let shard = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         self.objects.get_or_insert_default().shards.extend(shard);
-        let record = encode(&json!({"segments": [segment]}));
+        let record = encode(&json!({"attempt": segment.attempt, "segments": [segment]}));
         self.commit_report(
             node,
             Transaction::new(TransactionId(object)).create(key, record),

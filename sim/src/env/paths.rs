@@ -100,8 +100,12 @@ pub struct Paths {
     sleepers: usize,
 }
 
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Unacknowledged for so long, a connection ends (`TCP_USER_TIMEOUT`).
+pub(crate) const USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first retransmission of TCP on Linux; each further one waits twice as long.
-const RETRANSMIT: Duration = Duration::from_millis(200);
+pub(super) const RETRANSMIT: Duration = Duration::from_millis(200);
 /// After three seconds the last one gets through: one more, and the connection would be given up
 /// (`TCP_USER_TIMEOUT`).
 const RETRANSMITS_MAX: u32 = 4;

@@ -15,6 +15,7 @@ use super::callbacks::is_of_task;
 use super::events::Event;
 use super::executor::Executor;
 use super::faults::Active;
+use super::relay::is_of_relay;
 use super::tasks::is_of_runner;
 use crate::schedule::model::At;
 use crate::trace::seen::{NodeId, Phase, Seen, Sink};
@@ -132,6 +133,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Event::CarryOut(life) => self.carry_out_pending(life),
             Event::Input(life, input) | Event::StoreAnswer(life, _, input) => match *input {
                 Input::Committed { ticket, .. } | Input::Read { ticket, .. }
+                    if is_of_relay(ticket) =>
+                {
+                    self.relay_answered(life, ticket, *input);
+                }
+                Input::Committed { ticket, .. } | Input::Read { ticket, .. }
                     if is_of_runner(ticket) =>
                 {
                     self.runner_answered(life, ticket, *input);
@@ -145,6 +151,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             },
             Event::Callback(life, event) => self.callback_event(life, *event),
             Event::Task(life, event) => self.task_event(life, *event),
+            Event::Relay(event) => self.relay_event(*event),
             Event::Manager(event) => self.manager_event(event),
             Event::Changes(life, keys) => self.changes(life, &keys),
             Event::Watch(life) => self.set_watch(life),

@@ -15,6 +15,7 @@ mod livy;
 mod load;
 mod membership;
 pub(crate) mod process;
+mod relay;
 mod requests;
 mod singleton;
 mod spares;
@@ -154,6 +155,7 @@ macro_rules! oracles {
 oracles! {
     process::no_panic::NoPanic,
     process::runtime_contract::RuntimeContract = "host",
+    relay::driver_confinement::DriverConfinement,
     store::guarded_writes::GuardedWrites = "sane_records",
     store::guarded_decisions::GuardedDecisions = "sane_records",
     spares::single_use_spares::SingleUseSpares,
@@ -168,6 +170,8 @@ oracles! {
     membership::join_safety::JoinSafety = "listing",
     singleton::justified_takeover::JustifiedTakeover = "rightful_moves",
     singleton::sound_handover::SoundHandover,
+    relay::transparent_relay::TransparentRelay,
+    relay::continuous_store_access::ContinuousStoreAccess,
     drivers::bounded_lease::BoundedLease,
     drivers::justified_driver_loss::JustifiedDriverLoss = "rightful_endings",
     process::justified_exit::JustifiedExit = "rightful_exits",

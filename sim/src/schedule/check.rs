@@ -120,7 +120,8 @@ fn servers(schedule: &Schedule) -> Checked {
             return wrong(at("name"), format!("`{}` appears twice", server.name));
         }
         time(at("start"), server.start)?;
-        if let Err((option, expected)) = server.container().and(server.pool()) {
+        let options = server.container().and(server.pool());
+        if let Err((option, expected)) = options.and(server.relays_drivers()) {
             return wrong(at(option), expected);
         }
     }

@@ -106,4 +106,6 @@ coverage_points! {
     ExecutorsUnconfirmed "executors-unconfirmed" "An attempt started with a warning that earlier executors may still run.",
     ObjectDeleted "object-deleted" "An object of the binary store was deleted.",
     BinaryInUse "binary-in-use" "The deletion of a binary was refused because a job uses it.",
+    DriverMoved "driver-moved" "A driver moved its store operations to another server.",
+    DriverDenied "driver-denied" "A server denied a request that was made with an attempt's credential.",
 }

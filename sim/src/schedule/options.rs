@@ -24,7 +24,10 @@ pub(crate) const SHARES_DATA: &str = "shares-data";
 pub(crate) const MAIN_PROCESS: &str = "main-process";
 pub(crate) const SPARES: &str = "spares";
 pub(crate) const FIT: &str = "fit";
-pub(crate) const SERVER_OPTIONS: [&str; 4] = [MACHINE, SHARES_DATA, MAIN_PROCESS, SPARES];
+pub(crate) const DRIVER_ACCESS: &str = "driver-access";
+pub(crate) const ABUSE: &str = "abuse";
+pub(crate) const SERVER_OPTIONS: [&str; 5] =
+    [DRIVER_ACCESS, MACHINE, SHARES_DATA, MAIN_PROCESS, SPARES];
 /// The name of a server's one pool of spares.
 pub(crate) const POOL_NAME: &str = "p";
 
@@ -45,6 +48,29 @@ pub(crate) struct Container {
     pub(crate) ends_with_server: bool,
 }
 
+/// The option `driver-access` of a server.
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum DriverAccess {
+    Direct,
+    Servers,
+}
+
+/// How the code of a context misuses the credentials of its attempts.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Abuse {
+    /// It tries to read and change what is not its own.
+    Trespass,
+    /// It reads its own records without restraint.
+    Flood,
+}
+
+impl Abuse {
+    /// The ids of forged transactions begin so.
+    pub(crate) const TRANSACTION_PREFIX: &str = "forged-";
+}
+
 /// The option `spares` of a server.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -62,6 +88,11 @@ fn fit_digest(word: &str) -> String {
 }
 
 impl Server {
+    /// Whether the drivers that it launches reach the store through servers.
+    pub(crate) fn relays_drivers(&self) -> Result<bool, InvalidOption> {
+        Ok(option(&self.rest, DRIVER_ACCESS)? == Some(DriverAccess::Servers))
+    }
+
     /// Its pool of warm spares.
     pub(crate) fn pool(&self) -> Result<Option<Pool>, InvalidOption> {
         let pool: Option<PoolOption> = option(&self.rest, SPARES)?;
@@ -92,6 +123,14 @@ impl Server {
 }
 
 impl Schedule {
+    /// How the contexts of this name misuse their credentials.
+    pub(crate) fn abuse_in(&self, name: &str) -> Option<Abuse> {
+        self.workload.iter().find_map(|ask| match &ask.what {
+            Request::CreateContext { context } if context == name => ask.option(ABUSE).ok()?,
+            _ => None,
+        })
+    }
+
     /// Whether a context needs a cluster manager.
     pub(crate) fn uses_manager(&self) -> bool {
         let with_settings = self
@@ -133,9 +172,16 @@ impl Ask {
     /// The options that its kind of request has.
     pub(crate) const fn option_names(&self) -> &'static [&'static str] {
         match self.what {
-            Request::CreateContext { .. } => {
-                &[SETTINGS, RESTART, LEASE, MAX_RESTARTS, BINARY, USER, FIT]
-            }
+            Request::CreateContext { .. } => &[
+                SETTINGS,
+                RESTART,
+                LEASE,
+                MAX_RESTARTS,
+                BINARY,
+                USER,
+                FIT,
+                ABUSE,
+            ],
             Request::Submit { adhoc: true, .. } => &[
                 SETTINGS,
                 RESTART,
@@ -227,6 +273,7 @@ impl Ask {
         self.is_forced()?;
         self.callback()?;
         self.binary()?;
+        self.option::<Abuse>(ABUSE)?;
         self.option::<String>(USER)?;
         self.is_pinned().map(drop)
     }

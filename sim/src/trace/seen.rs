@@ -6,13 +6,14 @@ use doyen_core::input::{Input, RequestId, Verdict};
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::jobs::livy::{OperationError, Report};
+use doyen_core::jobs::relay::{self, AttemptId};
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::records::context::{IntentNumber, Owner};
 use doyen_core::records::livy::ObjectId;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
-use doyen_core::store::transaction::{CommitOutcome, Stored, Transaction};
+use doyen_core::store::transaction::{Change, CommitOutcome, Stored, Transaction};
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeSet;
 
@@ -392,6 +393,36 @@ pub enum TaskSeen<'a> {
         sent: Time,
         /// How it ended.
         outcome: LoadOutcome,
+    },
+    /// A starting driver reaches the store through servers.
+    RouteStarted {
+        /// Its node.
+        node: NodeId,
+    },
+    /// Such a driver has connected to another server than before.
+    RouteMoved {
+        /// Its node.
+        node: NodeId,
+    },
+    /// A server responded to a request that was made with an attempt's credential.
+    RelayResponded {
+        /// The attempt.
+        attempt: &'a AttemptId,
+        /// The request.
+        request: &'a relay::Request,
+        /// When the server took it.
+        received: Time,
+        /// Whether it came from code that misuses the credential, and not from the driver.
+        is_abuse: bool,
+        /// The response.
+        response: &'a relay::Response,
+    },
+    /// A server passed a change of the store on to an attempt.
+    RelayNotified {
+        /// The attempt.
+        attempt: &'a AttemptId,
+        /// The change.
+        change: &'a Change,
     },
 }
 

@@ -34,7 +34,7 @@ const SHORT: [(&str, &str); 2] = [
 
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
 
-pub(super) const SUITES: [(&str, &str); 12] = [
+pub(super) const SUITES: [(&str, &str); 13] = [
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: floods", "run --suite sim/suites/floods.toml"),
@@ -44,6 +44,7 @@ pub(super) const SUITES: [(&str, &str); 12] = [
     ("long: teams", "run --suite sim/suites/teams.toml"),
     ("long: spares", "run --suite sim/suites/spares.toml"),
     ("long: overload", "run --suite sim/suites/overload.toml"),
+    ("long: relay", "run --suite sim/suites/relay.toml"),
     ("long: strategies", "run --suite sim/suites/strategies.toml"),
     (
         "long: unknown outcomes",

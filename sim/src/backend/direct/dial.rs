@@ -5,7 +5,7 @@ use super::connection::{ACCEPTOR, Conn, ConnId, DIALLER, End, Lane, Link};
 use super::dialler::{Dialler, State};
 use super::events::{Attempt, Event};
 use crate::env::events::Life;
-use crate::env::paths::{Path, Side};
+use crate::env::paths::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, Path, Side};
 use crate::trace::seen::{NodeId, Sink};
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::LinkEvent;
@@ -13,8 +13,6 @@ use doyen_core::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const STORE_ID_RETRY: Duration = Duration::from_millis(100);
 const DYING_ATTEMPTS_MAX: u32 = 4;
 /// How long a refusal waits for the end of the peer's own connection to be seen.
@@ -58,13 +56,6 @@ impl<S: Sink> Simulation<S> {
             let index = self.nodes[id].runtime.diallers.len() - 1;
             self.begin(id, index, Duration::ZERO);
         }
-    }
-
-    /// The server that listens at an address.
-    pub(super) fn server_at(&self, address: &Address) -> Option<NodeId> {
-        let mut servers = self.nodes.servers();
-        let found = servers.find(|node| node.identity.address == *address);
-        found.map(|node| node.id)
     }
 
     /// A process asks the store for its id until it gets it; only then can it dial (rule F7).

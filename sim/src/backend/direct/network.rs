@@ -5,7 +5,7 @@ use super::Simulation;
 use super::connection::{ACCEPTOR, ConnId, DIALLER, Frame, Lane};
 use super::events::Event;
 use crate::env::events::{Event as EnvEvent, Life};
-use crate::env::paths::{Path, Side};
+use crate::env::paths::{Path, Side, USER_TIMEOUT};
 use crate::trace::seen::{NodeId, Sink};
 use doyen_core::identity::Identity;
 use doyen_core::input::{Input, LinkEvent};
@@ -13,8 +13,6 @@ use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use std::time::Duration;
 
-/// Unacknowledged for so long, a connection ends (`TCP_USER_TIMEOUT`).
-const USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle for five seconds, asked, and silent for two more, it ends (keep-alive).
 const KEEPALIVE: Duration = Duration::from_secs(7);
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);

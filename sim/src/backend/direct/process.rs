@@ -99,7 +99,7 @@ impl Executor for EventLoop {
         let node = &mut env.nodes[id];
         node.runtime = Runtime {
             core: Some(spec.build(node.clock.read(env.now))),
-            store_id: node.runtime.store_id,
+            store_id: node.runtime.store_id || node.is_relayed(),
             beats: Beats::new(env.now),
             ..Runtime::default()
         };
@@ -115,6 +115,7 @@ impl Executor for EventLoop {
     }
 
     fn carry_out<S: Sink>(env: &mut Env<Self, S>, id: NodeId, output: Output) {
+        env.route_sees_output(id, &output);
         match output {
             Output::Send { to, message } => env.send(id, &to, message),
             Output::Dial { addresses } => env.set_dialled(id, Lane::Main, &addresses),
@@ -221,6 +222,7 @@ impl<S: Sink> Simulation<S> {
 
     /// Gives one input to a process that is not paused.
     pub(super) fn handle(&mut self, id: NodeId, mut input: Input) {
+        self.route_sees_input(id, &input);
         let node = &mut self.nodes[id];
         let (Some(core), false) = (&mut node.runtime.core, node.runtime.is_stopping) else {
             return;

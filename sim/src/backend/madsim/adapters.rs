@@ -1,7 +1,7 @@
 //! The runtime's seams, connected to the environment: the store, the launcher and the process
 //! itself. They run in the tasks of a process, and post [`Note`]s to the main task.
 
-use crate::env::lifecycle::ProcessSpec;
+use crate::env::lifecycle::{ProcessSpec, SECRET};
 use crate::env::outputs::CrashPoints;
 use crate::panics::caught;
 use crate::schedule::crash_point::Accident;
@@ -210,6 +210,11 @@ impl Decider for Port {
                 .rfind(|(_, id)| *id == request)
                 .expect("core answers only requests that it was given");
             *request = *own;
+        } else if let Output::Credentials(Some(credentials)) = &mut output
+            && credentials.secret.0.is_empty()
+        {
+            // Stands in for the credential of a relayed driver, which is not shown the secret.
+            SECRET.clone_into(&mut credentials.secret.0);
         } else if matches!(output, Output::Send { .. })
             && let Some(point) = shared.crash_points.reached_by(&output)
         {

@@ -13,6 +13,7 @@ use crate::env::store::TIMED_OUT;
 use crate::trace::seen::{Ended, NodeId, Seen, Sink};
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Command, EffectReport, Input, RequestId, Ticket};
+use doyen_core::jobs::relay::Route;
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
 use doyen_core::store::transaction::{Change, CommitOutcome, ReadOutcome};
@@ -102,7 +103,10 @@ impl Executor for Machines {
             cluster_name: "simulated".to_owned(),
             metadata: Arc::new(port.clone()),
             launcher: Arc::new(port.clone()),
-            store_call: node.config.times().store_call,
+            store_call: match node.is_relayed() {
+                true => Route::timeout(node.config.times()),
+                false => node.config.times().store_call,
+            },
         };
         // After a kill, a madsim node runs no task until it is restarted.
         Handle::current().restart(machine);
@@ -121,6 +125,7 @@ impl Executor for Machines {
     }
 
     fn deliver<S: Sink>(env: &mut Env<Self, S>, id: NodeId, input: Input) {
+        let is_relayed = env.nodes[id].is_relayed();
         let Some(process) = &mut env.nodes[id].runtime.process else {
             return;
         };
@@ -129,7 +134,8 @@ impl Executor for Machines {
         match input {
             Input::Committed { ticket, outcome } => {
                 let caller = process.commits.remove(&ticket);
-                if let (Some(caller), false) = (caller, outcome == CommitOutcome::Unknown) {
+                let late = outcome == CommitOutcome::Unknown && !is_relayed;
+                if let (Some(caller), false) = (caller, late) {
                     let _ = caller.send(outcome);
                 }
             }

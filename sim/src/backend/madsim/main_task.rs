@@ -176,7 +176,7 @@ impl<S: Sink> Simulation<S> {
             }
             (Note::Watch(watcher), Some(process)) => process.watchers.push(watcher),
             (Note::StoreId(caller), _) => {
-                let _ = caller.send(self.store_is_open(id));
+                let _ = caller.send(self.nodes[id].is_relayed() || self.store_is_open(id));
             }
             (Note::Stopped(reason), _) => self.stopped(id, reason),
             (Note::Panicked(message), _) => self.panicked(id, &message),
@@ -190,6 +190,7 @@ impl<S: Sink> Simulation<S> {
         if *input == Input::Timeout {
             self.count_wake(node);
         }
+        self.route_sees_input(node, input);
         self.observe(&Seen::Input { node, clock, input });
     }
 
@@ -197,6 +198,7 @@ impl<S: Sink> Simulation<S> {
         if let Some(recording) = &mut self.executor.recording {
             recording.output(id, &output);
         }
+        self.route_sees_output(id, &output);
         self.observe(&Seen::Output {
             node: id,
             output: &output,

@@ -26,8 +26,9 @@ use std::time::{Duration, Instant};
 const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
-/// situations, gossip floods, the other downing strategies, quotas, warm spares, overload and teams.
-const SUITES: [&str; 10] = [
+/// situations, gossip floods, the other downing strategies, quotas, warm spares, relayed drivers,
+/// overload and teams.
+const SUITES: [&str; 11] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
@@ -36,6 +37,7 @@ const SUITES: [&str; 10] = [
     include_str!("../../../suites/strategies.toml"),
     include_str!("../../../suites/quotas.toml"),
     include_str!("../../../suites/spares.toml"),
+    include_str!("../../../suites/relay.toml"),
     include_str!("../../../suites/overload.toml"),
     include_str!("../../../suites/teams.toml"),
 ];

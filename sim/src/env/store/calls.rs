@@ -12,9 +12,11 @@ use crate::env::tasks::is_of_livy;
 use crate::schedule::crash_point::LEAP;
 use crate::schedule::model::StoreProfile;
 use crate::trace::seen::{NodeId, Seen, Sink, TaskSeen, Written};
+use doyen_core::identity::Identity;
 use doyen_core::input::Input;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The timeout of a client's read (rule B3).
@@ -55,6 +57,20 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// A process calls the store.
     pub(crate) fn call_store(&mut self, id: NodeId, what: Call, response: Response) {
+        match self.nodes[id].is_relayed() {
+            true => self.call_route(id, what, response),
+            false => self.call_store_as(id, self.nodes[id].identity.clone(), what, response),
+        }
+    }
+
+    /// A process calls the store over its own connection, for itself or for a driver.
+    pub(crate) fn call_store_as(
+        &mut self,
+        id: NodeId,
+        by: Rc<Identity>,
+        what: Call,
+        response: Response,
+    ) {
         let slow = self.store.slow(id);
         let node = &mut self.nodes[id];
         let mut way = self.store.way(&mut node.random.store);
@@ -64,7 +80,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let call = StoreCall {
             life: node.life,
-            by: node.identity.clone(),
+            by,
             sent: self.now,
             what,
             answer_lost: response == Response::Lost,

@@ -80,6 +80,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 self.callback_changed(life, key);
                 let change = Change::Record(key.clone());
                 self.notify_reconciler(life, &change);
+                self.notify_relay(life, &change);
                 X::deliver(self, life.node, Input::StoreChanged(change));
             }
         }
@@ -89,7 +90,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(crate) fn set_watch(&mut self, life: Life) {
         let open = self.store_is_open(life.node);
         let node = &mut self.nodes[life.node];
-
+        if node.is_relayed() {
+            return;
+        }
         if !open {
             let pause = node.random.store.micros(100_000, 600_000);
             return self.queue.push(self.now.after(pause), Event::Watch(life));
@@ -98,6 +101,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         node.process.watch.is_set = true;
         self.list_callbacks(life);
         self.notify_reconciler(life, &Change::Everything);
+        self.notify_relay(life, &Change::Everything);
         X::deliver(self, life.node, Input::StoreChanged(Change::Everything));
     }
 

@@ -79,12 +79,7 @@ impl FencedDriversExit {
             let Some(launched) = facts.launched.get(&me) else {
                 continue;
             };
-            let owner = facts.records.owners.get(&launched.context);
-            let may = owner.is_some_and(|one| match &one.value.owner {
-                Some(owner) => owner.driver == me,
-                None => one.value.intent == launched.intent,
-            });
-            if may {
+            if facts.is_current(me) {
                 self.without.remove(&me);
                 continue;
             }

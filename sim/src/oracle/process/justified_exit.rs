@@ -268,7 +268,7 @@ impl JustifiedExit {
             return Ok(());
         }
         // Its age counts from its first input, which may be a store timeout.
-        let waited = life.age().saturating_add(facts.times.store_call);
+        let waited = life.age().saturating_add(facts.store_timeout(life.node));
         let late = waited >= percent(facts.times.driver_take, 98);
         if late && !self.committed.contains(&life.node) {
             // It took its context, but the response came too late.

@@ -3,6 +3,7 @@
 use super::envelope::{self, Envelope};
 use super::load::LoadHistory;
 use super::records::{Change, ClusterRecords, Kind, Records, kind};
+use super::relay::time_to_move;
 use super::strategies::Strategies;
 use crate::schedule::model::{At, FaultKind, Schedule};
 use crate::schedule::quotas::ScheduledQuota;
@@ -11,6 +12,7 @@ use crate::trace::seen::{Deed, Ended, NodeId, Phase, Seen, Written};
 use doyen_core::config::{Config, Limits, Times};
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Command, Input};
+use doyen_core::jobs::relay::Route;
 use doyen_core::output::{Output, StopReason};
 use doyen_core::records::cluster::Roster;
 use doyen_core::records::context::{DriverPhase, IntentNumber, LifeRecord};
@@ -128,6 +130,10 @@ pub struct Facts {
     pub(crate) quotas: Vec<ScheduledQuota>,
     /// The loads of the schedule, and their goodput.
     pub(crate) load: LoadHistory,
+    /// The drivers that reach the store through servers.
+    pub(crate) relayed: BTreeSet<NodeId>,
+    /// When each member entered the roster.
+    pub(crate) members_since: BTreeMap<Incarnation, Time>,
     lives: Vec<Process>,
     by_incarnation: BTreeMap<Incarnation, usize>,
     /// The index of each node's latest incarnation.
@@ -177,6 +183,8 @@ impl Facts {
             launched: BTreeMap::new(),
             expired: BTreeSet::new(),
             strategies: Strategies::new(schedule, config.down_if_alone),
+            relayed: BTreeSet::new(),
+            members_since: BTreeMap::new(),
             lives: Vec::new(),
             by_incarnation: BTreeMap::new(),
             by_node: Vec::new(),
@@ -346,11 +354,33 @@ impl Facts {
         !self.mixed && self.envelope.free_of(self.at, whole, envelope::CLOCK)
     }
 
-    /// Whether `node` had no pause, clock fault or store fault within `span`.
+    /// Whether `node` had no pause, clock fault or store fault within `span`. A relayed driver also
+    /// needs a usable server for most of that time.
     #[must_use]
     pub fn sound(&self, node: NodeId, span: Duration) -> bool {
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::STORE;
         self.envelope.spared(self.at, span, classes, node)
+            && (!self.relayed.contains(&node)
+                || time_to_move(self, node, span).is_some_and(|moving| moving <= span / 2))
+    }
+
+    /// Whether this driver owns its context, or may still take it.
+    pub(crate) fn is_current(&self, driver: Incarnation) -> bool {
+        self.launched.get(&driver).is_some_and(|launched| {
+            let record = self.records.owners.get(&launched.context);
+            record.is_some_and(|record| match &record.value.owner {
+                Some(owner) => owner.driver == driver,
+                None => record.value.intent == launched.intent,
+            })
+        })
+    }
+
+    /// The time within which a store operation of this node has its outcome.
+    pub(crate) fn store_timeout(&self, node: NodeId) -> Duration {
+        match self.relayed.contains(&node) {
+            true => Route::timeout(&self.times),
+            false => self.times.store_call,
+        }
     }
 
     fn began(&mut self, at: Time, node: NodeId, name: &str, identity: &Identity, role: Role) {
@@ -471,6 +501,11 @@ impl Facts {
                 _ => None,
             });
             self.expired.extend(expired);
+            if self.kinds.contains(&Kind::Cluster) {
+                let members = self.roster().into_iter().flat_map(|roster| &roster.listed);
+                let since = |id| (id, self.members_since.get(&id).copied().unwrap_or(at));
+                self.members_since = members.map(|member| since(member.incarnation)).collect();
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod liveness;
 pub(crate) mod load;
 pub(crate) mod names;
 pub mod records;
+pub(crate) mod relay;
 pub mod report;
 pub(crate) mod shape;
 pub(crate) mod strategies;

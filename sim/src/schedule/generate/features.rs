@@ -1,6 +1,6 @@
 //! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, Livy's API, quotas, teams, warm spares and overload. A suite's weight for one is
-//! the percentage of runs that have it.
+//! that pass, Livy's API, quotas, teams, warm spares, overload and relayed drivers. A suite's weight
+//! for one is the percentage of runs that have it.
 
 use super::profile::Profile;
 use super::stream::Stream;
@@ -21,9 +21,10 @@ const LIVY: &str = "livy";
 const QUOTAS: &str = "quotas";
 const TEAMS: &str = "teams";
 const OVERLOAD: &str = "overload";
+const RELAY: &str = "relay";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 9] = [
-    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD, TEAMS,
+pub(super) const FEATURES: [&str; 10] = [
+    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD, TEAMS, RELAY,
 ];
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
@@ -68,6 +69,9 @@ pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool)
     }
     if has(OVERLOAD, 0) {
         super::overload::add(schedule, &mut Stream::of(seed, "loads"));
+    }
+    if has(RELAY, 20) {
+        super::relay::add(schedule, &mut Stream::of(seed, "driver access"));
     }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);

@@ -9,6 +9,7 @@ mod overload;
 pub mod profile;
 mod quotas;
 mod random_settings;
+mod relay;
 mod spares;
 mod strategies;
 mod stream;

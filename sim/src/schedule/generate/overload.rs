@@ -6,7 +6,7 @@ use crate::schedule::load::{CAPACITY, Capacity, LOAD, Load, LoadRequest};
 use crate::schedule::model::{Ask, At, Fault, FaultKind, Request, Schedule, Target};
 use crate::schedule::options::RESTART;
 
-const CONTEXTS_CREATED: At = At::from_secs(8);
+pub(super) const CONTEXTS_CREATED: At = At::from_secs(8);
 const LOAD_BEGINS: At = At::from_secs(12);
 /// The other requests and the faults of the run come later by so much.
 const UNDISTURBED: At = At::from_secs(28);

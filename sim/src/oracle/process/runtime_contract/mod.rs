@@ -212,7 +212,7 @@ impl PendingInputs {
     }
 
     fn is_served(&self, at: Time, node: NodeId, facts: &Facts) -> Result<(), Violation> {
-        let bound = facts.times.store_call.saturating_add(SOON);
+        let bound = facts.store_timeout(node).saturating_add(SOON);
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         let mut calls = self.calls.iter();
         let late = calls.find(|(_, (since, _))| at.since(*since) > bound);

@@ -1,0 +1,99 @@
+//! Drivers that reach the store through servers: core's `Route` and `Relay`, and what lies between
+//! them. Both backends use this model of their hosts.
+
+mod abuse;
+mod drivers;
+mod links;
+mod servers;
+
+pub(crate) use drivers::RouteHost;
+pub(super) use links::Links;
+pub(crate) use servers::RelayHost;
+pub(super) use servers::is_of_relay;
+
+use super::Env;
+use super::events::{Event, Life};
+use super::executor::Executor;
+use super::hosts::AttemptId;
+use crate::schedule::options::Abuse;
+use crate::trace::seen::Sink;
+use doyen_core::identity::Address;
+use doyen_core::time::Time;
+use links::{End, Frame, LinkIndex};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How often a deadline is checked while the process's clock is frozen.
+const POLL: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) enum RelayEvent {
+    /// The oldest frame on its way to this end is due.
+    Transmit(LinkIndex, End),
+    /// A process reads a frame.
+    Receive(Life, LinkIndex, Box<Frame>),
+    /// A driver's time for connecting is over.
+    ConnectTimeout(Life, LinkIndex),
+    /// A deadline of a route or a relay.
+    Step(Life),
+    /// A driver dials these servers.
+    Members(Life, BTreeSet<Address>),
+    /// This server has confirmed a driver's heartbeat.
+    Confirmed(Life, Address),
+    /// The credential of this attempt is misused.
+    Abuse(AttemptId, Abuse),
+}
+
+impl RelayEvent {
+    pub(super) const fn recipient(&self) -> Option<Life> {
+        match self {
+            Self::Receive(life, ..)
+            | Self::ConnectTimeout(life, _)
+            | Self::Step(life)
+            | Self::Members(life, _)
+            | Self::Confirmed(life, _) => Some(*life),
+            Self::Transmit(..) | Self::Abuse(..) => None,
+        }
+    }
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    pub(super) fn relay_event(&mut self, event: RelayEvent) {
+        match event {
+            RelayEvent::Transmit(link, to) => self.transmit_frames(link, to),
+            RelayEvent::Receive(life, link, frame) => match self.nodes[life.node].is_relayed() {
+                true => self.driver_receives(life, link, *frame),
+                false => self.server_receives(life, link, *frame),
+            },
+            RelayEvent::ConnectTimeout(life, link) => self.connect_timeout(life, link),
+            RelayEvent::Step(life) => {
+                self.with_route(life, |host, now| host.route.step(now));
+                self.with_relay(life, |host, now| host.relay.step(now));
+            }
+            RelayEvent::Members(life, members) => {
+                self.with_route(life, |host, _| host.route.set_members(&members));
+            }
+            RelayEvent::Confirmed(life, by) => {
+                self.with_route(life, |host, now| host.route.confirmed(now, &by));
+            }
+            RelayEvent::Abuse(attempt, abuse) => self.abuse(attempt, abuse),
+        }
+    }
+
+    fn plan_relay(&mut self, at: Time, event: RelayEvent) {
+        self.queue.push(at, Event::Relay(Box::new(event)));
+    }
+
+    /// Plans a step for this time of the process's clock, unless an earlier one is planned.
+    fn plan_step(&mut self, life: Life, deadline: Option<Time>) {
+        let Some(deadline) = deadline else { return };
+        let node = &mut self.nodes[life.node];
+        let at = node.clock.when(deadline);
+        let at = at.unwrap_or(self.now.after(POLL)).max(self.now);
+        let planned = &mut node.process.relay_step;
+        if *planned <= self.now || at < *planned {
+            *planned = at;
+            self.plan_relay(at, RelayEvent::Step(life));
+        }
+    }
+}

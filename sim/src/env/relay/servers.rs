@@ -1,0 +1,203 @@
+//! The host of a server's [`Relay`]. Its store operations are the server's own: they meet the
+//! server's faults, and its admission measures them.
+
+use super::links::{Caller, End, Frame, LinkIndex};
+use crate::env::Env;
+use crate::env::callbacks::is_of_task;
+use crate::env::events::Life;
+use crate::env::executor::Executor;
+use crate::env::outputs::Response as Fate;
+use crate::env::store::Call;
+use crate::trace::seen::{Sink, TaskSeen};
+use doyen_core::identity::ClusterId;
+use doyen_core::input::{Input, Ticket};
+use doyen_core::jobs::relay::{AttemptId, Relay, RelayOutput, Request, Response};
+use doyen_core::records::layout::Layout;
+use doyen_core::records::ownership::UploadPolicy;
+use doyen_core::store::transaction::Change;
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The tickets of store calls for a driver's core begin here.
+const FIRST_TICKET: u64 = 1 << 60;
+/// Those of all others begin here, among the tickets that [`is_of_task`] accepts.
+const FIRST_TASK_TICKET: u64 = 5 << 60;
+
+/// Whether a relay made the store call with this ticket.
+pub(crate) const fn is_of_relay(ticket: Ticket) -> bool {
+    matches!(ticket.0 >> 60 << 60, FIRST_TICKET | FIRST_TASK_TICKET)
+}
+
+pub(crate) struct RelayHost {
+    pub(super) relay: Relay,
+    links: BTreeMap<LinkIndex, AttemptId>,
+    /// By the relay's tickets.
+    requests: BTreeMap<Ticket, OpenRequest>,
+    /// The request of each store call. The store may respond to one that also times out.
+    calls: BTreeMap<Ticket, Ticket>,
+    calls_made: u64,
+}
+
+struct OpenRequest {
+    attempt: AttemptId,
+    request: Request,
+    received: Time,
+    /// `None` if the credential is misused.
+    sender: Option<(LinkIndex, Ticket, Caller)>,
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    /// An event of a server's watch.
+    pub(in crate::env) fn notify_relay(&mut self, life: Life, change: &Change) {
+        self.with_relay(life, |host, now| host.relay.changed(now, change));
+    }
+
+    /// Takes the response to a store call of a relay.
+    pub(in crate::env) fn relay_answered(&mut self, life: Life, call: Ticket, input: Input) {
+        self.with_relay(life, |host, now| match (host.calls.remove(&call), input) {
+            (Some(ticket), Input::Committed { outcome, .. }) => {
+                host.relay.committed(now, ticket, outcome);
+            }
+            (Some(ticket), Input::Read { outcome, .. }) => {
+                host.relay.was_read(now, ticket, outcome);
+            }
+            _ => {}
+        });
+    }
+
+    pub(super) fn server_receives(&mut self, life: Life, link: LinkIndex, frame: Frame) {
+        match frame {
+            Frame::Hello(cluster, attempt) if self.open_session(life, &cluster, &attempt) => {
+                self.relay_host(life).links.insert(link, attempt);
+                self.send_frame(link, End::Driver, Frame::Welcome);
+            }
+            Frame::Hello(..) => self.close_link(link, End::Server),
+            Frame::Request(ticket, request, caller) => {
+                let attempt = self.relay_host(life).links[&link].clone();
+                self.request_relay(life, attempt, request, Some((link, ticket, caller)));
+            }
+            Frame::Close => self.with_relay(life, |host, _| {
+                if let Some(attempt) = host.links.remove(&link) {
+                    host.relay.close(&attempt);
+                }
+            }),
+            Frame::Welcome | Frame::Response(..) | Frame::Change(_) => {
+                unreachable!("no driver sends {frame:?}")
+            }
+        }
+    }
+
+    /// Returns whether the server accepts the credential, for which it needs the cluster's secret.
+    pub(super) fn open_session(
+        &mut self,
+        life: Life,
+        cluster: &ClusterId,
+        attempt: &AttemptId,
+    ) -> bool {
+        let node = &mut self.nodes[life.node];
+        if node.process.cluster.as_ref() != Some(cluster) {
+            return false;
+        }
+        let host = node.process.relay.get_or_insert_with(|| {
+            let (layout, times) = (Layout::new(cluster), node.config.times());
+            Box::new(RelayHost {
+                relay: Relay::new(layout, times, UploadPolicy::Protected),
+                links: BTreeMap::new(),
+                requests: BTreeMap::new(),
+                calls: BTreeMap::new(),
+                calls_made: 0,
+            })
+        });
+        host.relay.open(attempt);
+        true
+    }
+
+    pub(super) fn request_relay(
+        &mut self,
+        life: Life,
+        attempt: AttemptId,
+        request: Request,
+        sender: Option<(LinkIndex, Ticket, Caller)>,
+    ) {
+        let open = OpenRequest {
+            attempt,
+            request,
+            received: self.now,
+            sender,
+        };
+        self.with_relay(life, |host, now| {
+            let ticket = host.relay.request(now, &open.attempt, open.request.clone());
+            host.requests.insert(ticket, open);
+        });
+    }
+
+    /// Calls the relay of a process, if it has one, and carries out its outputs.
+    pub(super) fn with_relay(&mut self, life: Life, call: impl FnOnce(&mut RelayHost, Time)) {
+        let node = &mut self.nodes[life.node];
+        let Some(host) = &mut node.process.relay else {
+            return;
+        };
+        call(host, node.clock.read(self.now));
+        while let Some(output) = self.relay_host(life).relay.poll_output() {
+            match output {
+                RelayOutput::Commit(ticket, transaction) => {
+                    self.call_for(life, ticket, |call| Call::Commit(call, transaction));
+                }
+                RelayOutput::Read(ticket, query) => {
+                    self.call_for(life, ticket, |call| Call::Read(call, query));
+                }
+                RelayOutput::Respond(ticket, response) => self.respond_to(life, ticket, response),
+                RelayOutput::Notify(attempt, change) => self.notify_driver(life, &attempt, &change),
+                other => unreachable!("{other:?} needs private uploads, which are not simulated"),
+            }
+        }
+        let deadline = self.relay_host(life).relay.deadline();
+        self.plan_step(life, deadline);
+    }
+
+    /// Oracles see a transaction as its driver's.
+    fn call_for(&mut self, life: Life, request: Ticket, call: impl FnOnce(Ticket) -> Call) {
+        let host = self.relay_host(life);
+        let open = &host.requests[&request];
+        let (first, fate) = match open.sender {
+            Some((.., caller)) if !is_of_task(caller.ticket) => (FIRST_TICKET, caller.fate),
+            _ => (FIRST_TASK_TICKET, Fate::Delivered),
+        };
+        let by = Rc::new(open.attempt.identity());
+        host.calls_made += 1;
+        let ticket = Ticket(first + host.calls_made);
+        host.calls.insert(ticket, request);
+        self.call_store_as(life.node, by, call(ticket), fate);
+    }
+
+    fn respond_to(&mut self, life: Life, ticket: Ticket, response: Response) {
+        let open = self.relay_host(life).requests.remove(&ticket);
+        let open = open.expect("a request has one response");
+        let seen = TaskSeen::RelayResponded {
+            attempt: &open.attempt,
+            request: &open.request,
+            received: open.received,
+            is_abuse: open.sender.is_none(),
+            response: &response,
+        };
+        self.sink.task_seen(self.now, &seen);
+        if let Some((link, ticket, _)) = open.sender {
+            self.send_frame(link, End::Driver, Frame::Response(ticket, response));
+        }
+    }
+
+    fn notify_driver(&mut self, life: Life, attempt: &AttemptId, change: &Change) {
+        (self.sink).task_seen(self.now, &TaskSeen::RelayNotified { attempt, change });
+        let links = self.relay_host(life).links.iter();
+        let links = links.filter_map(|(link, of)| (of == attempt).then_some(*link));
+        for link in links.collect::<Vec<_>>() {
+            self.send_frame(link, End::Driver, Frame::Change(change.clone()));
+        }
+    }
+
+    fn relay_host(&mut self, life: Life) -> &mut RelayHost {
+        let host = self.nodes[life.node].process.relay.as_mut();
+        host.expect("the server has accepted a driver")
+    }
+}
