@@ -495,6 +495,10 @@ mod catalogue {
         /// The oldest waiting job gets the slot, whoever had the last one (Q6).
         QueueIgnoresUsers "queue-ignores-users" ["fair_turns"],
 
+        // Large sites
+        /// A new holder checks the limits against the contexts that it has read so far (S9).
+        CountsContextsReadSoFar "counts-contexts-read-so-far" ["sane_records"],
+
         // Drivers that reach the store through servers
         /// A driver gets the `cluster` record with the secret (V2).
         RelayShowsSecret "relay-shows-secret" ["driver_confinement"],

@@ -27,8 +27,8 @@ const SHRINK_RUNS_MAX: u32 = 600;
 
 /// The suites that are searched, in order: the default one, large clusters, isolated drivers, rare
 /// situations, gossip floods, the other downing strategies, quotas, warm spares, relayed drivers,
-/// overload and teams.
-const SUITES: [&str; 11] = [
+/// overload, teams and contexts in several pages.
+const SUITES: [&str; 12] = [
     "",
     include_str!("../../../suites/crowds.toml"),
     include_str!("../../../suites/drivers.toml"),
@@ -40,6 +40,7 @@ const SUITES: [&str; 11] = [
     include_str!("../../../suites/relay.toml"),
     include_str!("../../../suites/overload.toml"),
     include_str!("../../../suites/teams.toml"),
+    include_str!("../../../suites/pages.toml"),
 ];
 
 /// How a bug was found.
