@@ -156,7 +156,7 @@ async fn describe_listed(
     for _ in 0..TRIES {
         match describe(service, client, report).await {
             Err(error @ (Error::Internal(_) | Error::Unavailable { .. })) => {
-                damage = error.to_string()
+                damage = error.to_string();
             }
             other => return other,
         }
