@@ -514,8 +514,8 @@ mod catalogue {
         RelayTrustsResultName "relay-trusts-result-name" ["driver_confinement"],
         /// The current version of `owner` is a fence for any attempt of the context (V3).
         RelayTakesAnyFence "relay-takes-any-fence" ["driver_confinement"],
-        /// A write whose guard is out of date is denied instead of refused (V3).
-        RelayDeniesStaleGuard "relay-denies-stale-guard" ["transparent_relay"],
+        /// A server that has not read `owner` yet denies a write instead of reading it (V3).
+        RelayDeniesNewcomer "relay-denies-newcomer" ["transparent_relay"],
         /// Any job in the history counts as the context's own (V4).
         RelayProvesAnyJob "relay-proves-any-job" ["driver_confinement"],
         /// An attempt that has ended still reads its context's records (V4).

@@ -178,6 +178,9 @@ impl Sink for Judge<'_> {
         if let TaskSeen::RouteStarted { node } = seen {
             self.facts.relayed.insert(*node);
         }
+        if let TaskSeen::RelayFlooded { node } = seen {
+            self.facts.flooding.insert(*node);
+        }
         self.facts.load.observe(at, seen);
         self.tracker.task_seen(seen);
         if self.violation.is_none() {

@@ -399,6 +399,11 @@ pub enum TaskSeen<'a> {
         /// Its node.
         node: NodeId,
     },
+    /// The code of such a driver's context floods the servers.
+    RelayFlooded {
+        /// The driver's node.
+        node: NodeId,
+    },
     /// Such a driver has connected to another server than before.
     RouteMoved {
         /// Its node.

@@ -195,6 +195,7 @@ fn commit(env: &mut Env<'_>, made: &Transaction, write: &Write, found: Option<&S
         Some(found) => found.records.get(key).map(Arc::as_ref),
         None => env.evidence.record(env.scope, key),
     };
+    planted!(RelayDeniesNewcomer if record(&env.scope.owner).is_none() => return Err(Denial::NotOwner));
     match write.check(env.scope, env.evidence.store_time(env.now), record) {
         Ok(()) => Ok(Step::Commit(made.clone())),
         Err(_) if found.is_none() => Ok(Step::Read(match write {
@@ -203,7 +204,6 @@ fn commit(env: &mut Env<'_>, made: &Transaction, write: &Write, found: Option<&S
         })),
         // The store would have said so at the moment of the read.
         Err(Obstacle::Version(operation)) => {
-            planted!(RelayDeniesStaleGuard => return Err(Denial::NotOwner));
             let refused = CommitOutcome::Refused { operation };
             Ok(Step::Done(Response::Commit(refused)))
         }

@@ -9,7 +9,7 @@ use crate::env::executor::Executor;
 use crate::env::hosts;
 use crate::env::random::Random;
 use crate::schedule::options::Abuse;
-use crate::trace::seen::{Phase, Sink};
+use crate::trace::seen::{Phase, Sink, TaskSeen};
 use doyen_core::identity::ContextId;
 use doyen_core::jobs::relay::{AttemptId, ObjectAccess, Request};
 use doyen_core::records::context::{LifeRecord, Owner, OwnerRecord, ProcessId};
@@ -28,7 +28,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A flood lets its own context start first.
 const FLOOD_DELAY: Duration = Duration::from_secs(5);
-const FLOOD_READS: usize = 300;
+const FLOOD_READS: usize = 100;
 
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn plan_abuse(&mut self, id: hosts::AttemptId) {
@@ -62,7 +62,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let requests = match abuse {
             Abuse::Trespass => forger.trespass().into_iter().collect(),
-            Abuse::Flood => vec![forger.listing(&attempt.context); FLOOD_READS],
+            Abuse::Flood => {
+                (self.sink).task_seen(self.now, &TaskSeen::RelayFlooded { node });
+                vec![forger.listing(&attempt.context); FLOOD_READS]
+            }
         };
         if let Some(server) = forger.pick(servers)
             && self.open_session(server, &cluster.id, &attempt)

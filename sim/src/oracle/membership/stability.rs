@@ -2,7 +2,8 @@
 //! or downed, the singleton stays where it is, and no process reports a store outage.
 //!
 //! Assumes a quiet period as long as membership may take to converge. Starts and graceful leaves
-//! end a quiet period. Rules R, S1, S5.
+//! end a quiet period. A driver whose own context floods the servers is exempt.
+//! Rules R, S1, S5.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::Change;
@@ -40,7 +41,7 @@ impl Oracle for Stability {
                 node,
                 output: Output::Event(event),
             } => {
-                let moves = moves(event);
+                let moves = moves(event) && !facts.flooding.contains(node);
                 ensure!(
                     NAME,
                     at,

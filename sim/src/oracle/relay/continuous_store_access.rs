@@ -3,8 +3,8 @@
 //! operations fail only for the time of moving, and a lease with room for that never expires, also
 //! under load.
 //!
-//! Assumes that no fault hits the driver itself, and that no link or store is slow or lossy. Rules
-//! V5, V6.
+//! Assumes that no fault hits the driver itself, that its context does not flood, and that no link or
+//! store is slow or lossy. Rules V5, V6.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -12,13 +12,11 @@ use crate::oracle::support::relay::time_to_move;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen, TaskSeen};
-use doyen_core::identity::Incarnation;
 use doyen_core::input::Input;
-use doyen_core::jobs::relay::Response;
 use doyen_core::output::{Effect, Output};
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_core::time::Time;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const NAME: &str = "continuous_store_access";
 
@@ -26,8 +24,6 @@ const NAME: &str = "continuous_store_access";
 #[derive(Debug, Default)]
 pub(crate) struct ContinuousStoreAccess {
     drivers: BTreeMap<NodeId, Driver>,
-    /// The attempts whose own abuse has filled their share of a queue.
-    throttled: BTreeSet<Incarnation>,
 }
 
 #[derive(Debug)]
@@ -58,7 +54,7 @@ impl Oracle for ContinuousStoreAccess {
         };
         let has_failed = driver.observe(at, seen);
         let id = process.identity.incarnation;
-        if !facts.is_current(id) || self.throttled.contains(&id) {
+        if !facts.is_current(id) {
             return Ok(());
         }
         if let Some(since) = driver.failing.filter(|_| has_failed) {
@@ -91,24 +87,13 @@ impl Oracle for ContinuousStoreAccess {
     }
 
     fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
-        match seen {
-            TaskSeen::RouteStarted { node } => {
-                let driver = Driver {
-                    served: at,
-                    failing: None,
-                    lease: None,
-                };
-                self.drivers.insert(*node, driver);
-            }
-            TaskSeen::RelayResponded {
-                attempt,
-                is_abuse: true,
-                response: Response::Unavailable(_),
-                ..
-            } => {
-                self.throttled.insert(attempt.driver);
-            }
-            _ => {}
+        if let TaskSeen::RouteStarted { node } = seen {
+            let driver = Driver {
+                served: at,
+                failing: None,
+                lease: None,
+            };
+            self.drivers.insert(*node, driver);
         }
         Ok(())
     }

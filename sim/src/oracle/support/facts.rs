@@ -132,6 +132,8 @@ pub struct Facts {
     pub(crate) load: LoadHistory,
     /// The drivers that reach the store through servers.
     pub(crate) relayed: BTreeSet<NodeId>,
+    /// Those of them whose own operations wait behind a flood of their context.
+    pub(crate) flooding: BTreeSet<NodeId>,
     /// When each member entered the roster.
     pub(crate) members_since: BTreeMap<Incarnation, Time>,
     lives: Vec<Process>,
@@ -184,6 +186,7 @@ impl Facts {
             expired: BTreeSet::new(),
             strategies: Strategies::new(schedule, config.down_if_alone),
             relayed: BTreeSet::new(),
+            flooding: BTreeSet::new(),
             members_since: BTreeMap::new(),
             lives: Vec::new(),
             by_incarnation: BTreeMap::new(),

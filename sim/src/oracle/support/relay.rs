@@ -26,7 +26,7 @@ pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Opt
         let joined = facts.members_since.get(&server.identity.incarnation);
         joined.is_some_and(|joined| at.since(*joined) >= settled) && is_spared(server.node)
     });
-    if facts.mixed || !has_member || !is_spared(driver) {
+    if facts.mixed || !has_member || !is_spared(driver) || facts.flooding.contains(&driver) {
         return None;
     }
     let recent = facts.envelope.troubles().iter();

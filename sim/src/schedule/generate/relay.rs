@@ -2,7 +2,7 @@
 //! that some servers launch. Some contexts misuse their credentials.
 
 use super::stream::Stream;
-use crate::schedule::load::CAPACITY;
+use crate::schedule::load::LOAD;
 use crate::schedule::model::{Ask, Request, Schedule, Target};
 use crate::schedule::options::{ABUSE, DRIVER_ACCESS};
 
@@ -13,14 +13,21 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             (server.rest).insert(DRIVER_ACCESS.to_owned(), "servers".into());
         }
     }
-    if !schedule.rest.contains_key(CAPACITY) {
+    let Some(loads) = (schedule.rest.get_mut(LOAD)).and_then(toml::Value::as_array_mut) else {
         for ask in &mut schedule.workload {
             if matches!(ask.what, Request::CreateContext { .. }) && stream.percent(25) {
                 ask.rest.insert(ABUSE.to_owned(), "trespass".into());
             }
         }
-    } else if stream.percent(40) {
-        let context = "noisy".to_owned();
+        return;
+    };
+    if stream.percent(60) {
+        return;
+    }
+    // Contexts flood in place of the user. They use up capacity that `sustained_goodput` counts on.
+    loads.remove(0);
+    for number in 1..=stream.between(1, 3) {
+        let context = format!("noisy{number}");
         let creation = Request::CreateContext { context };
         let mut creation = Ask::new(
             super::overload::CONTEXTS_CREATED,

@@ -173,7 +173,7 @@ impl Site {
                 self.relay.was_read(self.now, ticket, outcome);
             }
             RelayOutput::Scan(ticket, _) => {
-                self.relay.scanned(self.now, ticket, self.scanned.clone())
+                self.relay.scanned(self.now, ticket, self.scanned.clone());
             }
             other => panic!("{other:?}"),
         }
