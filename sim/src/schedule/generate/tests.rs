@@ -45,11 +45,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "7f71933586ab0f84",
+            "568a2c5143e627ba",
             "a918f207179d97aa",
             "d5869387cf0bf0e4",
             "d1e9da30e27bd3fd",
-            "07dbd4c87cd8d7e8"
+            "f6b424334d7ef4c4"
         ]
     );
 }
