@@ -47,8 +47,8 @@ pub(super) struct Options {
     /// The number of threads. Default: one for each core.
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
-    /// With --planted: CPU seconds to search for a bug in each of ten suites, the default one and
-    /// nine for rare situations.
+    /// With --planted: CPU seconds to search for a bug in each of eleven suites, the default one
+    /// and ten for rare situations.
     #[arg(
         long = "search-time",
         alias = "patience",
