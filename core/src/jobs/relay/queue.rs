@@ -11,6 +11,9 @@ use std::time::Duration;
 
 /// The writes of drivers' statuses that may be in flight beyond the window.
 const URGENT_MAX: usize = 16;
+/// The reads of one driver in flight. The window tolerates a slower store than admission does, so a
+/// driver that filled it with reads would have the server refuse its users.
+const READS_MAX: usize = 4;
 
 /// Whose turn an operation waits for.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +33,8 @@ struct Waiting<T> {
 pub(super) struct Queue<T> {
     window: Window,
     beyond_window: BTreeSet<Ticket>,
+    /// The reads in flight that took a turn, with their drivers. The window bounds their number.
+    reads: BTreeMap<Ticket, Incarnation>,
     waiting: BTreeMap<Ticket, Waiting<T>>,
     deadlines: BTreeSet<(Time, Ticket)>,
     /// These may still name an operation that has expired.
@@ -44,6 +49,7 @@ impl<T> Queue<T> {
         Self {
             window: Window::default(),
             beyond_window: BTreeSet::new(),
+            reads: BTreeMap::new(),
             waiting: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             urgent: VecDeque::new(),
@@ -116,6 +122,7 @@ impl<T> Queue<T> {
         timeout: Duration,
     ) {
         self.beyond_window.remove(&ticket);
+        self.reads.remove(&ticket);
         self.window.ended(now, ticket, has_responded, timeout);
     }
 
@@ -124,10 +131,19 @@ impl<T> Queue<T> {
     }
 
     fn next_in_turn(&mut self) -> Option<Ticket> {
-        while let Some(driver) = self.turns.pop_front() {
+        for _ in 0..self.turns.len() {
+            let driver = self.turns.pop_front()?;
             let mut flow = self.flows.remove(&driver).unwrap_or_default();
             drop_expired(&mut flow, &self.waiting);
-            let next = flow.pop_front();
+            let is_read =
+                (flow.front()).is_some_and(|first| self.waiting[first].access == Access::Read);
+            let reads = self.reads.values().filter(|reader| **reader == driver);
+            let must_wait = is_read && reads.count() >= READS_MAX;
+            planted!(RelayWithoutWindow => let must_wait = false);
+            let next = flow.pop_front_if(|_| !must_wait);
+            if let (Some(ticket), true) = (next, is_read) {
+                self.reads.insert(ticket, driver);
+            }
             if !flow.is_empty() {
                 self.flows.insert(driver, flow);
                 self.turns.push_back(driver);

@@ -7,6 +7,11 @@ fn read(number: u64) -> Request {
     Request::Read(Query::keys([job_key(number)]))
 }
 
+fn report() -> Request {
+    let key = layout().report(context(OWN).as_str(), "progress");
+    Request::Commit(transaction().delete_any(key))
+}
+
 fn renewal(number: u64) -> Request {
     Request::Commit(status(number, &life(number)))
 }
@@ -29,9 +34,23 @@ impl Site {
 }
 
 #[test]
+fn a_driver_has_four_reads_in_flight_and_its_neighbour_does_not_wait_for_them() {
+    let mut site = Site::new();
+    let mut in_flight = site.send(OWN, &read(OWN), 200);
+    assert_eq!(in_flight.len(), 4);
+    assert_eq!(site.send(OTHER, &read(OTHER), 1).len(), 1);
+    site.carry_out(in_flight.remove(0));
+    assert!(matches!(
+        site.outputs()[..],
+        [RelayOutput::Respond(..), RelayOutput::Read(..)]
+    ));
+}
+
+#[test]
 fn a_neighbour_of_a_flood_waits_for_one_turn() {
     let mut site = Site::new();
-    let in_flight = site.send(OWN, &read(OWN), 200);
+    site.read([]);
+    let in_flight = site.send(OWN, &report(), 199);
     assert_eq!(site.send(OTHER, &read(OTHER), 1), []);
     for output in in_flight.into_iter().take(2) {
         site.carry_out(output);
@@ -44,7 +63,7 @@ fn a_neighbour_of_a_flood_waits_for_one_turn() {
 fn a_lease_passes_a_full_queue_but_only_one_of_a_driver_and_16_in_all() {
     let mut site = Site::new();
     site.read([]);
-    assert!(!site.send(OWN, &read(OWN), REQUESTS_MAX).iter().any(is_busy));
+    assert!(!site.send(OWN, &report(), REQUESTS_MAX).iter().any(is_busy));
     assert!(is_busy(&site.send(OWN, &read(OWN), 1)[0]));
     let sent = site.send(OWN, &renewal(OWN), 2);
     assert!(matches!(sent[0], RelayOutput::Commit(..)) && is_busy(&sent[1]));
