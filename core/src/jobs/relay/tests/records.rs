@@ -7,6 +7,7 @@ use crate::records::job::{JobError, JobRefusal, JobState, Payload};
 use crate::records::layout::cluster_key;
 use crate::records::long_lived::create_final;
 use crate::records::reports::Segment;
+use crate::store::transaction::TRANSACTION_BYTES_MAX;
 use crate::wire::Message;
 use std::time::Duration;
 
@@ -85,6 +86,18 @@ fn a_query_outside_the_scope_is_denied_without_a_read() {
 }
 
 #[test]
+fn a_query_for_too_many_records_is_denied_without_a_read() {
+    let mut site = Site::new();
+    let jobs = |count| (1..=count).map(|number| layout().job(&context(OWN), &job_id(number)));
+    let logs = [OWN, 3].map(|number| layout().log(job_id(number).as_str()));
+    for query in [Query::keys(jobs(521)), Query::keys(logs)] {
+        assert_denied(&site.ask(Request::Read(query)), "so much at once");
+    }
+    assert_eq!(site.reads, 0);
+    assert_eq!(site.read(jobs(520)).records.len(), 1);
+}
+
+#[test]
 fn a_read_shows_no_secret_and_no_foreign_result() {
     let mut site = Site::new();
     let roster = crate::records::cluster::Roster::default();
@@ -138,6 +151,7 @@ fn only_the_forms_that_drivers_make_are_committed() {
         (transaction(), FORM),
         (named("x".repeat(129)), FORM),
         (named("\0".into()), FORM),
+        (named("restore/1".into()), FORM),
         (put_job(&json!("x".repeat(300_000)), 0), FORM),
         (fenced(OWN).put_any(job_key(OWN), record.clone()), FORM),
         (
@@ -303,6 +317,8 @@ fn logs_and_reports_are_of_the_own_context_and_well_formed() {
     }
     let progress = layout().report(context(OWN).as_str(), "progress");
     site.denies(create(progress.clone(), &log(0, 1)), "segments are damaged");
+    let huge = json!({"attempt": INTENT, "x": "x".repeat(TRANSACTION_BYTES_MAX - 1_024)});
+    site.denies(create(progress.clone(), &huge), "too large");
     site.commits(create(progress.clone(), &json!({"attempt": INTENT})));
     site.commits(transaction().delete_any(progress));
 }
