@@ -311,7 +311,10 @@ impl<D: Decider> Task<D> {
             }
             Output::Event(event) => {
                 events::log(&event, &self.mechanism.identity);
-                self.make_view();
+                // All events of one input show the same state.
+                if self.view_due {
+                    self.make_view();
+                }
                 // Nobody may be listening.
                 let _ = self.events.send(event);
             }
