@@ -8,7 +8,7 @@ async fn a_request_sets_only_what_the_submission_does_not_act_on() {
     // Without Spark, a request that is accepted fails at its launch.
     let site = format!(
         "{THROUGH_SERVERS}doyen.locks.default.fixed {{ \"spark.submit.deployMode\" = cluster }}\n\
-         doyen.cluster-mode.allowed-settings = [\"spark.myapp.\"]\n\
+         doyen.cluster-mode.allowed-settings = [\"spark.myapp.\", \"s3a://bucket\"]\n\
          spark.context-settings.spark.home = /nowhere\n"
     );
     let cluster = cluster_with(1, &site).await;
@@ -21,6 +21,8 @@ async fn a_request_sets_only_what_the_submission_does_not_act_on() {
             "spark.kubernetes.authenticate.submission.oauthTokenFile",
             "/etc/doyen/password",
         ),
+        ("spark.files", "s3a://bucket-of-doyen/*"),
+        ("spark.files", "hdfs://127.0.0.1:1/a"),
         ("hadoop.fs.hdfs.impl", "org.example.Own"),
         ("spark.master", "k8s://http://127.0.0.1:1"),
         ("spark.app.name", "${env:HOME}"),

@@ -77,7 +77,8 @@ pub(super) const KEYS: &[KeyDoc] = &[
         Kind::Any,
         "[]",
         "Further Spark settings that users who are locked to cluster mode may set, with \
-         doyen.driver-access = servers. A name that ends with a dot covers all that begin with it.",
+         doyen.driver-access = servers. A name that ends with a dot covers all that begin with it. \
+         An entry such as s3a://bucket lets them name any file of that file system.",
     ),
 ];
 

@@ -45,14 +45,15 @@ const HARMLESS: &[&str] = &[
     "spark.yarn.queue",
     "spark.yarn.tags",
 ];
-/// Lists of URIs, which may name files of these file systems.
+/// Lists of URIs. The submission reads them with the server's identity, and copies to the job what
+/// is not in the default file system.
 const FILE_LISTS: [&str; 4] = [
     "spark.archives",
     "spark.files",
     "spark.jars",
     "spark.submit.pyFiles",
 ];
-const REMOTE: [&str; 5] = ["hdfs://", "s3a://", "gs://", "abfs://", "abfss://"];
+const DEFAULT_FILE_SYSTEM: &str = "hdfs:///";
 /// The server builds Doyen's jars there.
 const JVM_DIR: &str = "doyen.jvm-dir";
 
@@ -74,8 +75,8 @@ pub(super) fn check(
         if !is_allowed {
             return Err(Error::SettingLocked(format!(
                 "the setting {} could make the server read its own files or run code, and you may \
-                 use only cluster mode: leave it out, upload files or name them by hdfs:// or \
-                 s3a://, or ask to have it added to {ALLOWED_SETTINGS}",
+                 use only cluster mode: leave it out, upload files or name them by hdfs:///PATH, \
+                 or ask to have the setting or its file system added to {ALLOWED_SETTINGS}",
                 cut(path, NAME_CHARS_MAX)
             )));
         }
@@ -85,7 +86,11 @@ pub(super) fn check(
 
 fn is_harmless(allowed: &[String], key: &str, text: &str) -> bool {
     let covers = |entry: &str| key == entry || (entry.ends_with('.') && key.starts_with(entry));
-    let is_remote = |uri: &str| REMOTE.iter().any(|scheme| uri.trim().starts_with(scheme));
+    let is_remote = |uri: &str| {
+        let root: String = uri.trim().split_inclusive('/').take(3).collect();
+        let is_root = |entry: &String| root.strip_suffix('/') == Some(entry.trim_end_matches('/'));
+        root == DEFAULT_FILE_SYSTEM || (root.contains("://") && allowed.iter().any(is_root))
+    };
     let is_listed = (HARMLESS
         .iter()
         .copied()
