@@ -33,7 +33,11 @@ async fn a_request_sets_only_what_the_submission_does_not_act_on() {
         assert_eq!(refused.code(), "setting-locked", "{}", refused.brief());
         assert!(refused.text().contains(setting.0), "{}", refused.brief());
     }
+    let tags = [("spark.yarn.tags", "etl, DOYEN_0_0_0_0")];
+    let refused = api.create_context("etl", &tags).await.unwrap();
+    assert!(refused.text().contains("Doyen's own"), "{}", refused.text());
     let harmless = [
+        ("spark.yarn.tags", "etl,doyen_team"),
         ("memory-per-node", "1g"),
         ("spark.sql.shuffle.partitions", "4"),
         ("spark.jars", "hdfs:///a.jar, s3a://bucket/b.jar"),

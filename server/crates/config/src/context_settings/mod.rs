@@ -12,6 +12,7 @@ use super::keys;
 use super::spark_settings::spark_key;
 use super::units::{duration, missing_unit};
 use doyen_core::config::switch;
+use doyen_core::jobs::application::Tag;
 use doyen_core::records::server_state;
 use doyen_support::text::cut;
 use serde_json::Value;
@@ -98,11 +99,25 @@ pub fn check(settings: &Flat<'_>) -> Result<(), SettingError> {
             _ if LIMITS.contains(&name) && !is_limit(value) => {
                 "off, or a duration above 0 such as 30m".to_owned()
             }
+            _ if imitates_tag(name, value) => {
+                "tags that do not have the form of Doyen's own, doyen_N_N_N_N".to_owned()
+            }
             _ => continue,
         };
         return Err(SettingError::invalid(name, value, expected));
     }
     Ok(())
+}
+
+/// YARN keeps tags in lower case and without order, so a server could not tell which is its own.
+fn imitates_tag(name: &str, value: &Value) -> bool {
+    let is_tags = spark_key(name).is_some_and(|found| found.key == "spark.yarn.tags");
+    let has_tag = |text: &str| {
+        let mut words = text.split(|c: char| c == ',' || c <= ' ' || c.is_whitespace());
+        words.any(|word| word.to_lowercase().parse::<Tag>().is_ok())
+    };
+    let items = value.as_array().into_iter().flatten().chain([value]);
+    is_tags && items.filter_map(Value::as_str).any(has_tag)
 }
 
 /// A warning, with the setting's name, if it is accepted but probably does not do what was meant.
