@@ -1,10 +1,13 @@
 //! This server's view of the cluster, and its health.
 
-use super::{Error, Service, contexts};
+use super::contexts::{self, Listed};
+use super::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::view::ClusterView;
 use doyen_runtime::store::Reach;
+use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The view has only about 64 bytes of the name of a driver's context.
@@ -42,22 +45,28 @@ pub async fn view(service: &Service, caller: &Caller) -> Result<ClusterView, Err
     if has_drivers && !caller.has(Permission::AllUsers) {
         // This must also work without the store, and then names no context.
         let contexts = contexts::visible(service, caller).await.unwrap_or_default();
+        let names = ShownNames::of(&contexts);
         for member in &mut view.members {
-            member.context.take_if(|shown| {
-                !contexts
-                    .iter()
-                    .any(|context| is_shown_as(&context.record.name, shown))
-            });
+            member.context.take_if(|shown| names.find(shown).is_none());
         }
     }
     Ok(view)
 }
 
-/// Whether the view shows the context of this stored name so.
-pub fn is_shown_as(stored: &str, shown: &str) -> bool {
-    match shown.len() < CUT_NAME_BYTES_MIN {
-        true => stored == shown,
-        false => stored.starts_with(shown),
+/// Finds contexts by the names that the view shows, which may be cut.
+pub struct ShownNames<'a>(BTreeMap<&'a str, &'a Listed>);
+
+impl<'a> ShownNames<'a> {
+    pub fn of(contexts: &'a [Listed]) -> Self {
+        let named = |context: &'a Listed| (context.record.name.as_str(), context);
+        Self(contexts.iter().map(named).collect())
+    }
+
+    pub fn find(&self, shown: &str) -> Option<&'a Listed> {
+        let from = (Bound::Included(shown), Bound::Unbounded);
+        let (&stored, &context) = self.0.range::<str, _>(from).next()?;
+        let is_cut = shown.len() >= CUT_NAME_BYTES_MIN && stored.starts_with(shown);
+        (stored == shown || is_cut).then_some(context)
     }
 }
 

@@ -11,7 +11,7 @@ use doyen_core::identity::{Address, Identity, Role};
 use doyen_core::output::{ClusterEvent, TakenBy};
 use doyen_core::view::{ClusterView, MemberView};
 use doyen_service::Error;
-use doyen_service::cluster::{self, is_shown_as};
+use doyen_service::cluster::{self, ShownNames};
 use doyen_service::contexts::Listed;
 use maud::{Markup, html};
 
@@ -128,11 +128,10 @@ fn servers(app: &App, view: &ClusterView) -> Markup {
 }
 
 fn drivers(view: &ClusterView, contexts: &[Listed], caller: &Caller) -> Markup {
+    let names = ShownNames::of(contexts);
     let drivers = view.members.iter().filter_map(|member| {
         let name = member.context.as_deref()?;
-        let mut candidates = contexts.iter();
-        let found = candidates.find(|context| is_shown_as(&context.record.name, name));
-        let context = match found {
+        let context = match names.find(name) {
             Some(context) => contexts::link(context),
             None if caller.has(Permission::AllUsers) => text(name),
             None => return None,
