@@ -311,8 +311,15 @@ impl<D: Decider> Task<D> {
             }
             Output::Event(event) => {
                 events::log(&event, &self.mechanism.identity);
-                // All events of one input show the same state.
-                if self.view_due {
+                // All events of one input show the same state. Those of contexts change no member,
+                // and a large site has many of them.
+                let is_of_context = matches!(
+                    event,
+                    ClusterEvent::AttemptEnded { .. }
+                        | ClusterEvent::SpareTaken { .. }
+                        | ClusterEvent::SpareMissed { .. }
+                );
+                if self.view_due && !is_of_context {
                     self.make_view();
                 }
                 // Nobody may be listening.
