@@ -96,6 +96,8 @@ pub(super) fn remedy(error: &DbError) -> Option<String> {
         "`max_connections` or the `CONNECTION LIMIT` of the role or database"
     } else if error.message().contains("max_client_conn") {
         "PgBouncer's `max_client_conn`"
+    } else if error.message().contains("client connections exceeded") {
+        "PgBouncer's `max_db_client_connections` or `max_user_client_connections`"
     } else {
         return None;
     };
