@@ -1,15 +1,17 @@
 //! The holder of many contexts: what it reads before it decides, and at rest (rules S9, S10).
 
-use super::fixtures::{context_id, creation, deletion, is_running};
+use super::fixtures::{context_id, creation, deletion, driver, is_running};
 use super::world::{World, config, layout, ms, s, secs};
 use crate::identity::{Address, Identity, Incarnation};
 use crate::input::{Input, LinkEvent};
+use crate::output::Effect;
 use crate::records::Rest;
 use crate::records::call::{CallOperation, CallOutcome, CallState};
 use crate::records::context::{ContextState, DriverPhase, IntentNumber, LifeRecord, NameRecord};
 use crate::store::encode;
 use crate::store::transaction::{Change, Query, Transaction, TransactionId};
 use crate::wire::Message;
+use std::collections::BTreeSet;
 
 /// The number of an operation that no context of a site has.
 const CALL: u64 = 100_000;
@@ -195,6 +197,25 @@ fn c8_a_flood_of_events_is_read_in_parts() {
         world.queries.iter().map(|query| query.keys.len()).max(),
         Some(1_024)
     );
+}
+
+#[test]
+fn e3_many_disconnected_drivers_are_all_checked_but_not_at_once() {
+    let mut world = site(999, 1_000, "{}");
+    world.tell(Input::Link(LinkEvent::Down { peer: driver() }));
+    world.forget();
+    world.takes_office(&s(2));
+    let mut checked = BTreeSet::new();
+    for _ in 0..40 {
+        assert!(world.effects.len() <= 64, "{}", world.effects.len());
+        for effect in world.effects.drain(..) {
+            if let Effect::Verify { context, .. } = effect {
+                assert!(checked.insert(context));
+            }
+        }
+        world.pass(ms(50));
+    }
+    assert_eq!(checked.len(), 999);
 }
 
 #[test]

@@ -13,6 +13,7 @@
 //! | ended | – | ends its jobs, then the context: see `ending` |
 
 use super::calls::{ended_with, next_intent};
+use super::checks::Checks;
 use super::restart::note_ready;
 use super::{Contacts, Progress, Supervisor, SupervisorOp, VERIFY_EVERY};
 use crate::identity::{ContextId, Identity};
@@ -335,7 +336,12 @@ impl Supervisor {
         } else {
             node.now().after(VERIFY_EVERY)
         };
-        let due = verify_at.unwrap_or(first);
+        let mut due = verify_at.unwrap_or(first);
+        let has_turn = self.local(id).check_turn == Some(due) && Checks::is_open(due, node.now());
+        if node.now() >= due && !has_turn {
+            due = self.checks.turn(node.now());
+            self.local(id).check_turn = Some(due);
+        }
         if node.now() >= due {
             self.local(id).verify_at = Some(node.now().after(self.verify_interval(id)));
             if let Some(owner) = &owner {

@@ -9,6 +9,7 @@
 
 mod agenda;
 mod calls;
+mod checks;
 mod cleanup;
 mod contexts;
 mod ending;
@@ -65,6 +66,7 @@ pub(crate) struct Supervisor {
     view: View,
     locals: BTreeMap<ContextId, Progress>,
     agenda: agenda::Agenda,
+    checks: checks::Checks,
     /// Calls whose decision is being committed, with the context's name if the decision changes it.
     busy_calls: BTreeMap<CallId, Option<String>>,
     /// Calls whose decision was not committed, with the earliest time of the retry.

@@ -26,6 +26,8 @@ pub(super) struct Progress {
     pub(super) placed: Option<IntentNumber>,
     pub(super) delegation: Option<Delegation>,
     pub(super) verify_at: Option<Time>,
+    /// The turn of its latest check.
+    pub(super) check_turn: Option<Time>,
     pub(super) kill_at: Option<Time>,
     /// The driver, declared lost, whose kill this holder has requested.
     pub(super) killed: Option<Incarnation>,
