@@ -1,7 +1,7 @@
 //! What the store promises, on healthy servers, and what it refuses.
 
 use super::support::{
-    SOON, commit_at_last, create, patient, record, refused, servers, start, store, told,
+    SOON, commit_at_last, create, patient, record, refused, servers, snapshot, start, store, told,
     transaction,
 };
 use doyen::store::zookeeper::{Login, Scheme, Watched, ZooKeeperOptions, ZooKeeperStore};
@@ -133,6 +133,39 @@ async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
             let next = tokio::time::timeout(SOON, changes.next()).await;
             assert_eq!(next.unwrap(), Some(of(key)));
         }
+    }
+}
+
+#[tokio::test]
+async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
+    needs!(Java);
+    let servers = servers(1).await;
+    let [writer, reader] = [(); 2].map(|()| patient(&servers.connection_string(), "large"));
+    let folder = Key::new("c/1/many");
+    let key = |number: u32| folder.child(&format!("{number:04}"));
+    let commit = async |made| {
+        let outcome = writer.commit(made).await;
+        assert!(
+            matches!(outcome, CommitOutcome::Committed { .. }),
+            "{outcome:?}"
+        );
+    };
+    commit_at_last(&writer, "c/1/many/last").await;
+    for first in (100..1_200).step_by(100) {
+        let start = transaction(&format!("t{first}"));
+        commit(
+            (first..first + 100).fold(start, |made, n| made.create(key(n), "{}".to_owned().into())),
+        )
+        .await;
+    }
+    for first in [100, 99, 98] {
+        for _ in 0..2 {
+            let page = snapshot(&reader, Query::default().with_page(folder.clone(), 2)).await;
+            let keys: Vec<_> = page.records.keys().cloned().collect();
+            assert_eq!(keys, [key(first), key(101)]);
+        }
+        // The number of names stays the same.
+        commit(create(&format!("s{first}"), key(first - 1).as_str()).delete_any(key(first))).await;
     }
 }
 

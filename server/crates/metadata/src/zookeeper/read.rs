@@ -1,7 +1,8 @@
 //! A query as a barrier round: `sync`, then reads behind it on the same connection (rule B2).
 
+use super::children::Names;
 use super::clock;
-use super::node::{decode, record_name};
+use super::node::decode;
 use super::session::Link;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{
@@ -66,28 +67,28 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     let paths: Vec<String> = folders.iter().map(|key| link.root.folder(key)).collect();
     let lists: Vec<_> = paths
         .iter()
-        .map(|path| link.client.list_children(path))
+        .map(|path| link.children.list(&link.client, path))
         .collect();
     barrier.await?;
     for found in single.await {
         snapshot.add(found?);
     }
     link.view.keep(asked, &snapshot.records);
-    let mut children: BTreeMap<&Key, Vec<String>> = BTreeMap::new();
+    let mut children: BTreeMap<&Key, Names> = BTreeMap::new();
     for (folder, list) in folders.into_iter().zip(join_all(lists).await) {
-        children.insert(folder, names(list)?);
+        children.insert(folder, list?);
     }
     // Together: several folders and a page need not cost a round trip each.
     let mut keys = Vec::new();
     for folder in &query.folders {
-        let names = children.get(folder).map_or(&[][..], Vec::as_slice);
+        let names = children.get(folder).map_or(&[][..], Names::as_ref);
         keys.extend(whole(folder, names)?);
     }
     let pages = async {
         let mut room = PageRoom::default();
         let mut found = Snapshot::default();
         for (folder, page) in &query.pages {
-            let names = children.get(folder).map_or(&[][..], Vec::as_slice);
+            let names = children.get(folder).map_or(&[][..], Names::as_ref);
             part(link, folder, page, names, &mut room, &mut found).await?;
         }
         Ok(found)
@@ -96,19 +97,6 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     snapshot.join(&pages);
     snapshot.more = pages.more;
     Ok(snapshot)
-}
-
-/// The names of the records of a folder, in order; a folder that is not there has none.
-fn names(list: Result<Vec<String>, Error>) -> Result<Vec<String>, ReadError> {
-    let list = match list {
-        Ok(list) => list,
-        Err(Error::NoNode) => return Ok(Vec::new()),
-        Err(error) => return Err(error.into()),
-    };
-    let records = list.iter().filter_map(|name| record_name(name));
-    let mut names: Vec<String> = records.map(str::to_owned).collect();
-    names.sort_unstable();
-    Ok(names)
 }
 
 /// The keys of a folder that is read whole.

@@ -6,6 +6,7 @@
 //! than [`RECONNECT_MAX`] is ended for a new client: nothing of ours hangs on a session, and the
 //! crate's pauses grow to seconds.
 
+use super::children::Children;
 use super::clock::{StoreClock, stamp};
 use super::node::{CLOCK, Root, STORE};
 use super::together::Together;
@@ -70,6 +71,7 @@ pub(super) struct Link {
     pub(super) refusal: Arc<Refusal>,
     pub(super) view: Arc<View>,
     pub(super) together: Together,
+    pub(super) children: Children,
     is_closed: bool,
 }
 
@@ -218,6 +220,7 @@ impl Session {
             folders: Arc::clone(&self.folders),
             refusal: Arc::clone(&self.refusal),
             together: Together::default(),
+            children: Children::default(),
             is_closed: self.options.login.is_some(),
         };
         if matches!(&*self.state.borrow(), State::Away { .. }) {

@@ -1,0 +1,73 @@
+//! The names in a folder. ZooKeeper lists only whole folders, so those of a large folder are kept,
+//! and each of its pages costs a `stat` while it is unchanged.
+
+use super::node::record_name;
+use futures_util::FutureExt;
+use hashlink::LruCache;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use zookeeper_client::{Client, Error, Stat};
+
+/// A smaller folder is listed in less time than a second round trip takes.
+const KEPT_NAMES: RangeInclusive<usize> = 1_001..=20_000;
+const KEPT_FOLDERS: usize = 8;
+
+/// The names of records, in order.
+pub(super) type Names = Arc<[String]>;
+
+/// By path. A node's `stat` changes with each child that is created or deleted.
+type Kept = LruCache<String, (Stat, Names)>;
+
+pub(super) struct Children(Mutex<Kept>);
+
+impl Default for Children {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(KEPT_FOLDERS)))
+    }
+}
+
+impl Children {
+    /// Sends its first request at once. A folder that does not exist has no names.
+    pub(super) fn list<'a>(
+        &'a self,
+        client: &'a Client,
+        path: &'a str,
+    ) -> impl Future<Output = Result<Names, Error>> + Send + 'a {
+        let fetch = move || {
+            client
+                .get_children(path)
+                .map(move |listed| self.keep(path, listed))
+        };
+        let Some((known, names)) = self.kept().get(path).cloned() else {
+            return fetch().left_future();
+        };
+        let stat = client.check_stat(path);
+        let checked = async move {
+            match stat.await? == Some(known) {
+                true => Ok(names),
+                false => fetch().await,
+            }
+        };
+        checked.right_future()
+    }
+
+    fn keep(&self, path: &str, listed: Result<(Vec<String>, Stat), Error>) -> Result<Names, Error> {
+        self.kept().remove(path);
+        let (nodes, stat) = match listed {
+            Err(Error::NoNode) => return Ok(Names::default()),
+            other => other?,
+        };
+        let mut names: Vec<&str> = nodes.iter().filter_map(|name| record_name(name)).collect();
+        names.sort_unstable();
+        let names: Names = names.into_iter().map(str::to_owned).collect();
+        if KEPT_NAMES.contains(&names.len()) {
+            self.kept()
+                .insert(path.to_owned(), (stat, Arc::clone(&names)));
+        }
+        Ok(names)
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Kept> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
