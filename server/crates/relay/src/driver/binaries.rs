@@ -78,17 +78,22 @@ impl RelayedBinaries {
         Err(failure)
     }
 
-    /// The server of the records comes first: it needs no read to allow an object.
     fn servers(&self) -> Vec<Address> {
-        let mut servers = self.records.servers();
-        let failed = &mut lock(&self.health).failed;
-        failed.retain(|_, at| at.elapsed() < AVOIDED_FOR);
-        servers.sort_by_key(|server| failed.get(server).copied());
-        servers
+        let (servers, has_ended) = (self.records.servers(), self.records.has_ended());
+        lock(&self.health).in_order(servers, has_ended)
     }
 }
 
 impl Health {
+    /// The first of `servers` has the records, and needs no read to allow an object. After the
+    /// attempt's end no other allows one (rule V4), so it then stays first despite a failure.
+    fn in_order(&mut self, mut servers: Vec<Address>, has_ended: bool) -> Vec<Address> {
+        self.failed
+            .retain(|_, at| !has_ended && at.elapsed() < AVOIDED_FOR);
+        servers.sort_by_key(|server| self.failed.get(server).copied());
+        servers
+    }
+
     fn failed(&mut self, server: &Address, name: &str, error: ObjectError) -> BinaryError {
         self.unreachable = None;
         let (kind, why) = match error {
@@ -183,5 +188,19 @@ impl BinaryDao for RelayedBinaries {
 
     fn reach(&self) -> Reach {
         (lock(&self.health).unreachable.clone()).map_or(Reach::Reached, Reach::Lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_failed_is_avoided_until_the_attempt_ends() {
+        let servers = vec![Address::new("a", 1), Address::new("b", 1)];
+        let mut health = Health::default();
+        health.failed(&servers[0], "log", ObjectError::Transient("slow".into()));
+        assert_eq!(health.in_order(servers.clone(), false)[0], servers[1]);
+        assert_eq!(health.in_order(servers.clone(), true), servers);
     }
 }

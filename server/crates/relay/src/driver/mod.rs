@@ -34,8 +34,10 @@ impl<D: Decider> Decider for Routed<D> {
 
     fn poll_output(&mut self) -> Option<Output> {
         let output = self.process.poll_output()?;
-        if let (Some(store), Output::Dial { addresses }) = (&self.store, &output) {
-            store.set_members(addresses);
+        match (&self.store, &output) {
+            (Some(store), Output::Dial { addresses }) => store.set_members(addresses),
+            (Some(store), Output::Stop(_)) => store.note_end(),
+            _ => {}
         }
         Some(output)
     }

@@ -48,6 +48,8 @@ struct State {
     timer: Option<Time>,
     /// The failures that were logged since the last connection was made.
     logged: BTreeSet<Address>,
+    /// Only the end of the logs remains to be stored.
+    has_ended: bool,
 }
 
 impl RelayedStore {
@@ -63,6 +65,7 @@ impl RelayedStore {
                 link: None,
                 timer: None,
                 logged: BTreeSet::new(),
+                has_ended: false,
             }),
             changes: broadcast::Sender::new(WAITING_MAX),
             sooner: Notify::new(),
@@ -86,6 +89,14 @@ impl RelayedStore {
 
     pub(super) fn confirmed(&self, by: &Address) {
         self.change(|state, now| state.route.confirmed(now, by));
+    }
+
+    pub(super) fn note_end(&self) {
+        lock(&self.0.state).has_ended = true;
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.0.state).has_ended
     }
 
     pub(super) fn servers(&self) -> Vec<Address> {
