@@ -4,11 +4,15 @@ use super::{ECHO, THROUGH_SERVERS, echoes, has_echoed, large};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::running::Fault;
+use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 use std::fs;
 
 async fn site(servers: usize, lease: &str) -> Cluster {
-    let cluster = cluster_with(servers, THROUGH_SERVERS).await;
+    with_context(cluster_with(servers, THROUGH_SERVERS).await, lease).await
+}
+
+async fn with_context(cluster: Cluster, lease: &str) -> Cluster {
     let api = cluster.api(0);
     api.upload_executable("echo", ECHO).await.unwrap();
     let settings = [
@@ -86,5 +90,28 @@ async fn a_job_ends_while_no_server_runs_and_its_result_waits() {
     has_echoed(&cluster.api(0), &job, &config).await;
     assert_eq!(fs::read_to_string(runs).unwrap(), "run\n");
     assert_eq!(drivers(&cluster), driver);
+    stop_clean(cluster, &[CONTEXT]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_job_is_to_be_repeated_while_the_binary_store_is_down() {
+    needs!(Postgres);
+    let mut store = Postgres::start().await.unwrap();
+    let url = store.url(store.port);
+    let site =
+        format!("{THROUGH_SERVERS}doyen {{ binary-store = postgres, postgres.url = {url:?} }}\n");
+    let cluster = with_context(cluster_with(1, &site).await, "10m").await;
+    let api = cluster.api(0);
+    store.kill();
+    let query = [("cp", "echo"), ("mainClass", "echo"), ("context", CONTEXT)];
+    let refused = api.submit(&query, &large("early")).await.unwrap();
+    refused.expect(&[503]).unwrap();
+    store.restart().await.unwrap();
+    let config = large("later");
+    let start = async || api.start_job(CONTEXT, "echo", "echo", &config).await;
+    let job = wait::until("the job is accepted", SOON, start)
+        .await
+        .unwrap();
+    has_echoed(&api, &job, &config).await;
     stop_clean(cluster, &[CONTEXT]).await;
 }

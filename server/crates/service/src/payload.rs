@@ -1,5 +1,6 @@
 //! Configurations: in a record if they are small, and otherwise in the binary store.
 
+use super::upload::is_transient;
 use super::{Error, Service};
 use bytes::Bytes;
 use doyen_core::identity::JobId;
@@ -31,6 +32,9 @@ pub(super) async fn store(service: &Service, id: &JobId, text: String) -> Result
     let content: Content = stream::iter(pieces).boxed();
     match service.binaries.put(&name, content).await {
         Ok(_) => Ok(Payload::Object(name)),
+        Err(BinaryError::Backend(error)) if is_transient(&error) => {
+            Err(Error::StoreUnavailable(error.to_string()))
+        }
         Err(error) => {
             tracing::error!(%error, name, "a job's configuration cannot be stored");
             Err(Error::Internal("Failed to save job config".to_owned()))

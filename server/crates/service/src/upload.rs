@@ -131,7 +131,7 @@ pub(super) async fn store(
 }
 
 /// Whether a backend may answer the next try: it was out of reach, not out of space.
-fn is_transient(error: &std::io::Error) -> bool {
+pub(super) fn is_transient(error: &std::io::Error) -> bool {
     use std::io::ErrorKind as Kind;
     matches!(
         error.kind(),
