@@ -38,6 +38,8 @@ async fn a_request_sets_only_what_the_submission_does_not_act_on() {
     assert!(refused.text().contains("Doyen's own"), "{}", refused.text());
     let harmless = [
         ("spark.yarn.tags", "etl,doyen_team"),
+        ("spark.log.level", "WARN"),
+        ("spark.pyspark.python", "python3"),
         ("memory-per-node", "1g"),
         ("spark.sql.shuffle.partitions", "4"),
         ("spark.jars", "hdfs:///a.jar, s3a://bucket/b.jar"),
