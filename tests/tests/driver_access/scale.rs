@@ -2,8 +2,9 @@
 
 use super::{ECHO, THROUGH_SERVERS};
 use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{drivers, stop_clean};
+use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::program::find_doyen;
+use doyen_tests::running::{Fault, send};
 use doyen_tests::services::postgres::Postgres;
 use futures_util::{StreamExt, stream};
 use serde_json::json;
@@ -51,4 +52,31 @@ async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server(
     };
     names().for_each_concurrent(AT_ONCE, delete).await;
     stop_clean(cluster, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hundred_contexts_restart_after_their_drivers_died_with_the_server() {
+    needs!(Heavy);
+    let mut cluster = cluster_with(1, THROUGH_SERVERS).await;
+    let api = cluster.api(0);
+    let names: Vec<_> = (0..100).map(|number| format!("c{number}")).collect();
+    let settings = [
+        ("doyen.engine", "process"),
+        ("doyen.restart.policy", "on-failure"),
+    ];
+    for name in &names {
+        let created = api.create_context(name, &settings).await.unwrap();
+        created.expect(&[200]).unwrap();
+    }
+    cluster.kill(0).await.unwrap();
+    for driver in drivers(&cluster) {
+        send(driver, Fault::Kill).unwrap();
+    }
+    cluster.start_server(0).unwrap();
+    cluster.wait_up(&[0]).await.unwrap();
+    let api = cluster.api(0);
+    for name in &names {
+        api.wait_attempt(name, "RUNNING", 2, SOON).await.unwrap();
+    }
+    stop_clean(cluster, &Vec::from_iter(names.iter().map(String::as_str))).await;
 }

@@ -1,6 +1,7 @@
 //! The effects of a server: start a driver, prove an attempt dead, kill it (rules E1, E3, E5).
 
 use super::attempt;
+use super::checks::{Check, Checks};
 use super::environment;
 use super::paths::DriverFolder;
 use super::variables;
@@ -39,6 +40,7 @@ pub struct ServerLauncher {
     surroundings: watch::Receiver<Surroundings>,
     /// Issues the credentials of drivers that reach the stores through servers.
     issuer: Option<AttemptPort>,
+    checks: Checks,
 }
 
 /// What a driver is started with: the command line of `doyen driver`.
@@ -109,6 +111,7 @@ impl ServerLauncher {
             data_dir: std::path::absolute(data_dir)?,
             surroundings,
             issuer: None,
+            checks: Checks::new(),
         })
     }
 
@@ -192,12 +195,19 @@ impl Launcher for ServerLauncher {
                 tokio::spawn(async move { reports.send(report).await });
             }
             Effect::Verify { context, owner } => {
-                in_background(reports, move || {
+                let check = match &owner {
+                    Some(owner) => Check::Driver(context.clone(), owner.driver),
+                    None => Check::Launch(context.clone()),
+                };
+                self.checks.begin(check, reports, move || {
                     attempt::verify(&data_dir, &context, owner.as_ref())
                 });
             }
             Effect::Kill { context, owner, .. } => {
-                in_background(reports, move || attempt::kill(&data_dir, &context, &owner));
+                let check = Check::Kill(context.clone(), owner.driver);
+                self.checks.begin(check, reports, move || {
+                    attempt::kill(&data_dir, &context, &owner)
+                });
             }
             Effect::DeleteObjects { .. }
             | Effect::StartEngine { .. }
@@ -210,17 +220,6 @@ impl Launcher for ServerLauncher {
             }
         }
     }
-}
-
-fn in_background(
-    reports: mpsc::Sender<EffectReport>,
-    work: impl FnOnce() -> EffectReport + Send + 'static,
-) {
-    tokio::spawn(async move {
-        if let Ok(report) = tokio::task::spawn_blocking(work).await {
-            let _ = reports.send(report).await;
-        }
-    });
 }
 
 /// Makes the calling process the leader of a session of its own: what ends its server's session

@@ -18,6 +18,7 @@
 
 pub mod attempt;
 mod base;
+mod checks;
 pub mod cluster;
 pub mod container;
 mod copies;
@@ -39,6 +40,7 @@ pub mod paths;
 mod process_engine;
 pub mod process_table;
 mod result;
+mod shared_scan;
 pub mod shutdown;
 pub mod spark;
 pub mod variables;

@@ -3,6 +3,7 @@
 
 use super::container::PidNamespace;
 use super::environment::ATTEMPT;
+use super::shared_scan::SharedScan;
 use doyen_core::records::context::ProcessId;
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,7 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The most bytes of one process's environment that are looked at.
 const ENVIRONMENT_BYTES_MAX: usize = 1024 * 1024;
@@ -121,9 +122,17 @@ pub fn all() -> BTreeMap<u32, Entry> {
 
 /// The live processes of a session, without its leader.
 pub(super) fn session(leader: u32) -> BTreeSet<u32> {
-    let live = all().into_iter().filter(|(_, entry)| !entry.zombie);
-    live.map(|(pid, _)| pid)
-        .filter(|pid| *pid != leader && session_of(*pid) == Some(leader))
+    static SESSIONS: SharedScan<Vec<(u32, u32)>> = SharedScan::new();
+    let sessions = SESSIONS.after(Instant::now(), || of_live_processes(session_of));
+    let members = (sessions.iter()).filter(|(pid, session)| *pid != leader && *session == leader);
+    members.map(|(pid, _)| *pid).collect()
+}
+
+fn of_live_processes<T>(read: impl Fn(u32) -> Option<T>) -> Vec<(u32, T)> {
+    let live = all()
+        .into_iter()
+        .filter(|(_, entry)| !entry.is_without_program());
+    live.filter_map(|(pid, _)| Some((pid, read(pid)?)))
         .collect()
 }
 
@@ -250,12 +259,12 @@ fn environment_of(pid: u32) -> Option<Vec<u8>> {
 
 /// The live processes whose attempt mark `is_wanted` takes.
 pub fn marked(is_wanted: impl Fn(&str) -> bool) -> BTreeSet<u32> {
-    all()
-        .into_iter()
-        .filter(|(_, entry)| !entry.zombie)
-        .map(|(pid, _)| pid)
-        .filter(|pid| variable_of(*pid, ATTEMPT).is_some_and(|mark| is_wanted(&mark)))
-        .collect()
+    static MARKS: SharedScan<Vec<(u32, String)>> = SharedScan::new();
+    let marks = MARKS.after(Instant::now(), || {
+        of_live_processes(|pid| variable_of(pid, ATTEMPT))
+    });
+    let wanted = marks.iter().filter(|(_, mark)| is_wanted(mark));
+    wanted.map(|(pid, _)| *pid).collect()
 }
 
 #[cfg(test)]
