@@ -6,7 +6,7 @@ use super::handle::{Dropped, HostHandle};
 use super::{Decider, HostParts, MakeProcess, events, fresh_identity};
 use crate::beat::BeatThread;
 use crate::clock::Clock;
-use crate::platform::{Alarm, JoinSet, consume_budget};
+use crate::platform::{Alarm, JoinSet, consume_budget, yield_now};
 use crate::transport::{Transport, TransportEvent};
 use doyen_core::identity::{Address, Identity};
 use doyen_core::input::{Command, EffectReport, Input, RequestId};
@@ -34,6 +34,8 @@ const VIEW_PAUSE_PER_MEMBER: Duration = Duration::from_micros(300);
 const VIEW_AGE_MAX: Duration = Duration::from_millis(600);
 /// After so many other inputs a request is taken, so that a flood of messages starves none.
 const TURNS_MAX: u32 = 32;
+/// The store's client and the sockets share this thread, and run after so much work on inputs.
+const WORK_MAX: Duration = Duration::from_millis(5);
 /// How long queued messages may take to go out at the end.
 const CLOSE_GRACE: Duration = Duration::from_millis(200);
 
@@ -161,6 +163,7 @@ impl<D: Decider> Task<D> {
     pub(super) async fn run(mut self, mut inbox: Inbox) -> StopReason {
         // A process may want things before it is told any.
         let mut stop = self.drain();
+        let mut worked = Duration::ZERO;
         loop {
             // A process that always wants its timer would otherwise let no other task run.
             consume_budget().await;
@@ -172,7 +175,13 @@ impl<D: Decider> Task<D> {
                 stop = self.drain();
                 continue;
             }
-            stop = match self.next(&mut inbox).await {
+            if worked >= WORK_MAX {
+                worked = Duration::ZERO;
+                yield_now().await;
+            }
+            let turn = self.next(&mut inbox).await;
+            let began = self.mechanism.clock.now();
+            stop = match turn {
                 Turn::Input(input) => self.tell(input),
                 Turn::Request(request) => self.take(request),
                 Turn::Dropped => self.forget_dropped(),
@@ -183,6 +192,7 @@ impl<D: Decider> Task<D> {
                 Turn::RefreshView => None,
             };
             self.refresh_view();
+            worked += self.mechanism.clock.now().since(began);
         }
     }
 

@@ -12,12 +12,12 @@ pub mod simulated;
 #[cfg(not(madsim))]
 pub(crate) use production::{
     Alarm, Aside, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos, consume_budget,
-    listen, lookup_host, sleep, spawn, timeout, tune, watch,
+    is_abandoned, listen, lookup_host, sleep, spawn, timeout, tune, watch, yield_now,
 };
 #[cfg(madsim)]
 pub(crate) use simulated::{
     Alarm, Aside, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos, consume_budget,
-    listen, lookup_host, sleep, spawn, timeout, tune, watch,
+    is_abandoned, listen, lookup_host, sleep, spawn, timeout, tune, watch, yield_now,
 };
 
 use std::time::Duration;

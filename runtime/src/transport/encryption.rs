@@ -81,6 +81,10 @@ impl Tls {
         &self,
         stream: TcpStream,
     ) -> Result<((ReadHalf, WriteHalf), Dialler), Failure> {
+        // In a long backlog, signatures for peers that have timed out would delay all others as long.
+        if self.0.is_some() && crate::platform::is_abandoned(&stream).await {
+            return Err(Failure::Unanswered);
+        }
         let (mut read, write) = stream.into_split();
         let Some(tls) = &self.0 else {
             return Ok(((Box::new(read), Box::new(write)), Dialler::Anybody));

@@ -14,7 +14,7 @@ use doyen_core::identity::Identity;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -25,9 +25,10 @@ const SERVERS_MAX: usize = 128;
 const DRIVERS_MAX: usize = 65_536;
 /// Connections that have proved nothing.
 const UNPROVED_MAX: usize = 64;
-/// What a member needs at most for that, on a busy machine.
-const PROVES_WITHIN: Duration = Duration::from_millis(200);
-const PLACE_PAUSE: Duration = Duration::from_millis(5);
+/// What a member needs at most for that. It counts pauses and not time, since a server that is busy
+/// with handshakes would otherwise end each one before its last step.
+const PROVES_WITHIN_PAUSES: u64 = 20;
+const PLACE_PAUSE: Duration = Duration::from_millis(10);
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// Permits for connections. Drivers, however many, take none from servers.
@@ -51,32 +52,40 @@ impl Permits {
 /// Connections that have proved nothing, the oldest first, and since when. A token that is cancelled
 /// ends its one.
 #[derive(Default)]
-struct Strangers(VecDeque<(CancellationToken, Instant)>);
+struct Strangers {
+    open: VecDeque<(CancellationToken, u64)>,
+    /// How often the listener has waited for a place.
+    pauses: u64,
+}
 
 impl Strangers {
     /// Waits for a place among them. A member proves itself within milliseconds, so that whoever keeps
     /// silent for longer has to go; many members that dial at once wait for one another.
     async fn place(&mut self, hub: &Hub) {
         loop {
-            self.0.retain(|(one, _)| !one.is_cancelled());
-            let Some((oldest, since)) = self.0.front().filter(|_| self.0.len() >= UNPROVED_MAX)
+            self.open.retain(|(one, _)| !one.is_cancelled());
+            let Some((oldest, since)) = self
+                .open
+                .front()
+                .filter(|_| self.open.len() >= UNPROVED_MAX)
             else {
                 return;
             };
-            if since.elapsed() >= PROVES_WITHIN {
+            if self.pauses - since >= PROVES_WITHIN_PAUSES {
                 oldest.cancel();
                 hub.quiet.warn(&format!(
                     "closed a connection to the cluster port: {UNPROVED_MAX} connections are still unauthenticated"
                 ));
             } else {
                 sleep(PLACE_PAUSE).await;
+                self.pauses += 1;
             }
         }
     }
 
     fn admit(&mut self, hub: &Hub) -> CancellationToken {
         let newest = hub.root.child_token();
-        self.0.push_back((newest.clone(), Instant::now()));
+        self.open.push_back((newest.clone(), self.pauses));
         newest
     }
 }

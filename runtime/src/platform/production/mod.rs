@@ -14,6 +14,7 @@ pub(crate) use tokio::net::{TcpListener, TcpStream, lookup_host};
 pub(crate) use tokio::spawn;
 pub(crate) use tokio::sync::watch;
 pub(crate) use tokio::task::coop::consume_budget;
+pub(crate) use tokio::task::yield_now;
 pub(crate) use tokio::task::{Id, JoinHandle, JoinSet};
 pub(crate) use tokio::time::{sleep, timeout};
 
@@ -86,4 +87,10 @@ impl Drop for Aside {
             let _ = thread.join();
         }
     }
+}
+
+/// Waits for the peer's first bytes, and tells whether it has closed the connection behind them.
+pub(crate) async fn is_abandoned(stream: &TcpStream) -> bool {
+    let ready = stream.ready(tokio::io::Interest::READABLE).await;
+    ready.is_ok_and(tokio::io::Ready::is_read_closed)
 }

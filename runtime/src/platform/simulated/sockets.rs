@@ -260,3 +260,8 @@ pub(crate) async fn lookup_host(
     })?;
     Ok(Some(SocketAddr::new(ip, port)).into_iter())
 }
+
+/// Handshakes take no simulated time, so none is worth saving.
+pub(crate) fn is_abandoned(_: &TcpStream) -> impl Future<Output = bool> + use<> {
+    std::future::ready(false)
+}
