@@ -129,7 +129,10 @@ impl Reader {
 
     async fn frame<T: DeserializeOwned>(&mut self) -> io::Result<Frame<T>> {
         let closed = || io::Error::other("the connection was closed");
-        let frame = self.0.next().await.ok_or_else(closed)??.freeze();
+        let frame = match self.0.next().await.ok_or_else(closed)? {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(closed()),
+            frame => frame?.freeze(),
+        };
         match frame.split_first() {
             // The parser's message may quote a record.
             Some((&MESSAGE, json)) => serde_json::from_slice(json)
