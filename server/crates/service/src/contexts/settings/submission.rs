@@ -80,9 +80,9 @@ pub(super) fn check(
         };
         if !is_allowed {
             return Err(Error::SettingLocked(format!(
-                "the setting {} could make the server read its own files or run code, and you may \
-                 use only cluster mode: leave it out, upload files or name them by hdfs:///PATH, \
-                 or ask to have the setting or its file system added to {ALLOWED_SETTINGS}",
+                "the setting {} is not among those that are known to be safe for the server, and \
+                 you may use only cluster mode: leave it out, upload files or name them by \
+                 hdfs:///PATH, or ask to have the setting or its file system added to {ALLOWED_SETTINGS}",
                 cut(path, NAME_CHARS_MAX)
             )));
         }
