@@ -1,12 +1,15 @@
 //! The clock of a process: nanoseconds since about its start, suspend included.
 
 use crate::platform::{Alarm, boot_nanos};
+use doyen_core::identity::Incarnation;
 use doyen_core::time::Time;
 
 /// All clocks of one machine begin at an even second of its own, so they read the multiples of every
 /// time that divides two seconds together. What processes do at each of them wakes the machine, and one another, once: at rest a wake costs
 /// more than what is done in it.
 const GRID: u64 = 2_000_000_000;
+/// Drivers' clocks lie off that grid by a multiple of this, so those with the same one wake together.
+const DRIVER_STEP: u64 = 20_000_000;
 
 /// Reads `CLOCK_BOOTTIME`, so that a machine that slept makes leases and silences look as old as
 /// they are.
@@ -22,6 +25,15 @@ impl Clock {
         let now = boot_nanos();
         Self {
             start: now - now % GRID,
+        }
+    }
+
+    /// The same for a driver. If hundreds sent their heartbeats at the same moment, they would keep the
+    /// servers of their machine from running for long enough to move the singleton.
+    pub(crate) fn of_driver(driver: Incarnation) -> Self {
+        let (now, shift) = (boot_nanos(), driver.0 % (GRID / DRIVER_STEP) * DRIVER_STEP);
+        Self {
+            start: now.saturating_sub((now + shift) % GRID),
         }
     }
 
@@ -53,6 +65,13 @@ pub async fn sleep_until_boot_nanos(at: u64) {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn drivers_heartbeats_are_spread_over_the_second() {
+        let phase = |driver| Clock::of_driver(Incarnation(driver)).start % 1_000_000_000;
+        let phases: std::collections::BTreeSet<_> = (0..1_000).map(phase).collect();
+        assert_eq!(phases.len(), 50);
+    }
 
     #[test]
     fn a_clock_begins_a_moment_ago_and_does_not_step_back() {

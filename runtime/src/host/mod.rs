@@ -112,10 +112,13 @@ pub async fn start_as<D: Decider>(
     encryption: Option<Arc<dyn Encryption>>,
     part: Part,
 ) -> Result<(HostHandle, JoinHandle<StopReason>), StartError> {
-    let clock = Clock::start();
     let identity = match parts.incarnation {
         Some(incarnation) => Identity::new(parts.address.clone(), incarnation),
         None => fresh_identity(&parts.address).map_err(StartError::Random)?,
+    };
+    let clock = match parts.role == Role::Driver {
+        true => Clock::of_driver(identity.incarnation),
+        false => Clock::start(),
     };
     let (events, transport_events) = mpsc::channel(INBOX_EVENTS_MAX);
     let config = TransportConfig {
