@@ -56,7 +56,7 @@ pub use args::ConfigArgs;
 pub use checks::is_loopback;
 pub use configuration::{Configuration, Scope};
 pub use document::parse_file;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub use fuzzing::access_settings;
 pub use hocon::fault::{BodyError, Fault, Origin, Sources};
 pub use hocon::value::{Located, Tree};
