@@ -19,7 +19,7 @@ use crate::records::ownership::UploadPolicy;
 use crate::store::key::Key;
 use crate::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use crate::time::Time;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The open requests of one attempt: a driver's widest window, and its reads and logs.
@@ -27,6 +27,10 @@ pub(super) const REQUESTS_MAX: usize = 384;
 /// Their size, and that of all attempts' requests. An attempt's first request always fits.
 const ATTEMPT_BYTES_MAX: usize = 8 << 20;
 const BYTES_MAX: usize = 64 << 20;
+/// After a lost watch so many drivers are notified at a time. If all read at once, the store's
+/// connection could time out, which loses the watch again.
+const NOTIFIED_AT_ONCE: usize = 16;
+const NOTIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the host of a [`Relay`] does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +63,9 @@ pub struct Relay {
     queue: Queue<RelayOutput>,
     outputs: VecDeque<RelayOutput>,
     last_ticket: u64,
+    /// The attempts that have yet to learn of a lost watch, and when the next ones do.
+    uninformed: BTreeSet<AttemptId>,
+    notify_at: Option<Time>,
 }
 
 /// An attempt that has a connection or an open request.
@@ -93,6 +100,8 @@ impl Relay {
             queue: Queue::new(),
             outputs: VecDeque::new(),
             last_ticket: 0,
+            uninformed: BTreeSet::new(),
+            notify_at: None,
         }
     }
 
@@ -151,8 +160,8 @@ impl Relay {
     pub fn changed(&mut self, now: Time, change: &Change) {
         let notify = |attempt: &AttemptId, change| RelayOutput::Notify(attempt.clone(), change);
         let Change::Record(key) = change else {
-            let all = self.sessions.keys();
-            return (self.outputs).extend(all.map(|attempt| notify(attempt, Change::Everything)));
+            self.uninformed = self.sessions.keys().cloned().collect();
+            return self.notify_some(now);
         };
         let Some(context) = self.context_of(key) else {
             return;
@@ -176,6 +185,7 @@ impl Relay {
 
     /// Fails the operations that have waited for `store-timeout`, and sends those whose turn it is.
     pub fn step(&mut self, now: Time) {
+        self.notify_some(now);
         while let Some(ticket) = self.queue.pop_expired(now) {
             self.respond(ticket, busy());
         }
@@ -189,10 +199,24 @@ impl Relay {
         self.outputs.pop_front()
     }
 
-    /// When [`Self::step`] is due; `None` while no operation waits.
+    /// When [`Self::step`] is due; `None` while nothing waits.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        self.queue.deadline()
+        self.queue
+            .deadline()
+            .into_iter()
+            .chain(self.notify_at)
+            .min()
+    }
+
+    fn notify_some(&mut self, now: Time) {
+        if self.notify_at.is_some_and(|at| now < at) {
+            return;
+        }
+        for attempt in std::iter::from_fn(|| self.uninformed.pop_first()).take(NOTIFIED_AT_ONCE) {
+            (self.outputs).push_back(RelayOutput::Notify(attempt, Change::Everything));
+        }
+        self.notify_at = (!self.uninformed.is_empty()).then(|| now.after(NOTIFY_INTERVAL));
     }
 
     fn admit(&mut self, attempt: &AttemptId, request: Request) -> Result<Open, Response> {
@@ -276,6 +300,7 @@ impl Relay {
         change(session);
         if session.connections + session.requests == 0 {
             self.sessions.remove(attempt);
+            self.uninformed.remove(attempt);
         }
     }
 

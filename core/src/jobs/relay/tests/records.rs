@@ -140,6 +140,22 @@ fn a_watch_names_a_job_only_to_the_current_attempt_of_its_context() {
 }
 
 #[test]
+fn all_drivers_learn_of_a_lost_watch_but_not_at_once() {
+    let mut site = Site::new();
+    (3..=40).for_each(|number| site.relay.open(&attempt(number)));
+    site.relay.changed(site.now, &Change::Everything);
+    site.relay.step(site.now);
+    let mut rounds = vec![site.outputs()];
+    while let Some(due) = site.relay.deadline() {
+        site.relay.step(due);
+        rounds.push(site.outputs());
+    }
+    assert_eq!(rounds.iter().map(Vec::len).collect::<Vec<_>>(), [16, 16, 8]);
+    let all = (1..=40).map(|number| RelayOutput::Notify(attempt(number), Change::Everything));
+    assert_eq!(rounds.concat(), all.collect::<Vec<_>>());
+}
+
+#[test]
 fn only_the_forms_that_drivers_make_are_committed() {
     let (mut site, layout) = (Site::new(), layout());
     let (record, done) = (encode(&job(OWN)), encode(&finished()));
