@@ -67,6 +67,8 @@ define! {
     Release0_1_0,
     /// The program of release 0.2.0.
     Release0_2_0,
+    /// An optimised build of this tree in `DOYEN_TEST_OPTIMISED`.
+    Optimised,
     /// A Java runtime, as for ZooKeeper and HDFS.
     Java,
     /// Java with its compiler.
@@ -129,14 +131,15 @@ impl Need {
     pub fn check(self, say: &mut dyn FnMut(&str)) -> Outcome<()> {
         match self {
             Self::Heavy => Ok(()),
-            Self::Spark | Self::Spark4 => self.find_python().and_then(|_| Self::Java.check(say)),
+            Self::Spark | Self::Spark4 => self.find_program().and_then(|_| Self::Java.check(say)),
             Self::Connect | Self::Connect4 | Self::Connect4_3 => {
-                self.find_python().and(Self::Java.check(say))
+                self.find_program().and(Self::Java.check(say))
             }
-            Self::Clients => self.find_python().map(drop),
-            Self::Airflow | Self::Notebook | Self::Dbt => self.find_python().map(drop),
+            Self::Clients => self.find_program().map(drop),
+            Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
+            Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(
                 java().is_some(),
                 "no Java; remedy: apt-get install openjdk-17-jre-headless, or set JAVA_HOME",
@@ -200,7 +203,7 @@ impl Need {
         }
     }
 
-    /// The environment variable that names its Python, if it is a Python environment.
+    /// The environment variable that names its program, such as the Python of an environment.
     #[must_use]
     pub const fn variable(self) -> Option<&'static str> {
         match self {
@@ -212,6 +215,7 @@ impl Need {
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
             Self::Connect4_3 => Some("DOYEN_TEST_CONNECT_PYTHON_4_3"),
             Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),
+            Self::Optimised => Some("DOYEN_TEST_OPTIMISED"),
             Self::Dbt => Some("DOYEN_TEST_DBT_PYTHON"),
             _ => None,
         }
@@ -224,16 +228,22 @@ impl Need {
     #[must_use]
     #[track_caller]
     pub fn python(self) -> PathBuf {
-        match self.find_python() {
+        match self.find_program() {
             Ok(python) => python,
             Err(error) => panic!("this test needs {self:?}: {error}"),
         }
     }
 
-    fn find_python(self) -> Outcome<PathBuf> {
-        let variable = self.variable().ok_or_else(|| trouble("it has no Python"))?;
-        let python = std::env::var_os(variable).map(PathBuf::from);
-        python.ok_or_else(|| {
+    /// The program that its [`Self::variable`] names.
+    ///
+    /// # Errors
+    /// The variable is not set.
+    pub fn find_program(self) -> Outcome<PathBuf> {
+        let variable = self
+            .variable()
+            .ok_or_else(|| trouble("it has no program"))?;
+        let program = std::env::var_os(variable).map(PathBuf::from);
+        program.ok_or_else(|| {
             trouble(format!(
                 "{variable} is not set; remedy: run the test with `cargo xtask test --full -- NAME`"
             ))

@@ -3,7 +3,7 @@
 use super::{ECHO, THROUGH_SERVERS};
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::needs::Need;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::postgres::Postgres;
 use futures_util::{StreamExt, stream};
@@ -15,9 +15,10 @@ const AT_ONCE: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server() {
-    needs!(Heavy, Postgres);
+    needs!(Heavy, Postgres, Optimised);
     let database = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 3);
+    // So many idle drivers of a debug build take all of two cores.
+    let mut options = Options::new(&Need::Optimised.find_program().unwrap(), 3);
     options.use_postgres(&database.url(database.port));
     options.extra += "doyen.binary-store = postgres\n";
     options.extra += THROUGH_SERVERS;

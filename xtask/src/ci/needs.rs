@@ -6,6 +6,7 @@ use crate::say::Step;
 use crate::{chromium, python};
 use doyen_tests::Outcome;
 use doyen_tests::needs::Need;
+use doyen_tests::program::{Profile, build_doyen};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -102,7 +103,7 @@ impl Provided {
     }
 
     fn provide(&mut self, need: Need) -> Outcome<()> {
-        let python = match need {
+        let program = match need {
             Need::Heavy => return Ok(()),
             Need::Spark => python::spark_python()?,
             Need::Spark4 => python::spark_4_python()?,
@@ -115,6 +116,7 @@ impl Provided {
             Need::Dbt => DBT.programs()?.join("python"),
             // Built here, so that it does not count against the time limit of a test.
             Need::Release0_1_0 | Need::Release0_2_0 => return check(need),
+            Need::Optimised => optimised()?,
             _ => {
                 let found = match need {
                     Need::Browser => chromium::install(),
@@ -125,10 +127,17 @@ impl Provided {
                 return Ok(());
             }
         };
-        let variable = need.variable().map(|name| (name, python));
+        let variable = need.variable().map(|name| (name, program));
         self.environment.extend(variable);
         Ok(())
     }
+}
+
+fn optimised() -> Outcome<PathBuf> {
+    let step = Step::begin("the release build");
+    let program = build_doyen(Profile::Release)?;
+    step.done("");
+    Ok(program)
 }
 
 fn check(need: Need) -> Outcome<()> {

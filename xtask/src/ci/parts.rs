@@ -59,6 +59,8 @@ pub(super) enum Part {
     ClusterManagers,
     /// Tests of what drivers do, again with `doyen.driver-access = servers`
     DriverAccess,
+    /// Hundreds of contexts, with a release build
+    LargeSite,
     /// Tests on Spark 4
     #[value(name = "spark-4")]
     Spark4,
@@ -95,6 +97,7 @@ impl Part {
             (false, false) => Self::Crates,
             (true, _) if needs(Need::Release0_1_0) => Self::Upgrade0_1_0,
             (true, _) if needs(Need::Release0_2_0) => Self::Upgrade0_2_0,
+            (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
             (true, _) if needs(Need::Spark4) => Self::Spark4,
             (true, _) if is_in("cluster_managers") => Self::ClusterManagers,
@@ -125,6 +128,7 @@ impl Part {
             | Self::ClusterMode
             | Self::ClusterManagers
             | Self::DriverAccess
+            | Self::LargeSite
             | Self::Spark4
             | Self::PlainSpark
             | Self::Upgrade0_1_0
