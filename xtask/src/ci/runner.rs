@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// Options of `nextest run` that `nextest list` refuses.
 const RUN_ONLY: [&str; 4] = ["--no-run", "--no-capture", "--nocapture", "--no-fail-fast"];
+const PACKAGE_OPTIONS: [&str; 3] = ["-p", "--package", "--workspace"];
 
 /// A build of tests.
 pub(super) struct Runner {
@@ -93,9 +94,16 @@ impl Runner {
 
     fn call(&self, line: &str) -> Call {
         let call = Call::new(&self.nextest, &format!("nextest {line} --locked")).envs(LINTED);
-        if self.arguments.is_empty() {
-            return call.argument("--workspace");
-        }
+        // Cargo's default members have other features, so everything would be built again.
+        let selects = |word: &String| {
+            PACKAGE_OPTIONS
+                .iter()
+                .any(|option| word.starts_with(option))
+        };
+        let call = match self.arguments.iter().any(selects) {
+            true => call,
+            false => call.argument("--workspace"),
+        };
         let is_valid = |word: &&String| line.starts_with("run") || !RUN_ONLY.contains(&&***word);
         let arguments = self.arguments.iter().filter(is_valid);
         arguments.fold(call, |call, argument| call.argument(argument))
