@@ -249,7 +249,7 @@ impl DataFiles {
     }
 }
 
-/// With the retries of [`DataFiles::read`].
+/// With the same retries as every other read of data files.
 #[async_trait]
 impl TaskStore for DataFiles {
     async fn read_for_task(&self, query: Query) -> ReadOutcome {
