@@ -4,8 +4,6 @@ use super::oidc::{Accepted, Claims, texts};
 use super::settings::{Grants, KeycloakSettings, Secret};
 use super::signing_keys::SigningKeys;
 use super::{Rejection, outbound};
-use anyhow::anyhow;
-use doyen_support::named_file;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, StatusCode};
 use url::form_urlencoded::Serializer;
@@ -21,12 +19,7 @@ pub(super) struct Keycloak {
 impl Keycloak {
     pub(super) fn open(settings: &KeycloakSettings, http: Client) -> anyhow::Result<Self> {
         let secret = match &settings.secret_file {
-            Some(file) => {
-                let text = named_file::read_text(file);
-                let text =
-                    text.map_err(|error| anyhow!("cannot read {}: {error}", file.display()))?;
-                Some(Secret(text.trim().to_owned()))
-            }
+            Some(file) => Some(Secret(outbound::read_secret(file)?)),
             None => settings.secret.clone(),
         };
         // Keycloak may know itself by a public name that this host cannot reach.

@@ -158,9 +158,12 @@ impl Logins {
             logins.keycloak = Some(opened.map_err(at("doyen.access.keycloak-secret-file"))?);
         }
         if let Some(oidc) = &settings.oidc {
-            let provider = logins.oidc.insert(Arc::new(Oidc::new(oidc, http()?)));
+            let client = http()?;
+            let provider = logins
+                .oidc
+                .insert(Arc::new(Oidc::new(oidc, client.clone())));
             if let Some(console) = &oidc.console {
-                let opened = SignOn::open(console, Arc::clone(provider), http()?);
+                let opened = SignOn::open(console, Arc::clone(provider), client);
                 logins.sign_on = Some(opened.map_err(at("doyen.access.oidc.console.secret-file"))?);
             }
         }

@@ -3,6 +3,7 @@
 use super::Rejection;
 use anyhow::anyhow;
 use doyen_support::errors::with_causes;
+use doyen_support::named_file;
 use doyen_support::net::client::{self, BodyError, Proxy, Trust};
 use doyen_support::net::host::has_loopback_host;
 use doyen_support::net::tls::pem;
@@ -33,6 +34,13 @@ pub(super) fn client(tls: ClientConfig, timeout: Duration) -> anyhow::Result<Cli
         .timeout(timeout)
         .build()
         .map_err(|error| anyhow!(with_causes(&error)))
+}
+
+/// The secret by which a provider knows this client.
+pub(super) fn read_secret(file: &Path) -> anyhow::Result<String> {
+    let text = named_file::read_text(file);
+    let text = text.map_err(|error| anyhow!("cannot read {}: {error}", file.display()))?;
+    Ok(text.trim().to_owned())
 }
 
 /// The status of a response and its body, which is null unless it is JSON.

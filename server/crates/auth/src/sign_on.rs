@@ -6,8 +6,6 @@
 use crate::oidc::{Claims, Oidc};
 use crate::settings::SignOnSettings;
 use crate::{Rejection, outbound};
-use anyhow::anyhow;
-use doyen_support::named_file;
 use oauth2::basic::{
     BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse,
     BasicTokenIntrospectionResponse, BasicTokenType,
@@ -76,14 +74,9 @@ impl SignOn {
         provider: Arc<Oidc>,
         http: reqwest::Client,
     ) -> anyhow::Result<Self> {
-        let secret = settings.secret_file.as_deref().map(|file| {
-            named_file::read_text(file)
-                .map_err(|error| anyhow!("cannot read {}: {error}", file.display()))
-        });
+        let secret = settings.secret_file.as_deref().map(outbound::read_secret);
         Ok(Self {
-            secret: secret
-                .transpose()?
-                .map(|text| ClientSecret::new(text.trim().to_owned())),
+            secret: secret.transpose()?.map(ClientSecret::new),
             settings: settings.clone(),
             provider,
             http,
