@@ -2,13 +2,14 @@
 //! link never leads to a later context of the same name.
 
 use crate::driver_port::DriverPort;
+use crate::owners::Owners;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::{Caller, Excerpt};
 use doyen_core::identity::{ContextId, hour_of};
 use doyen_core::load::Class;
 use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber, LifeRecord};
-use doyen_core::records::grants::{ContextGrants, Grantee, Right};
+use doyen_core::records::grants::{ContextGrants, Right};
 use doyen_core::records::job::JobRecord;
 use doyen_core::store::transaction::Query;
 use doyen_stores::logs::summary::SummaryRecord;
@@ -71,10 +72,11 @@ pub async fn locate(service: &Service, caller: &Caller, id: &ContextId) -> Resul
     let context = context.map(|it| it.value).filter(|it| !it.is_spare());
     let context = context.ok_or_else(missing)?;
     let shared = record::<ContextGrants>(&found, grants, "a context's grants").map(|it| it.value);
-    let new_owner = shared
-        .as_ref()
-        .and_then(|it| it.grants.new_owner().cloned());
-    let owner = new_owner.unwrap_or_else(|| Grantee::User(context.user.clone()));
+    let mut owners = Owners::default();
+    if let Some(shared) = &shared {
+        owners.note(shared);
+    }
+    let owner = owners.of(&context);
     let right_of = |caller: &Caller| {
         let shared = shared.as_ref().filter(|_| !context.state.is_final());
         caller
