@@ -63,7 +63,10 @@ fn ask_text(ask: &Ask) -> String {
 }
 
 pub(crate) fn fault_text(fault: &Fault) -> String {
-    let what = kind_text(&fault.kind);
+    let mut what = kind_text(&fault.kind);
+    if fault.is_in_background() == Ok(true) {
+        what.insert_str(0, "for background tasks ");
+    }
     match fault.until {
         Some(until) => format!("{what}, until {until}"),
         None => what,

@@ -102,6 +102,10 @@ impl Schedules {
         if let Some(servers) = servers.and_then(|servers| u32::try_from(servers).ok()) {
             suite.profile.servers = Between::new(servers, servers);
         }
+        // The variants choose the strategy, and their limits may leave no room for a load.
+        for feature in ["strategies", "overload"] {
+            suite.profile.weights.entry(feature.to_owned()).or_insert(0);
+        }
         let seeds = match (&options.seeds, &suite.seeds) {
             (None, Some(text)) => parse_seeds(text)?,
             (seeds, _) => seeds.clone().unwrap_or(SEEDS),

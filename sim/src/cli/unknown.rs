@@ -29,7 +29,9 @@ pub(super) fn unknown(schedule: &Schedule) -> Vec<String> {
         look(format!("workload[{index}]."), &rest);
     }
     for (index, fault) in schedule.faults.iter().enumerate() {
-        look(format!("faults[{index}]."), &fault.rest);
+        let mut rest = fault.rest.clone();
+        rest.retain(|key, _| !fault.option_names().contains(&key));
+        look(format!("faults[{index}]."), &rest);
     }
     let faults = schedule.faults.iter().enumerate();
     let idle = faults.filter(|(_, fault)| {

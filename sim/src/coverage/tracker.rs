@@ -5,6 +5,7 @@ use super::{Counters, CoveragePoint};
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
+use crate::schedule::model::Request;
 use crate::trace::seen::{Deed, NodeId, Seen, TaskSeen, Written};
 use doyen_core::identity::{CallId, ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, LinkEvent};
@@ -13,7 +14,7 @@ use doyen_core::jobs::relay::Response;
 use doyen_core::output::{Answer, ClusterEvent, Output, StopReason, TakenBy};
 use doyen_core::records::call::{CallOutcome, CallState};
 use doyen_core::records::cluster::{ClusterRecord, Roster};
-use doyen_core::records::context::{ContextState, IntentNumber};
+use doyen_core::records::context::{ContextRecord, ContextState, IntentNumber};
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::singleton::SingletonRecord;
 use doyen_core::store::content::Content;
@@ -26,6 +27,8 @@ use std::time::Duration;
 pub struct Tracker {
     /// The launches for which the cluster manager has accepted a submission.
     submitted: BTreeSet<(ContextId, IntentNumber)>,
+    /// The requests for a grant or a hand-over.
+    sharing: BTreeSet<String>,
     /// The counts so far.
     pub counters: Counters,
     announced: BTreeMap<Incarnation, u64>,
@@ -113,7 +116,24 @@ impl Tracker {
             TaskSeen::ExecutorsStarted {
                 is_warned: true, ..
             } => CoveragePoint::ExecutorsUnconfirmed,
-            TaskSeen::ObjectDeleted { .. } => CoveragePoint::ObjectDeleted,
+            TaskSeen::CrashPointReached { .. } => CoveragePoint::TaskCrashPoint,
+            TaskSeen::ObjectDeleted { name, .. } => {
+                if name.starts_with("rows-") {
+                    self.counters.note(CoveragePoint::RowsDeleted);
+                }
+                CoveragePoint::ObjectDeleted
+            }
+            TaskSeen::ChangeRequested {
+                id,
+                what: Request::Grant { .. } | Request::HandOver { .. },
+                ..
+            } => {
+                self.sharing.insert(id.to_owned());
+                return;
+            }
+            TaskSeen::ChangeAnswered { id, outcome: Ok(_) } if self.sharing.remove(id) => {
+                CoveragePoint::RightsChanged
+            }
             TaskSeen::ChangeAnswered {
                 outcome: Err(ChangeError::InUse(_)),
                 ..
@@ -147,6 +167,7 @@ impl Tracker {
 
     fn answer(&mut self, answer: &Answer) {
         let point = match answer {
+            Answer::QuotaExceeded(_) => CoveragePoint::QuotaRefused,
             Answer::Unknown => CoveragePoint::AnswerUnknown,
             Answer::CallInProgress { .. } => CoveragePoint::AnswerInProgress,
             Answer::NotReady { .. } => CoveragePoint::NotReady,
@@ -241,6 +262,12 @@ impl Tracker {
         }
         for change in &facts.changes {
             self.changed(change, written, facts);
+            if let Change::Context(_, step) = change
+                && step.was().is_some_and(ContextRecord::is_spare)
+                && step.now().is_some_and(|context| !context.is_spare())
+            {
+                self.counters.note(CoveragePoint::SpareHandedOut);
+            }
             if let Some(point) = restart_point(change, facts) {
                 self.counters.note(point);
             }

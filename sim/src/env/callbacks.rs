@@ -8,6 +8,7 @@ use super::events::{Event, Life};
 use super::executor::Executor;
 use super::outputs::Response;
 use super::store::Call;
+use super::tasks::TaskOperation;
 use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::identity::JobId;
@@ -220,14 +221,22 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Ok(Step::Claim { transaction, .. } | Step::Commit { transaction, .. }) => {
                 self.commit_for(life, Purpose::Deliver(job), transaction);
             }
-            Ok(Step::Send { subject, .. }) => self.post_callback(life, job, &subject),
+            Ok(Step::Send { subject, .. }) => {
+                self.begin_operation(life, TaskOperation::Post(job, subject));
+            }
             _ if followed.is_woken => self.read_callback(life, job),
             Ok(Step::Wait(wait)) => self.wait_for_callback(life, job, wait),
             _ => _ = self.sender(life).followed.remove(&job),
         }
     }
 
-    fn post_callback(&mut self, life: Life, job: JobId, subject: &Subject) {
+    pub(super) fn post_callback(
+        &mut self,
+        life: Life,
+        job: JobId,
+        subject: &Subject,
+        response: Response,
+    ) {
         let errors = self.receivers.entry(job.clone()).or_default();
         let is_accepted = *errors == 0;
         *errors = errors.saturating_sub(1);
@@ -238,7 +247,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             is_accepted,
         };
         self.sink.task_seen(self.now, &seen);
-        let attempt = Attempt::of_status(if is_accepted { 200 } else { 500 });
+        let attempt = match response {
+            Response::Lost => Attempt::Failed("no response".to_owned()),
+            _ => Attempt::of_status(if is_accepted { 200 } else { 500 }),
+        };
         let takes = self.nodes[life.node].random.client.micros(1_000, 900_000);
         self.plan_callback(life, takes, CallbackEvent::Responded(job, attempt));
     }

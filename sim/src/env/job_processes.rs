@@ -134,12 +134,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
             };
             return self.report_to_driver(id, takes, report);
         };
-        let (lasts, fails) = told(&job.main_class);
+        let query = self.queries.get(&job.id);
+        let class = query.map_or(&job.main_class, |query| &query.main_class);
+        let (lasts, fails) = told(class);
         let running = RunningJob {
             runs: false,
             dies: false,
             fails,
-            is_invalid: job.main_class == INVALID,
+            is_invalid: class == INVALID,
             uses_objects: matches!(job.config, Payload::Object(_)),
             lasts,
         };
@@ -241,6 +243,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             driver,
         };
         self.deed(node, &deed);
+        self.store_pieces(id, &job);
         if has_log {
             self.store_log(id, &job);
         }
@@ -262,9 +265,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let error = JobError::new("java.lang.RuntimeException", "told to fail");
             EffectReport::JobFailed { job, error }
         } else {
-            let result = match running.uses_objects {
-                true => self.store_result(id, &job),
-                false => Payload::Inline("\"slept\"".to_owned()),
+            let result = match self.finish_query(id, &job) {
+                Some(result) => result,
+                None if running.uses_objects => self.store_result(id, &job),
+                None => Payload::Inline("\"slept\"".to_owned()),
             };
             EffectReport::JobFinished { job, result }
         };

@@ -41,6 +41,7 @@ mod objects;
 pub(crate) mod outputs;
 pub mod paths;
 pub(crate) mod phases;
+mod queries;
 pub mod random;
 mod relay;
 pub mod store;
@@ -110,6 +111,8 @@ pub(crate) struct Env<X: Executor, S> {
     objects: Option<Objects>,
     /// Only if the schedule uses Livy's API.
     livy: Option<tasks::LivyClients>,
+    /// What each job that is an SQL query does.
+    queries: BTreeMap<JobId, queries::QueryPlan>,
     /// Whether any submission has a callback.
     has_callbacks: bool,
     /// How many more requests the receiver of each job's callback answers with an error.
@@ -185,6 +188,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             has_callbacks: (schedule.workload.iter())
                 .any(|ask| matches!(ask.callback(), Ok(Some(_)))),
             receivers: BTreeMap::new(),
+            queries: BTreeMap::new(),
             launch_faults: Vec::new(),
             layout: None,
             active: Vec::new(),
@@ -237,6 +241,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             clock: clock::Clock::new(self.now, Time::ZERO),
             answers_arrive: Time::ZERO,
             crash_points: outputs::CrashPoints::default(),
+            task_crash_points: outputs::CrashPoints::default(),
             process: node::ProcessState::default(),
         });
         id

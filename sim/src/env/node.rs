@@ -71,6 +71,8 @@ pub(crate) struct Node<X: Executor> {
     /// When the last response of the store arrives.
     pub(crate) answers_arrive: Time,
     pub(crate) crash_points: CrashPoints,
+    /// Those that count the operations of background tasks.
+    pub(super) task_crash_points: CrashPoints,
     pub(crate) process: ProcessState<X::Event>,
 }
 

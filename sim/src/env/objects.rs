@@ -299,7 +299,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         is_due
     }
 
-    fn put_object(&mut self, name: &str, by: &str) {
+    pub(super) fn put_object(&mut self, name: &str, by: &str) {
         let objects = self.objects.get_or_insert_default();
         objects.stored.insert(name.to_owned(), self.now);
         (self.sink).task_seen(self.now, &TaskSeen::ObjectStored { name, by });

@@ -44,7 +44,11 @@ impl CrashPoints {
         if self.0.is_empty() {
             return None;
         }
-        let doing = Doing::of(output)?;
+        self.count(Doing::of(output)?)
+    }
+
+    /// The same for any operation.
+    pub(super) fn count(&mut self, doing: Doing<'_>) -> Option<CrashPoint> {
         let counts = |point: &CrashPoint| doing.counts(point.act, point.writes);
         for point in self.0.iter_mut().filter(|point| counts(point)) {
             point.left = point.left.saturating_sub(1);

@@ -397,6 +397,9 @@ fn faults(schedule: &Schedule, names: &Names<'_>) -> Checked {
             names.target(at(key), target, key == "topology")?;
         }
         bounds(fault, &at)?;
+        if let Err((option, expected)) = fault.is_in_background() {
+            return wrong(at(option), expected);
+        }
     }
     Ok(())
 }

@@ -108,4 +108,9 @@ coverage_points! {
     BinaryInUse "binary-in-use" "The deletion of a binary was refused because a job uses it.",
     DriverMoved "driver-moved" "A driver moved its store operations to another server.",
     DriverDenied "driver-denied" "A server denied a request that was made with an attempt's credential.",
+    QuotaRefused "quota-refused" "A request was refused by a quota.",
+    SpareHandedOut "spare-handed-out" "A warm spare became the context of a creation.",
+    RightsChanged "rights-changed" "A grant, a revocation or a hand-over succeeded.",
+    RowsDeleted "rows-deleted" "Stored rows of a query were deleted.",
+    TaskCrashPoint "task-crash-point" "A background task reached a crash point.",
 }

@@ -79,6 +79,26 @@ pub enum Family {
     Job,
     /// A final job.
     Done,
+    /// A pending callback.
+    Callback,
+    /// The versions of a binary, with its owner and grants.
+    Binary,
+    /// A data file.
+    Data,
+    /// A user's application files.
+    Uploads,
+    /// The grants of a context.
+    ContextGrants,
+    /// A batch of Livy's API.
+    LivyBatch,
+    /// A session of Livy's API.
+    LivySession,
+    /// A statement of such a session.
+    LivyStatement,
+    /// The ledger of a quota.
+    Quota,
+    /// A driver's report, such as the log of a job.
+    Observe,
 }
 
 impl Family {
@@ -99,6 +119,16 @@ impl Family {
             Self::Life => "life",
             Self::Job => "job",
             Self::Done => "done",
+            Self::Callback => "callback",
+            Self::Binary => "binary",
+            Self::Data => "data",
+            Self::Uploads => "uploads",
+            Self::ContextGrants => "context-grants",
+            Self::LivyBatch => "livy-batch",
+            Self::LivySession => "livy-session",
+            Self::LivyStatement => "livy-statement",
+            Self::Quota => "quota",
+            Self::Observe => "observe",
         }
     }
 

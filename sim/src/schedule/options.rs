@@ -1,7 +1,7 @@
-//! The options of requests and servers, such as the settings of a new context. They are kept in
-//! [`Ask::rest`] and [`Server::rest`].
+//! The options of requests, servers and faults, such as the settings of a new context. They are kept
+//! in [`Ask::rest`], [`Server::rest`] and [`Fault::rest`].
 
-use super::model::{Ask, At, Request, Rest, Schedule, Server};
+use super::model::{Act, Ask, At, Fault, FaultKind, Request, Rest, Schedule, Server};
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
 use doyen_core::records::spare::{FIT_SETTING, Pool};
@@ -26,6 +26,8 @@ pub(crate) const SPARES: &str = "spares";
 pub(crate) const FIT: &str = "fit";
 pub(crate) const DRIVER_ACCESS: &str = "driver-access";
 pub(crate) const ABUSE: &str = "abuse";
+pub(crate) const ROWS: &str = "rows";
+pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const SERVER_OPTIONS: [&str; 5] =
     [DRIVER_ACCESS, MACHINE, SHARES_DATA, MAIN_PROCESS, SPARES];
 /// The name of a server's one pool of spares.
@@ -122,6 +124,31 @@ impl Server {
     }
 }
 
+impl Fault {
+    /// The options that its kind has.
+    pub(crate) const fn option_names(&self) -> &'static [&'static str] {
+        match self.kind {
+            FaultKind::AtAct { .. } => &[BACKGROUND],
+            _ => &[],
+        }
+    }
+
+    /// Whether it is a crash point that counts the operations of background tasks.
+    pub(crate) fn is_in_background(&self) -> Result<bool, InvalidOption> {
+        let FaultKind::AtAct { act, .. } = self.kind else {
+            return Ok(false);
+        };
+        match option(&self.rest, BACKGROUND)? {
+            Some(true) if act == Act::Send => {
+                let what =
+                    "tasks send no messages: it needs the operation `commit`, `read` or `effect`";
+                Err((BACKGROUND, what.to_owned()))
+            }
+            is_set => Ok(is_set.unwrap_or_default()),
+        }
+    }
+}
+
 impl Schedule {
     /// How the contexts of this name misuse their credentials.
     pub(crate) fn abuse_in(&self, name: &str) -> Option<Abuse> {
@@ -143,7 +170,9 @@ impl Schedule {
 
     /// Whether a request needs the binary store.
     pub(crate) fn uses_objects(&self) -> bool {
-        (self.workload.iter()).any(|ask| ask.what.is_of_catalog() || ask.rest.contains_key(BINARY))
+        (self.workload.iter()).any(|ask| {
+            ask.what.is_of_catalog() || ask.rest.contains_key(BINARY) || ask.rest.contains_key(ROWS)
+        })
     }
 }
 
@@ -188,12 +217,13 @@ impl Ask {
                 LEASE,
                 MAX_RESTARTS,
                 CALLBACK,
+                ROWS,
                 BINARY,
                 USER,
                 FIT,
             ],
             Request::DeleteContext { .. } => &[FORCE, PINNED],
-            Request::Submit { .. } => &[PINNED, CALLBACK, BINARY, USER],
+            Request::Submit { .. } => &[PINNED, CALLBACK, ROWS, BINARY, USER],
             Request::UploadBinary { .. }
             | Request::DeleteBinary { .. }
             | Request::DeleteDataFile { .. }
@@ -260,6 +290,11 @@ impl Ask {
         self.option(BINARY)
     }
 
+    /// If its job is an SQL query: in how many pieces it stores its rows.
+    pub(crate) fn rows(&self) -> Result<Option<u8>, InvalidOption> {
+        self.option(ROWS)
+    }
+
     /// Its sender, who owns what it creates.
     pub(crate) fn user(&self) -> String {
         let user = self.option(USER).ok().flatten();
@@ -273,6 +308,7 @@ impl Ask {
         self.is_forced()?;
         self.callback()?;
         self.binary()?;
+        self.rows()?;
         self.option::<Abuse>(ABUSE)?;
         self.option::<String>(USER)?;
         self.is_pinned().map(drop)

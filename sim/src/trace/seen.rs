@@ -429,6 +429,11 @@ pub enum TaskSeen<'a> {
         /// The change.
         change: &'a Change,
     },
+    /// A background task has reached a crash point.
+    CrashPointReached {
+        /// The node of its process.
+        node: NodeId,
+    },
 }
 
 /// How a request of a load ended for its client.

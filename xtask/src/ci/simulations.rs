@@ -34,7 +34,8 @@ const SHORT: [(&str, &str); 2] = [
 
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
 
-pub(super) const SUITES: [(&str, &str); 14] = [
+pub(super) const SUITES: [(&str, &str); 15] = [
+    ("long: everything", "run --suite sim/suites/everything.toml"),
     ("long: crowds", "run --suite sim/suites/crowds.toml"),
     ("long: drivers", "run --suite sim/suites/drivers.toml"),
     ("long: floods", "run --suite sim/suites/floods.toml"),

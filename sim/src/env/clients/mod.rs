@@ -276,6 +276,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let (Some(command), Ok(Some(binary))) = (&mut command, ask.binary()) {
             at = at.after(self.use_binary(node, &binary, command));
         }
+        if let (Some(Command::Submit { job, .. }), Ok(Some(pieces))) = (&mut command, ask.rows()) {
+            self.plan_query(job, pieces.into());
+        }
         let creates = !matches!(ask.what, Request::DeleteContext { .. });
         let account = self.schedule.account(&ask.user()).filter(|_| creates);
         let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask)));

@@ -12,6 +12,7 @@ use super::hosts::{AttemptId, HostId};
 use super::outputs::{CrashPoint, Response};
 use super::paths::{Quality, Side};
 use super::store::{Call, StoreCall, StoreFault};
+use super::tasks::{TaskEvent, TaskOperation};
 use crate::schedule::model::{Fault, FaultKind, Target};
 use crate::trace::seen::{NodeId, Phase, Seen, Sink};
 use doyen_core::identity::{Identity, Role};
@@ -44,6 +45,8 @@ pub(super) struct Active {
     undo: Vec<Undo>,
     /// Outputs that a crash point delays until the fault ends.
     delayed: Vec<(Life, Rc<Identity>, Output)>,
+    /// The same for the effects of background tasks.
+    delayed_effects: Vec<(Life, TaskOperation)>,
     /// The nodes that it hit when it began.
     nodes: Vec<NodeId>,
 }
@@ -149,7 +152,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     left: (*nth).max(1),
                     what: *what,
                 };
-                nodes.for_each(|id| self.nodes[id].crash_points.0.push(point));
+                nodes.for_each(|id| match fault.is_in_background() {
+                    Ok(true) => self.nodes[id].task_crash_points.0.push(point),
+                    _ => self.nodes[id].crash_points.0.push(point),
+                });
             }
             FaultKind::ClockDrift { ppm, .. } => nodes.for_each(|id| {
                 self.change_clock(id, ClockChange::Drift(*ppm));
@@ -277,8 +283,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let hits = std::mem::take(&mut active.nodes);
         for id in &hits {
-            let points = &mut self.nodes[*id].crash_points.0;
-            points.retain(|point| point.fault != number);
+            let node = &mut self.nodes[*id];
+            for points in [&mut node.crash_points, &mut node.task_crash_points] {
+                points.0.retain(|point| point.fault != number);
+            }
         }
         self.observe(&Seen::Fault {
             index: number,
@@ -289,6 +297,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for (life, by, output) in std::mem::take(&mut self.active[number].delayed) {
             self.carry_out_delayed(life, by, output);
         }
+        for (life, effect) in std::mem::take(&mut self.active[number].delayed_effects) {
+            self.plan_task_event(life, TaskEvent::Perform(effect));
+        }
+    }
+
+    pub(super) fn is_active(&self, number: usize) -> bool {
+        self.active[number].is_on
     }
 
     fn undo_later(&mut self, number: usize, undo: Undo) {
@@ -412,6 +427,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.active[number].delayed.push((life, by, output));
     }
 
+    /// Delays the effect of a background task until the fault ends.
+    pub(super) fn delay_effect(&mut self, life: Life, effect: TaskOperation, number: usize) {
+        self.active[number].delayed_effects.push((life, effect));
+    }
+
     fn carry_out_delayed(&mut self, life: Life, by: Rc<Identity>, output: Output) {
         match output {
             Output::Commit {
@@ -432,7 +452,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    fn unanswered_call(&self, id: NodeId, what: Call) -> StoreCall {
+    pub(super) fn unanswered_call(&self, id: NodeId, what: Call) -> StoreCall {
         let node = &self.nodes[id];
         StoreCall {
             life: node.life,

@@ -8,7 +8,7 @@ use crate::env::events::Event;
 use crate::env::executor::Executor;
 use crate::env::outputs::Response;
 use crate::env::paths::{Path, Side};
-use crate::env::tasks::is_of_livy;
+use crate::env::tasks::{TaskOperation, is_of_livy};
 use crate::schedule::crash_point::LEAP;
 use crate::schedule::model::StoreProfile;
 use crate::trace::seen::{NodeId, Seen, Sink, TaskSeen, Written};
@@ -55,8 +55,17 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.store_paths(id) == (Path::Open, Path::Open)
     }
 
-    /// A process calls the store.
+    /// A process calls the store. The call of a background task may reach a crash point first.
     pub(crate) fn call_store(&mut self, id: NodeId, what: Call, response: Response) {
+        match what {
+            Call::Commit(ticket, _) | Call::Read(ticket, _) if is_of_task(ticket) => {
+                self.begin_operation(self.nodes[id].life, TaskOperation::Store(what));
+            }
+            _ => self.send_store_call(id, what, response),
+        }
+    }
+
+    pub(in crate::env) fn send_store_call(&mut self, id: NodeId, what: Call, response: Response) {
         match self.nodes[id].is_relayed() {
             true => self.call_route(id, what, response),
             false => self.call_store_as(id, self.nodes[id].identity.clone(), what, response),

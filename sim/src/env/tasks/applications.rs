@@ -1,7 +1,7 @@
 //! The tasks that talk to the cluster manager: launches, checks of drivers, the reaper, and the end of
 //! earlier executors (rules M1, M3, M4, E14).
 
-use super::{Progress, Running, StepResult};
+use super::{Progress, Running, StepResult, TaskOperation};
 use crate::env::Env;
 use crate::env::events::{EngineStep, Life};
 use crate::env::executor::Executor;
@@ -11,9 +11,10 @@ use crate::env::outputs::Response;
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::{EffectReport, Verdict};
-use doyen_core::jobs::application::executors::{Clearance, Earlier, Step};
+use doyen_core::jobs::application::executors::{Clearance, Earlier, Executors, Step};
 use doyen_core::jobs::application::{
-    DeathCheck, Launch, LaunchError, ManagerRequest, ManagerResponse, Reaper, Tag,
+    Application, DeathCheck, Launch, LaunchError, ManagerRequest, ManagerResponse, Reaper,
+    SubmitError, Tag,
 };
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::JobError;
@@ -44,6 +45,14 @@ pub(super) struct PendingCheck {
     driver: Incarnation,
     kills: bool,
     response: Response,
+}
+
+/// A request that changes something at the manager.
+#[derive(Debug)]
+pub(crate) enum ManagerEffect {
+    Submit(Tag, Submission),
+    Kill(Application),
+    KillRemains(Executors),
 }
 
 /// What waits for the end of earlier executors.
@@ -204,7 +213,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ApplicationTask::Clearance(mut machine, earlier, then) => {
                 let listed = self.list_executors(&earlier);
                 match machine.next(self.now, listed.as_deref().ok_or("the manager is down")) {
-                    Step::Kill(due) => due.iter().for_each(|one| self.kill_executors(one)),
+                    Step::Kill(due) => {
+                        for executors in due {
+                            self.begin_operation(life, TaskOperation::KillExecutors(executors));
+                        }
+                    }
                     step => return self.cleared(life, then, step != Step::Start),
                 }
                 self.respond_later(life, EXECUTORS_POLL_INTERVAL, StepResult::Resumed);
@@ -233,7 +246,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         request: ManagerRequest,
         of: Option<&mut PendingLaunch>,
     ) {
-        let response = match (request, of) {
+        let step = self.tasks(life).steps;
+        let effect = match (request, of) {
             (
                 ManagerRequest::Submit,
                 Some(PendingLaunch {
@@ -250,24 +264,53 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let (offers, replaced) = (&mut self.tasks(life).offers, offer.replace(tag));
                 offers.retain(|tag| Some(*tag) != replaced);
                 offers.insert(tag);
-                ManagerResponse::Submitted(tag, self.submit_application(tag, submission))
+                ManagerEffect::Submit(tag, submission.clone())
             }
             (ManagerRequest::ListApplications, _) => {
-                ManagerResponse::Applications(self.list_applications())
+                let listed = ManagerResponse::Applications(self.list_applications());
+                return self.manager_responds(life, step, listed);
             }
-            (ManagerRequest::ListRemains, _) => ManagerResponse::Remains(self.list_remains()),
-            (ManagerRequest::Kill(application), _) => {
+            (ManagerRequest::ListRemains, _) => {
+                let listed = ManagerResponse::Remains(self.list_remains());
+                return self.manager_responds(life, step, listed);
+            }
+            (ManagerRequest::Kill(application), _) => ManagerEffect::Kill(application),
+            (ManagerRequest::KillRemains(executors), _) => ManagerEffect::KillRemains(executors),
+            (other, _) => unreachable!("the manager does not know {other:?}"),
+        };
+        self.begin_operation(life, TaskOperation::Manager(step, effect));
+    }
+
+    pub(super) fn call_manager(
+        &mut self,
+        life: Life,
+        step: u64,
+        effect: ManagerEffect,
+        fate: Response,
+    ) {
+        let response = match effect {
+            ManagerEffect::Submit(tag, submission) => {
+                let mut outcome = self.submit_application(tag, &submission);
+                if fate == Response::Lost {
+                    outcome = Err(SubmitError::Unknown("no response".to_owned()));
+                }
+                ManagerResponse::Submitted(tag, outcome)
+            }
+            ManagerEffect::Kill(application) => {
                 self.kill_application(&application);
                 ManagerResponse::KillSent
             }
-            (ManagerRequest::KillRemains(executors), _) => {
+            ManagerEffect::KillRemains(executors) => {
                 self.kill_executors(&executors);
                 ManagerResponse::KillSent
             }
-            (other, _) => unreachable!("the manager does not know {other:?}"),
         };
+        self.manager_responds(life, step, response);
+    }
+
+    fn manager_responds(&mut self, life: Life, step: u64, response: ManagerResponse) {
         let takes = self.nodes[life.node].random.launch.micros(2_000, 150_000);
-        self.respond_later(life, takes, StepResult::Manager(response));
+        self.resume_step(life, step, takes, StepResult::Manager(response));
     }
 
     fn launch_ended(

@@ -2,7 +2,7 @@
 
 use super::{Progress, Running, StepResult, TaskEvent};
 use crate::env::Env;
-use crate::env::events::{Event, Life};
+use crate::env::events::Life;
 use crate::env::executor::Executor;
 use crate::env::job_processes::main_class;
 use crate::schedule::model::{At, Request};
@@ -111,8 +111,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         inbox.changes.push(change.clone());
         if let Some(step) = inbox.awaiting.take() {
-            let event = Box::new(TaskEvent::Resume(step, StepResult::Resumed));
-            self.queue.push(self.now, Event::Task(life, event));
+            self.plan_task_event(life, TaskEvent::Resume(step, StepResult::Resumed));
         }
     }
 

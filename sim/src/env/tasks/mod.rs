@@ -5,12 +5,13 @@
 
 mod applications;
 mod livy;
+mod operations;
 mod storage;
 
 use super::Env;
 use super::events::{Event, Life};
 use super::executor::Executor;
-use super::outputs::Response;
+use super::outputs::{CrashPoint, Response};
 use super::store::Call;
 use crate::trace::seen::Sink;
 use applications::ApplicationTask;
@@ -33,6 +34,7 @@ use storage::StorageTask;
 
 pub(crate) use livy::LivyClients;
 pub(super) use livy::is_of_livy;
+pub(crate) use operations::TaskOperation;
 pub(crate) use storage::SEARCH_AGAIN_AFTER;
 
 /// The tickets of these tasks begin here, among those that [`super::callbacks::is_of_task`] accepts.
@@ -75,6 +77,10 @@ pub(crate) enum TaskEvent {
     Start,
     /// The step with this number has its result.
     Resume(u64, StepResult),
+    /// An operation has reached a crash point.
+    CrashPoint(TaskOperation, CrashPoint),
+    /// An operation that a crash point has held back is carried out.
+    Perform(TaskOperation),
 }
 
 /// The result of a step of any task.
@@ -138,6 +144,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn task_event(&mut self, life: Life, event: TaskEvent) {
         match event {
             TaskEvent::Start => self.start_tasks(life),
+            TaskEvent::CrashPoint(operation, point) => self.trigger_in_task(life, operation, point),
+            TaskEvent::Perform(operation) => self.perform(life, operation, Response::Delivered),
             TaskEvent::Resume(number, result) => {
                 if let Some(task) = self.tasks(life).waiting.remove(&number) {
                     self.resume_task(life, *task, result);
@@ -239,7 +247,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Plans the result for the task that is suspended next.
     fn respond_later(&mut self, life: Life, after: Duration, result: StepResult) {
-        let event = TaskEvent::Resume(self.tasks(life).steps, result);
+        let step = self.tasks(life).steps;
+        self.resume_step(life, step, after, result);
+    }
+
+    fn resume_step(&mut self, life: Life, step: u64, after: Duration, result: StepResult) {
+        let event = TaskEvent::Resume(step, result);
         (self.queue).push(self.now.after(after), Event::Task(life, Box::new(event)));
     }
 

@@ -1,6 +1,6 @@
 //! The tasks that change binaries and data files, and those that delete what nothing needs.
 
-use super::{Progress, Running, StepResult};
+use super::{Progress, Running, StepResult, TaskOperation};
 use crate::env::Env;
 use crate::env::events::Life;
 use crate::env::executor::Executor;
@@ -161,7 +161,23 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     fn request_of_storage(&mut self, life: Life, request: StorageRequest) {
-        let response = match request {
+        let step = self.tasks(life).steps;
+        match request {
+            StorageRequest::Delete(_) | StorageRequest::DeleteOlder(..) => {
+                self.begin_operation(life, TaskOperation::Delete(step, request));
+            }
+            _ => self.call_storage(life, step, request, Response::Delivered),
+        }
+    }
+
+    pub(super) fn call_storage(
+        &mut self,
+        life: Life,
+        step: u64,
+        request: StorageRequest,
+        fate: Response,
+    ) {
+        let mut response = match request {
             StorageRequest::IsHolder => StorageResponse::IsHolder(self.is_holder(life)),
             _ if !self.store_is_open(life.node) => {
                 StorageResponse::Failed("unreachable".to_owned())
@@ -175,14 +191,19 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             other => unreachable!("the binary store does not know {other:?}"),
         };
+        if fate == Response::Lost {
+            response = StorageResponse::Failed("no response".to_owned());
+        }
         let takes = self.nodes[life.node].random.store.micros(500, 30_000);
-        self.respond_later(life, takes, StepResult::Storage(response));
+        self.resume_step(life, step, takes, StepResult::Storage(response));
     }
 
     fn change_ended(&mut self, life: Life, id: &str, outcome: &Result<Changed, ChangeError>) {
         (self.sink).task_seen(self.now, &TaskSeen::ChangeAnswered { id, outcome });
-        if let Ok(changed) = outcome {
-            self.delete_objects(life.node, &changed.released);
+        if let Ok(changed) = outcome
+            && !changed.released.is_empty()
+        {
+            self.begin_operation(life, TaskOperation::Release(changed.released.clone()));
         }
     }
 }

@@ -39,6 +39,12 @@ pub(super) fn is_binary(object: &str) -> bool {
     !object.contains('-')
 }
 
+/// The job and the run of an object that holds the rows of a query: `rows-<job>_<run>_<piece>`.
+pub(super) fn query_of(object: &str) -> Option<(&str, &str)> {
+    let mut parts = object.strip_prefix("rows-")?.split('_');
+    parts.next().zip(parts.next())
+}
+
 /// Whether a user of this record needs the object.
 pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> bool {
     if let Some(job) = job_of_log(key) {
@@ -57,8 +63,11 @@ pub(super) fn needs(key: &Key, stored: &Stored, object: &str, facts: &Facts) -> 
         Kind::Done => !is_binary(object),
         _ => false,
     };
-    // A hash also begins other names. In a context's settings its closing quote is escaped.
     let text = stored.value.as_str();
+    if let Some((job, run)) = query_of(object) {
+        return is_used && key.name() == job && text.contains(&format!(r#"run\":{run}"#));
+    }
+    // A hash also begins other names. In a context's settings its closing quote is escaped.
     let is_whole = |(at, _): (usize, &str)| text[at + object.len()..].starts_with(['"', '\\']);
     is_used && text.match_indices(object).any(is_whole)
 }

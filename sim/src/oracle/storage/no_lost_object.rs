@@ -4,13 +4,14 @@
 //! | --- | --- |
 //! | a binary's versions, a data file's content, and the class paths of open jobs and contexts exist | see below |
 //! | a job's configuration, result and log exist as long as the history has the job | the same |
+//! | so do the rows of a finished query, however long it ran | nothing |
 //! | the history keeps a job or context for `cleanup-after` | accurate store timestamps |
 //!
 //! A request may lose an object if it takes an hour from choosing the object to recording it. In a
 //! simulation that hour is [`SEARCH_AGAIN_AFTER`]. A request records an object once, except for an
 //! upload in doubt whose binary was deleted meanwhile (O2, O4).
 
-use super::inventory::{Inventory, is_binary, is_in_history, job_of_log, needs};
+use super::inventory::{Inventory, is_binary, is_in_history, job_of_log, needs, query_of};
 use crate::env::tasks::SEARCH_AGAIN_AFTER;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -134,7 +135,8 @@ impl NoLostObject {
                 for (id, chosen) in requests.iter().filter(|(id, _)| is_its(id)) {
                     let is_first = self.recorded.insert((object.clone(), id.clone()));
                     let is_upload = is_binary(object) && stored.written_by.0.starts_with(id);
-                    if (is_first || is_upload) && at.since(*chosen) >= SEARCH_AGAIN_AFTER {
+                    let is_late = at.since(*chosen) >= SEARCH_AGAIN_AFTER;
+                    if (is_first || is_upload) && is_late && query_of(object).is_none() {
                         self.excused.insert(object.clone());
                     }
                 }

@@ -1,31 +1,14 @@
-//! Adds the features that only some runs have: a cluster manager, containers, the binary store, days
-//! that pass, Livy's API, quotas, teams, warm spares, overload and relayed drivers. A suite's weight
-//! for one is the percentage of runs that have it.
+//! Adds the features that only some runs have, such as a cluster manager, the binary store or quotas.
 
-use super::profile::Profile;
+use super::selection::{self, Selection};
 use super::stream::Stream;
 use super::warm_up::FORMED;
-use crate::schedule::fairness::FIRST_CLEANUP;
+use super::{cleanup, livy, overload, quotas, relay, spares, task_crash_points, teams};
 use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
     Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
 };
-use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, SETTINGS, SHARES_DATA, SPARES};
-
-const MANAGER: &str = "manager";
-const CONTAINERS: &str = "containers";
-const STORAGE: &str = "binary-store";
-/// Of the runs with the binary store.
-const DAYS: &str = "days";
-const LIVY: &str = "livy";
-const QUOTAS: &str = "quotas";
-const TEAMS: &str = "teams";
-const OVERLOAD: &str = "overload";
-const RELAY: &str = "relay";
-/// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 10] = [
-    MANAGER, CONTAINERS, STORAGE, DAYS, LIVY, QUOTAS, SPARES, OVERLOAD, TEAMS, RELAY,
-];
+use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, ROWS, SETTINGS, SHARES_DATA};
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -33,45 +16,48 @@ const FILE: &str = "f1";
 
 /// `loses_soon`: a driver without proof of death is declared lost soon. Otherwise runs with a manager
 /// or containers are long, and so rare.
-pub(super) fn draw(schedule: &mut Schedule, profile: &Profile, loses_soon: bool) {
-    let seed = schedule.seed;
-    let has = |feature: &str, percent: u32| {
-        let default = if profile.swarm { percent } else { 0 };
-        let percent = profile.weights.get(feature).copied().unwrap_or(default);
-        Stream::of(seed, feature).percent(u64::from(percent))
-    };
+pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool) {
+    let stream = |purpose| Stream::of(run.seed, purpose);
     let has_contexts = schedule.workload.iter().any(|ask| creates(ask).is_some());
-    if has_contexts && has(MANAGER, if loses_soon { 40 } else { 4 }) {
-        add_manager(schedule, &mut Stream::of(seed, "manager faults"));
+    if has_contexts && run.has(selection::MANAGER, if loses_soon { 40 } else { 4 }) {
+        add_manager(schedule, &mut stream("manager faults"));
     }
-    if has(CONTAINERS, if loses_soon { 25 } else { 4 }) {
-        add_containers(schedule, &mut Stream::of(seed, "machines"));
+    if run.has(selection::CONTAINERS, if loses_soon { 25 } else { 4 }) {
+        add_containers(schedule, &mut stream("machines"));
     }
-    if has(STORAGE, 12) {
-        add_storage(schedule, &mut Stream::of(seed, "uploads"));
-        let is_free = profile.weights.get("stamp-step") != Some(&0)
-            && !profile.settings.contains_key("cleanup-after");
-        if is_free && schedule.phases.heal.duration() < FIRST_CLEANUP && has(DAYS, 12) {
-            add_days(schedule, &mut Stream::of(seed, "jump"));
-        }
+    let has_storage = run.has_part(selection::STORAGE, 10);
+    if has_storage {
+        add_storage(schedule, &mut stream("uploads"));
     }
-    if has(LIVY, 10) {
-        super::livy::add(schedule, &mut Stream::of(seed, "batches and sessions"));
+    if run.has_part(selection::LIVY, 8) {
+        livy::add(schedule, &mut stream("batches and sessions"));
     }
-    if has(QUOTAS, 0) {
-        super::quotas::add(schedule, &mut Stream::of(seed, "users"));
+    if run.has_part(selection::TEAMS, 3) {
+        teams::add(schedule, run.profile, &mut stream("edits"));
     }
-    if has(TEAMS, 0) {
-        super::teams::add(schedule, &mut Stream::of(seed, "edits"));
+    if run.has_part(selection::SPARES, 4) {
+        spares::add(schedule, &mut stream("pools"));
     }
-    if has(SPARES, 0) {
-        super::spares::add(schedule, &mut Stream::of(seed, "pools"));
+    if run.has_part(selection::QUOTAS, 5) {
+        quotas::add(schedule, &mut stream("users"));
     }
-    if has(OVERLOAD, 0) {
-        super::overload::add(schedule, &mut Stream::of(seed, "loads"));
+    if has_storage && run.has_part(selection::ROWS, 50) {
+        add_queries(schedule);
     }
-    if has(RELAY, 20) {
-        super::relay::add(schedule, &mut Stream::of(seed, "driver access"));
+    if run.profile.leaves_open("contexts-max") && run.has(selection::PAGES, 4) {
+        // The holder reads one context a page.
+        (schedule.settings).insert("contexts-max".to_owned(), Setting::Number(5));
+    }
+    if run.has_part(selection::TASK_CRASH_POINTS, 40) {
+        task_crash_points::add(schedule, &mut stream("tasks"));
+    }
+    if run.has(selection::OVERLOAD, overload::share(run)) {
+        overload::add(schedule, run.profile, &mut stream("loads"));
+    } else if has_storage {
+        cleanup::draw(schedule, run, &mut stream("jump"));
+    }
+    if run.has_part(selection::RELAY, 18) {
+        relay::add(schedule, run.has_everything(), &mut stream("driver access"));
     }
     schedule.workload.sort_by_key(|ask| ask.at);
     schedule.faults.sort_by_key(|fault| fault.at);
@@ -292,18 +278,23 @@ fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
     }
 }
 
-/// The store's clock jumps beyond the retention, and mostly beyond the day for which idempotency
-/// keys are kept.
-fn add_days(schedule: &mut Schedule, stream: &mut Stream) {
-    let heal = schedule.phases.heal;
-    let millis = match stream.between_u32(26, 34) {
-        hours @ ..=32 => i64::from(hours) * 3_600_000,
-        _ => 4 * 3_600_000,
-    };
-    let at = stream.time(At(heal.0 / 2), At(heal.0 - 1_000));
-    schedule
-        .faults
-        .push(Fault::new(at, FaultKind::StampStep { millis }));
-    let kept = Setting::Time(At::from_secs(3_600));
-    schedule.settings.insert("cleanup-after".to_owned(), kept);
+/// Half of the jobs become SQL queries.
+fn add_queries(schedule: &mut Schedule) {
+    for ask in &mut schedule.workload {
+        if let Request::Submit { job, .. } = &ask.what {
+            let mut stream = Stream::of(schedule.seed, &format!("rows {job}"));
+            if stream.percent(50) {
+                ask.rest
+                    .insert(ROWS.to_owned(), stream.between_u32(0, 2).into());
+            }
+        }
+    }
+}
+
+/// Moves the heal to a later time, without making the faults longer.
+pub(super) fn postpone_heal(schedule: &mut Schedule, to: At) {
+    let heal = std::mem::replace(&mut schedule.phases.heal, to);
+    for fault in &mut schedule.faults {
+        fault.until = fault.until.or(fault.lasts().then_some(heal));
+    }
 }

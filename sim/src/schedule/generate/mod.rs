@@ -1,5 +1,6 @@
 //! From a seed to a schedule: the same seed and profile, the same schedule, on every machine.
 
+mod cleanup;
 mod combinations;
 mod faults;
 mod features;
@@ -10,10 +11,12 @@ pub mod profile;
 mod quotas;
 mod random_settings;
 mod relay;
+mod selection;
 mod spares;
 mod strategies;
 mod stream;
 pub mod swarm;
+mod task_crash_points;
 mod teams;
 #[cfg(test)]
 mod tests;
@@ -32,6 +35,7 @@ use super::settings;
 use doyen_core::config::{Config, Times};
 use faults::Draw;
 use profile::{Between, Profile, ValidProfile};
+use selection::Selection;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stream::Stream;
@@ -54,6 +58,7 @@ const MORE: u32 = 10;
 #[must_use]
 pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let profile = profile.get();
+    let run = Selection { seed, profile };
     let mut stream = Stream::of(seed, "servers");
     let how_many = count(profile.servers, &SERVERS, &mut stream);
     let mut servers = servers(profile, how_many, &mut stream);
@@ -70,7 +75,7 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let mut stream = Stream::of(seed, "settings");
     let mut common = random_settings::common(profile, &cast, &mut stream);
     random_settings::mixed(profile, &common, &mut servers, &mut stream);
-    strategies::draw(seed, &mut common, &mut servers);
+    strategies::draw(run, &mut common, &mut servers);
     let store = profile.store.unwrap_or_else(|| {
         if stream.percent(30) {
             StoreProfile::Zookeeper
@@ -83,7 +88,7 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
     let asks = stream.between(u64::from(profile.asks.least), u64::from(profile.asks.most));
     let mut workload = workload::draw(&cast, &contexts, asks, heal, stream);
     workload::spoil(&mut workload, seed);
-    options::draw(&mut workload, seed, profile);
+    options::draw(&mut workload, run);
     let cast = known(cast, &workload);
     let starts = servers.iter().map(|server| server.start).collect();
     let edges = Edges::new(&common, &workload);
@@ -116,7 +121,8 @@ pub fn generate(seed: u64, profile: &ValidProfile) -> Schedule {
         hasten(&mut schedule, &mut Stream::of(seed, "hasten"));
     }
     let loses_soon = times(&schedule.settings).driver_lost_after <= LOST_SOON;
-    features::draw(&mut schedule, profile, loses_soon);
+    features::draw(&mut schedule, run, loses_soon);
+    (schedule.faults).retain(|fault| !is_unwanted(&fault.kind, profile));
     workload::end_soon(&mut schedule.workload, schedule.phases.heal);
     schedule.phases.end = fairness::end(&schedule);
     schedule

@@ -1,7 +1,7 @@
 //! Draws the options of requests: placement, time limits, restart policies, and deletions by force.
 
 use super::combinations::RESTARTS;
-use super::profile::Profile;
+use super::selection::{CALLBACKS, Selection};
 use super::stream::Stream;
 use crate::schedule::model::{Ask, Request};
 use crate::schedule::options::{
@@ -10,10 +10,13 @@ use crate::schedule::options::{
 
 /// In two runs of five, gives most contexts a policy and forces some deletions. It draws by name, so
 /// that a request that is repeated under its key stays the same.
-pub(super) fn draw(workload: &mut [Ask], seed: u64, profile: &Profile) {
+pub(super) fn draw(workload: &mut [Ask], run: Selection<'_>) {
+    let Selection { seed, profile } = run;
     draw_settings(workload, seed);
     draw_pins(workload, seed);
-    draw_callbacks(workload, seed);
+    if run.has_part(CALLBACKS, 20) {
+        draw_callbacks(workload, seed);
+    }
     if !profile.weights.contains_key(RESTARTS) && !Stream::of(seed, "options").percent(40) {
         return;
     }
@@ -39,11 +42,8 @@ pub(super) fn draw(workload: &mut [Ask], seed: u64, profile: &Profile) {
     }
 }
 
-/// In a fifth of the runs, most jobs have a callback, and some receivers fail.
+/// Most jobs have a callback, and some receivers fail.
 fn draw_callbacks(workload: &mut [Ask], seed: u64) {
-    if !Stream::of(seed, "callbacks").percent(20) {
-        return;
-    }
     for ask in workload {
         let Request::Submit { job, .. } = &ask.what else {
             continue;

@@ -1,7 +1,7 @@
 //! What a suite may say about the schedules that are drawn for it: who takes part, which settings
 //! are fixed, how often each kind of fault comes, how long runs are.
 
-use super::features::FEATURES;
+use super::selection::FEATURES;
 use super::{strategies, swarm};
 use crate::schedule::check::{FAULTS_MAX, NAME_MAX, SERVERS_MAX, TIME_MAX};
 use crate::schedule::model::{At, Setting, StoreProfile, Target};
@@ -220,6 +220,11 @@ impl Profile {
             }
         }
         Ok(())
+    }
+
+    /// Whether the generator may choose this setting.
+    pub(super) fn leaves_open(&self, setting: &str) -> bool {
+        self.vary_settings && !self.settings.contains_key(setting)
     }
 
     /// The names of the first servers.

@@ -2,11 +2,12 @@
 
 use super::stream::Stream;
 use crate::schedule::model::{Ask, At, Request, Schedule, Target};
-use crate::schedule::options::USER;
+use crate::schedule::options::{FIT, USER};
 use crate::schedule::quotas::{QUOTAS, ScheduledQuota};
 use doyen_core::records::quota::Resource;
 
-const USERS: [&str; 3] = ["ann", "bob", "cy"];
+/// The members of the teams.
+const USERS: [&str; 3] = ["ann@etl", "bob@etl", "cy@ml"];
 
 pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
     let mut quota = |role: Option<&str>, users: &[&str]| ScheduledQuota {
@@ -34,7 +35,7 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
             None => stream.pick(&USERS),
         };
         if let Some(user) = user.filter(|_| ask.option_names().contains(&USER)) {
-            ask.rest.insert(USER.to_owned(), (*user).into());
+            ask.rest.entry(USER).or_insert((*user).into());
         }
     }
 }
@@ -52,5 +53,9 @@ fn rival(schedule: &Schedule, ask: &Ask, number: usize, stream: &mut Stream) -> 
     let of = Target::Named(stream.pick(&schedule.servers)?.name.clone());
     let at = At(ask.at.0 + stream.time(At(0), At::from_millis(3)).0);
     let at = at.min(schedule.phases.heal);
-    stream.percent(60).then(|| Ask::new(at, of, what))
+    let mut rival = Ask::new(at, of, what);
+    rival
+        .rest
+        .extend(ask.rest.get(FIT).map(|fit| (FIT.to_owned(), fit.clone())));
+    stream.percent(60).then_some(rival)
 }

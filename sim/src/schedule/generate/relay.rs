@@ -6,10 +6,16 @@ use crate::schedule::load::LOAD;
 use crate::schedule::model::{Ask, Request, Schedule, Target};
 use crate::schedule::options::{ABUSE, DRIVER_ACCESS};
 
-pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+/// With `is_mixed`, every second server launches direct drivers.
+pub(super) fn add(schedule: &mut Schedule, is_mixed: bool, stream: &mut Stream) {
     let share = if stream.percent(60) { 100 } else { 60 };
-    for server in &mut schedule.servers {
-        if stream.percent(share) {
+    for (number, server) in (stream.below(2)..).zip(&mut schedule.servers) {
+        let relays = if is_mixed {
+            number % 2 == 0
+        } else {
+            stream.percent(share)
+        };
+        if relays {
             (server.rest).insert(DRIVER_ACCESS.to_owned(), "servers".into());
         }
     }

@@ -1,7 +1,8 @@
-//! Draws the split-brain strategies of a run whose suite says `strategy = "random"`.
+//! Draws the split-brain strategies of some runs, or of all if the suite says `strategy = "random"`.
 //!
 //! They come from a stream of their own, so a seed has the same faults under every strategy.
 
+use super::selection::{STRATEGIES, Selection};
 use super::stream::Stream;
 use crate::schedule::model::{Server, Setting};
 use crate::schedule::settings::{QUORUM_SIZE, STRATEGY};
@@ -14,13 +15,13 @@ pub(super) fn is_random(settings: &Settings) -> bool {
     matches!(settings.get(STRATEGY), Some(Setting::Word(word)) if word == "random")
 }
 
-/// Replaces `random` by a strategy. In a third of the runs the servers disagree, as they do during
-/// a rolling change.
-pub(super) fn draw(seed: u64, common: &mut Settings, servers: &mut [Server]) {
-    if !is_random(common) {
+/// In a third of these runs the servers disagree, as they do during a rolling change.
+pub(super) fn draw(run: Selection<'_>, common: &mut Settings, servers: &mut [Server]) {
+    let is_chosen = run.profile.leaves_open(STRATEGY) && run.has(STRATEGIES, 10);
+    if !is_chosen && !is_random(common) {
         return;
     }
-    let mut stream = Stream::of(seed, "strategies");
+    let mut stream = Stream::of(run.seed, "resolvers");
     let count = u64::try_from(servers.len()).unwrap_or(u64::MAX);
     let count = (!common.contains_key(QUORUM_SIZE)).then_some(count);
     draw_one(common, count, &mut stream);

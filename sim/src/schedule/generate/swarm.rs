@@ -2,8 +2,8 @@
 //! wildly different weights, so that kinds that hide each other's bugs are often alone.
 
 use super::combinations::{COMBOS, NAMED_ONLY};
-use super::features::FEATURES;
 use super::profile::Profile;
+use super::selection::FEATURES;
 use super::stream::Stream;
 use super::topology::TOPOLOGIES;
 

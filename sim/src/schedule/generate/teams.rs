@@ -1,6 +1,7 @@
 //! Users of two teams race for one name, share and hand over their objects, and fill one context's queue.
 
 use super::features::{ask, lose_responses};
+use super::profile::Profile;
 use super::stream::Stream;
 use super::warm_up::FORMED;
 use crate::schedule::model::{At, ObjectKind, Request, Schedule, Setting};
@@ -16,14 +17,14 @@ const USERS: [(&str, u32); 4] = [
 /// The name of the context, the binary and the data files.
 const NAME: &str = "shared";
 
-pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+pub(super) fn add(schedule: &mut Schedule, profile: &Profile, stream: &mut Stream) {
     for (limit, value) in [
         ("jobs-per-context", stream.between(1, 2)),
         ("queued-per-context", 16),
     ] {
-        schedule
-            .settings
-            .insert(limit.to_owned(), Setting::Number(value));
+        if profile.leaves_open(limit) {
+            (schedule.settings).insert(limit.to_owned(), Setting::Number(value));
+        }
     }
     let context = NAME.to_owned();
     ask_as_user(schedule, FORMED, Request::CreateContext { context }, stream);

@@ -6,7 +6,9 @@ use super::profile::{Profile, ValidProfile};
 use crate::fnv::fnv;
 use crate::schedule::check::check;
 use crate::schedule::format;
-use crate::schedule::model::{At, FaultKind, Schedule, Setting, StoreProfile, Target, Topology};
+use crate::schedule::model::{
+    Ask, At, FaultKind, Request, Schedule, Server, Setting, StoreProfile, Target, Topology,
+};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -45,11 +47,11 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
     assert_eq!(
         hashes,
         [
-            "568a2c5143e627ba",
-            "a918f207179d97aa",
-            "d5869387cf0bf0e4",
-            "d1e9da30e27bd3fd",
-            "f6b424334d7ef4c4"
+            "eb5c00e8c2c9e68a",
+            "6f9fac6df7394119",
+            "a01e93da1ad258db",
+            "0e086c74e2abcbed",
+            "64adc1cfe7a04196"
         ]
     );
 }
@@ -75,7 +77,8 @@ fn every_kind_and_every_topology_comes() {
         calm += u32::from(schedule.faults.is_empty());
         three += u32::from(schedule.servers.len() == 3);
         let creates = schedule.workload.iter().filter_map(|ask| match &ask.what {
-            crate::schedule::model::Request::CreateContext { context } => Some(context),
+            // Features add contexts with other names.
+            Request::CreateContext { context } if context.starts_with('c') => Some(context),
             _ => None,
         });
         two += u32::from(creates.collect::<BTreeSet<_>>().len() == 2);
@@ -154,6 +157,112 @@ fn every_number_of_servers_and_contexts_that_a_suite_allows_comes() {
     assert_eq!(servers, (4..=9).collect());
     let mut asks = all.iter().flat_map(|one| &one.workload);
     let context = "c7".to_owned();
-    let last = crate::schedule::model::Request::CreateContext { context };
+    let last = Request::CreateContext { context };
     assert!(asks.any(|ask| ask.what == last));
+}
+
+/// Whether a schedule has each of the features that `everything` combines.
+fn parts(schedule: &Schedule) -> [(&'static str, bool); 9] {
+    let asks = |is_it: fn(&Ask) -> bool| schedule.workload.iter().any(is_it);
+    let runs = |is_it: fn(&Server) -> bool| schedule.servers.iter().any(is_it);
+    let is_mixed = runs(|server| server.relays_drivers().unwrap())
+        && runs(|server| !server.relays_drivers().unwrap());
+    let mut faults = schedule.faults.iter();
+    [
+        ("quotas", !schedule.quotas().unwrap().is_empty()),
+        ("spares", runs(|server| server.pool().unwrap().is_some())),
+        (
+            "grants",
+            asks(|ask| matches!(ask.what, Request::Grant { .. })),
+        ),
+        ("rows", asks(|ask| ask.rows().unwrap().is_some())),
+        ("callbacks", asks(|ask| ask.callback().unwrap().is_some())),
+        ("livy", asks(|ask| ask.what.is_of_livy())),
+        ("overload", !schedule.loads().is_empty()),
+        ("both kinds of driver", is_mixed),
+        (
+            "task crash points",
+            faults.any(|fault| fault.is_in_background().unwrap()),
+        ),
+    ]
+}
+
+#[test]
+fn the_default_suite_has_every_feature_and_all_of_them_together() {
+    let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut together = 0;
+    for seed in SEEDS {
+        let schedule = generate(seed, &ValidProfile::default());
+        let parts = parts(&schedule);
+        together += u32::from(parts.iter().all(|(_, is_there)| *is_there));
+        let setting = |name: &str| schedule.settings.get(name);
+        let others = [
+            ("strategies", setting("quorum-size").is_some()),
+            (
+                "pages",
+                setting("contexts-max") == Some(&Setting::Number(5)),
+            ),
+            (
+                "cleanup faults",
+                setting("cleanup-after").is_some() && schedule.phases.heal > At::from_secs(120),
+            ),
+        ];
+        for (name, is_there) in parts.into_iter().chain(others) {
+            *counts.entry(name).or_default() += u32::from(is_there);
+        }
+    }
+    assert!(counts.values().all(|count| *count >= 5), "{counts:?}");
+    assert!(together >= 2, "{together}");
+}
+
+#[test]
+fn crash_points_aim_at_every_operation_and_record_of_the_tasks() {
+    let faults = SEEDS.flat_map(|seed| generate(seed, &ValidProfile::default()).faults);
+    let in_tasks = faults.filter(|fault| fault.is_in_background().unwrap());
+    let aims = in_tasks.filter_map(|fault| match fault.kind {
+        FaultKind::AtAct {
+            writes: Some(family),
+            ..
+        } => Some(family.part().to_owned()),
+        FaultKind::AtAct { act, .. } => Some(format!("{act:?}")),
+        _ => None,
+    });
+    let expected = "Read Effect binary call callback context-grants data done job livy-batch \
+                    livy-session livy-statement observe quota uploads";
+    let aims: BTreeSet<_> = aims.collect();
+    for aim in expected.split(' ') {
+        assert!(aims.contains(aim), "{aim} is not among {aims:?}");
+    }
+}
+
+#[test]
+fn no_feature_changes_what_a_suite_fixes() {
+    let fixed = "settings = { jobs-per-context = 7, queued-per-context = 3, contexts-max = 9, \
+                 strategy = 'keep-majority', cleanup-after = '600s' }";
+    for text in [fixed, "vary-settings = false", "heal = '30s'"] {
+        let text =
+            format!("{text}\nweights = {{ everything = 100, pages = 100, crash = 0, quotas = 0 }}");
+        let profile: Profile = toml::from_str(&text).unwrap();
+        let valid = profile.clone().validate().unwrap();
+        for seed in 0..100 {
+            let mut schedule = generate(seed, &valid);
+            schedule
+                .settings
+                .retain(|name, _| !profile.leaves_open(name));
+            assert_eq!(schedule.settings, profile.settings, "seed {seed}");
+            let mut own = schedule
+                .servers
+                .iter()
+                .flat_map(|server| server.settings.keys());
+            assert!(own.all(|name| profile.leaves_open(name)), "seed {seed}");
+            assert!(profile.heal.is_none_or(|heal| heal == schedule.phases.heal));
+            assert!(
+                schedule
+                    .faults
+                    .iter()
+                    .all(|fault| fault.kind.name() != "crash")
+            );
+            assert!(schedule.quotas().unwrap().is_empty());
+        }
+    }
 }

@@ -113,7 +113,8 @@ fn a_seed_has_the_same_faults_under_every_strategy() {
                 );
                 settings.remove("quorum-size");
             }
-            assert_eq!(schedule, generate(seed, &with("")), "{strategy}");
+            let plain = generate(seed, &with("weights.strategies = 0"));
+            assert_eq!(schedule, plain, "{strategy}");
         }
     }
 }

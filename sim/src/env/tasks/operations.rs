@@ -1,0 +1,131 @@
+//! Carries out the store calls and effects of background tasks, and the crash points at them.
+
+use super::TaskEvent;
+use super::applications::ManagerEffect;
+use crate::env::Env;
+use crate::env::events::{Event, Life};
+use crate::env::executor::Executor;
+use crate::env::outputs::{CrashPoint, Response};
+use crate::env::store::{Call, StoreFault};
+use crate::schedule::crash_point::{Accident, Doing};
+use crate::trace::seen::{Sink, TaskSeen};
+use doyen_core::identity::JobId;
+use doyen_core::jobs::application::executors::Executors;
+use doyen_core::jobs::callback::Subject;
+use doyen_core::jobs::retention::StorageRequest;
+use doyen_core::output::Output;
+
+/// What a task does outside its process. All but `Store` are effects.
+#[derive(Debug)]
+pub(crate) enum TaskOperation {
+    Store(Call),
+    /// The step with this number deletes an object.
+    Delete(u64, StorageRequest),
+    /// Deletes the objects that a change of the catalog has released.
+    Release(Vec<String>),
+    /// The step with this number submits or kills something at the cluster manager.
+    Manager(u64, ManagerEffect),
+    /// Kills the executors of an earlier attempt.
+    KillExecutors(Executors),
+    /// Sends the request of a callback.
+    Post(JobId, Subject),
+}
+
+impl TaskOperation {
+    const fn doing(&self) -> Doing<'_> {
+        match self {
+            Self::Store(Call::Commit(_, transaction)) => Doing::Commit(transaction),
+            Self::Store(_) => Doing::Read,
+            _ => Doing::Effect,
+        }
+    }
+}
+
+impl<X: Executor, S: Sink> Env<X, S> {
+    /// Carries out an operation, unless it reaches a crash point. That fires in an event of its own,
+    /// so the caller's process is still running when this returns.
+    pub(in crate::env) fn begin_operation(&mut self, life: Life, operation: TaskOperation) {
+        let points = &mut self.nodes[life.node].task_crash_points;
+        match points.count(operation.doing()) {
+            None => self.perform(life, operation, Response::Delivered),
+            Some(point) => self.plan_task_event(life, TaskEvent::CrashPoint(operation, point)),
+        }
+    }
+
+    pub(in crate::env) fn plan_task_event(&mut self, life: Life, event: TaskEvent) {
+        self.queue
+            .push(self.now, Event::Task(life, Box::new(event)));
+    }
+
+    pub(super) fn trigger_in_task(
+        &mut self,
+        life: Life,
+        operation: TaskOperation,
+        point: CrashPoint,
+    ) {
+        let node = life.node;
+        let fault = point.fault;
+        // Another crash point may have paused the process until after this one's end.
+        if !self.is_active(fault) {
+            return self.perform(life, operation, Response::Delivered);
+        }
+        (self.sink).task_seen(self.now, &TaskSeen::CrashPointReached { node });
+        match point.what {
+            Accident::StoreLost => {
+                self.break_store(
+                    fault,
+                    vec![node],
+                    StoreFault::Unavailable { refuses: false },
+                );
+            }
+            Accident::CommitsFail => self.break_store(fault, vec![node], StoreFault::CommitsLost),
+            _ => {}
+        }
+        match (point.what, operation) {
+            (Accident::KillBefore, _) => {}
+            (Accident::PauseBefore, operation) => {
+                self.plan_task_event(life, TaskEvent::Perform(operation));
+            }
+            (Accident::ActLate, TaskOperation::Store(Call::Commit(ticket, transaction))) => {
+                self.delay_output(
+                    node,
+                    Output::Commit {
+                        ticket,
+                        transaction,
+                    },
+                    fault,
+                );
+            }
+            (Accident::Never | Accident::ActLate, TaskOperation::Store(call)) => {
+                self.time_out(&self.unanswered_call(node, call));
+            }
+            (Accident::ActLate, effect) => self.delay_effect(life, effect, fault),
+            (Accident::LoseAnswer, operation) => self.perform(life, operation, Response::Lost),
+            (Accident::StampLeaps, commit @ TaskOperation::Store(Call::Commit(..))) => {
+                self.perform(life, commit, Response::ClockAhead);
+            }
+            (_, operation) => self.perform(life, operation, Response::Delivered),
+        }
+        match point.what {
+            Accident::KillBefore | Accident::KillAfter => {
+                self.kill(node);
+                self.restart_after(fault, node);
+            }
+            Accident::PauseBefore | Accident::PauseAfter => self.pause_during(fault, node),
+            _ => {}
+        }
+    }
+
+    pub(super) fn perform(&mut self, life: Life, operation: TaskOperation, response: Response) {
+        match operation {
+            TaskOperation::Store(call) => self.send_store_call(life.node, call, response),
+            TaskOperation::Delete(step, request) => {
+                self.call_storage(life, step, request, response);
+            }
+            TaskOperation::Release(names) => self.delete_objects(life.node, &names),
+            TaskOperation::Manager(step, effect) => self.call_manager(life, step, effect, response),
+            TaskOperation::KillExecutors(executors) => self.kill_executors(&executors),
+            TaskOperation::Post(job, subject) => self.post_callback(life, job, &subject, response),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Aims crash points at the background tasks that the requests of a run start.
+
+use super::stream::Stream;
+use crate::schedule::model::{
+    Accident, Act, Ask, At, Family, Fault, FaultKind, ObjectKind, Request, Schedule, Target,
+};
+use crate::schedule::options::{BACKGROUND, BINARY, CALLBACK, SETTINGS};
+use crate::schedule::quotas::QUOTAS;
+
+/// The last three are for commits only.
+const ACTIONS: [(Accident, u32); 10] = [
+    (Accident::KillBefore, 2),
+    (Accident::KillAfter, 4),
+    (Accident::PauseBefore, 4),
+    (Accident::PauseAfter, 2),
+    (Accident::LoseAnswer, 5),
+    (Accident::ActLate, 4),
+    (Accident::StoreLost, 1),
+    (Accident::Never, 3),
+    (Accident::CommitsFail, 1),
+    (Accident::StampLeaps, 1),
+];
+
+/// An operation that a task is likely to begin soon after a time.
+struct Aim {
+    at: At,
+    /// `None` if any server may run the task.
+    target: Option<Target>,
+    /// `None` for an effect.
+    writes: Option<Family>,
+}
+
+pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+    let heal = schedule.phases.heal;
+    let aims = schedule.workload.iter().flat_map(|ask| aims(ask, schedule));
+    let aims: Vec<Aim> = aims.filter(|aim| aim.at < heal).collect();
+    for _ in 0..stream.between(1, 3) {
+        let Some(aim) = stream.pick(&aims) else {
+            return;
+        };
+        let (act, nth, actions) = match aim.writes {
+            _ if stream.percent(15) => (Act::Read, stream.between_u32(1, 6), &ACTIONS[..7]),
+            Some(_) => (Act::Commit, 1 + u32::from(stream.percent(25)), &ACTIONS[..]),
+            None => (Act::Effect, 1, &ACTIONS[..7]),
+        };
+        let what = stream.weighted(actions).unwrap_or(Accident::KillAfter);
+        let writes = aim.writes.filter(|_| act == Act::Commit);
+        let until = At(aim.at.0 + stream.span(At::from_secs(1), At::from_secs(12)).0).min(heal);
+        let servers = (schedule.servers.iter()).map(|server| Target::Named(server.name.clone()));
+        let targets = match &aim.target {
+            Some(target) => vec![target.clone()],
+            None => servers.filter(|_| stream.percent(70)).collect(),
+        };
+        for target in targets {
+            let kind = FaultKind::AtAct {
+                target,
+                act,
+                nth,
+                what,
+                writes,
+            };
+            let mut fault = Fault::new(aim.at, kind).until(until);
+            fault.rest.insert(BACKGROUND.to_owned(), true.into());
+            schedule.faults.push(fault);
+        }
+    }
+}
+
+fn aims(ask: &Ask, schedule: &Schedule) -> Vec<Aim> {
+    let aim = |target: &Target, writes| Aim {
+        at: ask.at,
+        target: Some(target.clone()),
+        writes,
+    };
+    let anywhere = |after: At, writes| Aim {
+        at: At(ask.at.0 + after.0),
+        target: None,
+        writes,
+    };
+    let holder = Target::SingletonHost;
+    let mut aims = Vec::new();
+    aims.extend(written_by(ask).map(|family| aim(&ask.of, Some(family))));
+    match &ask.what {
+        Request::Submit { context, lasts, .. } => {
+            if ask.rest.contains_key(CALLBACK) {
+                let delivery = [Some(Family::Callback), None, Some(Family::Done)];
+                aims.extend(delivery.map(|writes| anywhere(*lasts, writes)));
+            }
+            let creation = Request::CreateContext {
+                context: context.clone(),
+            };
+            if ask.rest.contains_key(BINARY)
+                && schedule.workload.iter().any(|ask| ask.what == creation)
+            {
+                aims.push(aim(
+                    &Target::DriverOf(context.clone()),
+                    Some(Family::Observe),
+                ));
+            }
+        }
+        // The reconciler goes on with these.
+        Request::CreateBatch { .. } => {
+            aims.extend([Family::LivyBatch, Family::Job].map(|family| aim(&holder, Some(family))));
+        }
+        Request::CreateSession { .. } | Request::PostStatement { .. } => {
+            aims.push(aim(&holder, Some(Family::LivySession)));
+        }
+        // The sweep deletes the objects of a binary, and the request those of data files.
+        Request::DeleteBinary { .. } => aims.push(aim(&holder, None)),
+        Request::DeleteData { .. } => aims.push(aim(&ask.of, None)),
+        Request::UploadData { .. } if schedule.rest.contains_key(QUOTAS) => {
+            aims.push(aim(&ask.of, Some(Family::Quota)));
+        }
+        _ => {}
+    }
+    if (ask.rest.get(SETTINGS)).is_some_and(|settings| settings.get("spark.master").is_some()) {
+        aims.push(anywhere(At(0), None));
+    }
+    aims
+}
+
+/// What a task of the server that receives this request writes.
+fn written_by(ask: &Ask) -> Option<Family> {
+    Some(match &ask.what {
+        Request::Submit { .. } if ask.rest.contains_key(CALLBACK) => Family::Callback,
+        Request::UploadBinary { .. } | Request::DeleteBinary { .. } => Family::Binary,
+        Request::UploadData { .. }
+        | Request::DeleteData { .. }
+        | Request::DeleteDataFile { .. } => Family::Data,
+        Request::UploadApplicationFile { .. } => Family::Uploads,
+        Request::Grant { object, .. } | Request::HandOver { object, .. } => match object {
+            ObjectKind::Context => Family::ContextGrants,
+            ObjectKind::Binary => Family::Binary,
+            ObjectKind::DataFile => Family::Data,
+        },
+        Request::CreateBatch { .. } => Family::LivyBatch,
+        Request::CreateSession { .. } | Request::CancelStatement { .. } => Family::LivySession,
+        Request::PostStatement { .. } => Family::LivyStatement,
+        Request::DeleteLivy { .. } => Family::Call,
+        _ => return None,
+    })
+}
