@@ -9,12 +9,14 @@
 //! | a request's digest | which digests are equal | idempotency keys (C5) |
 //! | a user's name | its sizes, and which names are equal | quotas (Q3) |
 //! | a context's settings | its size, and [`DECISIVE_SETTINGS`] | placement and restarts (E10, E12) |
+//! | a query's result | its size, and the number of its objects | their deletion with the history |
 
 use crate::records::cluster::Secret;
 use crate::records::restart::RestartPolicy;
+use crate::records::rows::{QUERY_CLASS, RowObjects};
 use crate::records::spare::FIT_SETTING;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::iter::repeat_n;
 
@@ -77,7 +79,12 @@ impl Redaction<'_> {
     /// A stored record. One that is not JSON stays unreadable.
     pub(super) fn record(self, shape: Shape, text: &str) -> Option<Value> {
         let value = serde_json::from_str(text).ok()?;
-        Some(self.value(shape, &value))
+        let mut kept = self.value(shape, &value);
+        if let (Self::Placeholders(_), Some(result)) = (self, query_result(&value)) {
+            kept["main_class"] = QUERY_CLASS.into();
+            kept["result"]["inline"] = result.into();
+        }
+        Some(kept)
     }
 
     fn value(self, shape: Shape, value: &Value) -> Value {
@@ -128,7 +135,7 @@ impl Redaction<'_> {
         }
     }
 
-    /// The decisive settings, padded with white space to both sizes of the original.
+    /// The decisive settings, in the size of all.
     fn settings(self, text: &str) -> String {
         let all: Option<Map<String, Value>> = serde_json::from_str(text).ok();
         let Some(all) = all else {
@@ -142,12 +149,25 @@ impl Redaction<'_> {
         if let Some(fit) = all.get(FIT_SETTING) {
             kept.insert(FIT_SETTING.to_owned(), self.value(Shape::Digest, fit));
         }
-        let mut kept = Value::from(kept).to_string();
-        let newlines = escapes(text).0.saturating_sub(escapes(&kept).0);
-        let spaces = text.len().saturating_sub(kept.len() + newlines);
-        kept.extend(repeat_n(' ', spaces).chain(repeat_n('\n', newlines)));
-        kept
+        padded(&kept.into(), text)
     }
+}
+
+/// JSON text, padded with white space to both sizes of the original.
+fn padded(kept: &Value, original: &str) -> String {
+    let mut kept = kept.to_string();
+    let newlines = escapes(original).0.saturating_sub(escapes(&kept).0);
+    let spaces = original.len().saturating_sub(kept.len() + newlines);
+    kept.extend(repeat_n(' ', spaces).chain(repeat_n('\n', newlines)));
+    kept
+}
+
+/// If this record is a query with stored rows: a result that names as many objects, and nothing else.
+fn query_result(record: &Value) -> Option<String> {
+    let result = record["result"]["inline"].as_str();
+    let result = result.filter(|_| record["main_class"] == QUERY_CLASS)?;
+    let objects = RowObjects::new(0, RowObjects::of_result(result)?.pieces);
+    Some(padded(&json!({"storage": {"objects": objects}}), result))
 }
 
 /// A placeholder that begins with as much of a keyed hash as fits: six bits for each character.

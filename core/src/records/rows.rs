@@ -43,6 +43,12 @@ impl RowObjects {
         Self { run, pieces }
     }
 
+    /// The objects that a query's result names.
+    pub(crate) fn of_result(result: &str) -> Option<Self> {
+        let result: QueryResult = serde_json::from_str(result).ok()?;
+        Some(result.storage.objects)
+    }
+
     /// The name of the index.
     #[must_use]
     pub fn index(self, job: &JobId) -> String {
@@ -66,12 +72,10 @@ impl RowObjects {
 /// cannot refer to another job's objects.
 pub fn row_objects(job: &JobRecord) -> impl Iterator<Item = String> {
     let result = match &job.result {
-        Some(Payload::Inline(text)) if job.kind() == JobKind::Query => {
-            serde_json::from_str::<QueryResult>(text).ok()
-        }
+        Some(Payload::Inline(text)) if job.kind() == JobKind::Query => RowObjects::of_result(text),
         _ => None,
     };
-    (result.into_iter()).flat_map(|result| result.storage.objects.names(&job.id))
+    (result.into_iter()).flat_map(|objects| objects.names(&job.id))
 }
 
 /// The job of an object, if that holds rows.

@@ -147,7 +147,10 @@ fn check(schedule: &Schedule) -> BTreeSet<&'static str> {
 /// Fails when a server decides from a field that `core/src/recording/shapes.rs` does not list.
 #[test]
 fn placeholders_change_no_decision_of_a_simulated_server() {
-    check_placeholders(2, &["rule-e10", "rule-e12", "rule-j6", "quota-"]);
+    check_placeholders(
+        2,
+        &["rule-e10", "rule-e12", "rule-j6", "quota-", "found-rows-"],
+    );
 }
 
 #[test]
