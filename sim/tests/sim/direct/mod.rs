@@ -4,4 +4,5 @@
 mod accidents;
 mod faults;
 mod repeat;
+mod task_crash_points;
 mod trace;

@@ -1,0 +1,111 @@
+//! Crash points at the commits, reads and effects of background tasks.
+
+use doyen_core::time::Time;
+use doyen_sim::backend::direct::Direct;
+use doyen_sim::run::trial::recorded;
+use doyen_sim::schedule::format::read;
+use doyen_sim::trace::seen::{Ended, Seen, Sink, TaskSeen};
+
+const UPLOAD: &str = r#"request = "upload-binary", binary = "b1", content = 1"#;
+const CALLBACK: &str =
+    r#"request = "submit", context = "c", job = "j", duration = "1ms", adhoc = true, callback = 0"#;
+const LAUNCH: &str = r#"request = "create-context", context = "c", settings = { "spark.submit.deployMode" = "cluster" }"#;
+
+/// What has happened, in order.
+#[derive(Default)]
+struct Events(Vec<&'static str>);
+
+impl Sink for Events {
+    fn seen(&mut self, _: Time, seen: &Seen<'_>) {
+        self.0.push(match seen {
+            Seen::Ended {
+                how: Ended::Killed, ..
+            } => "killed",
+            Seen::Paused { paused: true, .. } => "paused",
+            Seen::Fault { begins: false, .. } => "healed",
+            _ => return,
+        });
+    }
+
+    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>) {
+        self.0.push(match seen {
+            TaskSeen::Store(written) if written.changed.iter().any(|key| key.name() == "b1") => {
+                if written.told {
+                    "stored"
+                } else {
+                    "unanswered"
+                }
+            }
+            TaskSeen::CallbackPosted { .. } => "posted",
+            TaskSeen::ApplicationAccepted { .. } => "submitted",
+            _ => return,
+        });
+    }
+
+    fn is_settled(&self) -> bool {
+        true
+    }
+}
+
+fn schedule(request: &str, point: &str) -> String {
+    format!(
+        r#"format = 1
+rules = 19
+seed = 1
+phases = {{ heal = "10s", end = "200s" }}
+servers = [{{ name = "s1" }}]
+workload = [{{ at = "3s", server = "s1", {request} }}]
+faults = [{{ at = "3s", kind = "crash-point", target = "s1", nth = 1, {point} }}]"#
+    )
+}
+
+fn events(request: &str, point: &str) -> String {
+    let schedule = read("test", &schedule(request, point)).unwrap();
+    let mut events = Events::default();
+    recorded(&Direct, &schedule, &mut events).unwrap();
+    events.0.join(" ")
+}
+
+#[test]
+fn an_operation_happens_before_or_after_the_action() {
+    for (request, operation, action, expected) in [
+        (UPLOAD, "read", "kill-after", "killed healed"),
+        (UPLOAD, "commit", "kill-before", "killed healed"),
+        (UPLOAD, "commit", "kill-after", "killed stored healed"),
+        (UPLOAD, "commit", "pause-before", "paused healed stored"),
+        (UPLOAD, "commit", "pause-after", "paused stored healed"),
+        (UPLOAD, "commit", "lose-response", "unanswered healed"),
+        (CALLBACK, "effect", "kill-before", "killed healed posted"),
+        (
+            CALLBACK,
+            "effect",
+            "kill-after",
+            "posted killed healed posted",
+        ),
+        (CALLBACK, "effect", "lose-response", "posted posted healed"),
+        (CALLBACK, "effect", "delay", "healed posted"),
+        (LAUNCH, "effect", "pause-before", "paused healed submitted"),
+    ] {
+        let point = format!("background = true, operation = '{operation}', action = '{action}'");
+        assert_eq!(events(request, &point), expected, "{point}");
+    }
+}
+
+#[test]
+fn only_a_background_crash_point_for_its_record_counts_the_commit_of_a_task() {
+    for (filter, expected) in [
+        ("background = true, writes = 'binary'", "killed healed"),
+        ("background = true, writes = 'data'", "stored healed"),
+        ("writes = 'binary'", "stored healed"),
+    ] {
+        let point = format!("operation = 'commit', action = 'kill-before', {filter}");
+        assert_eq!(events(UPLOAD, &point), expected, "{filter}");
+    }
+}
+
+#[test]
+fn a_crash_point_at_a_message_of_a_task_is_refused() {
+    let point = "background = true, operation = 'send', action = 'kill-before'";
+    let error = read("test", &schedule(UPLOAD, point)).unwrap_err();
+    assert!(error.to_string().contains("no messages"), "{error}");
+}
