@@ -58,6 +58,20 @@ fn goodput_must_reach_the_promised_rate() {
 }
 
 #[test]
+fn with_quotas_half_of_it_is_enough_only_at_the_onset() {
+    for (rate, seconds, is_enough) in [(10, 6, true), (9, 6, false), (19, 15, false)] {
+        let mut history = loaded(SustainedGoodput, 100);
+        history.facts.load.has_quotas = true;
+        serve(&mut history, rate, seconds);
+        assert_eq!(
+            history.verdict().is_ok(),
+            is_enough,
+            "{rate} for {seconds} s"
+        );
+    }
+}
+
+#[test]
 fn goodput_must_return_after_an_outage() {
     let mut history = loaded(GoodputRecovery, 100);
     history

@@ -22,6 +22,7 @@ pub(crate) struct LoadHistory {
     pub(crate) loads: Vec<Load>,
     /// The requests in a second that the store's capacity must be enough for.
     pub(crate) promised_rate: u64,
+    pub(crate) has_quotas: bool,
     /// The requests that were answered before their clients hung up, by the second of the answer.
     served: BTreeMap<u64, u64>,
 }
@@ -31,6 +32,7 @@ impl LoadHistory {
         Self {
             loads: schedule.loads(),
             promised_rate: schedule.capacity().map_or(0, Capacity::promised_rate),
+            has_quotas: schedule.quotas().is_ok_and(|quotas| !quotas.is_empty()),
             served: BTreeMap::new(),
         }
     }
@@ -53,6 +55,8 @@ impl LoadHistory {
     pub(crate) fn shortfall(&self, from: Time, at: Time) -> Option<String> {
         let now = at.since(Time::ZERO);
         let began = now.checked_sub(WINDOW)?;
+        let first =
+            |load: &Load| (load.at.duration() + Duration::from_secs(1)).max(from.since(Time::ZERO));
         let runs = |load: &&Load| {
             let timeout = load.timeout.duration();
             let onset = if timeout < ONSET {
@@ -60,8 +64,7 @@ impl LoadHistory {
             } else {
                 Duration::ZERO
             };
-            let first = (load.at.duration() + Duration::from_secs(1)).max(from.since(Time::ZERO));
-            timeout >= TIMEOUT_MIN && first + onset <= began && now <= load.until.duration()
+            timeout >= TIMEOUT_MIN && first(load) + onset <= began && now <= load.until.duration()
         };
         let offered: u64 = (self.loads.iter().filter(runs))
             .map(|load| u64::from(load.rate))
@@ -71,7 +74,14 @@ impl LoadHistory {
         // Arrivals are random, so a window may have fewer than their rate says.
         let expected = offered * WINDOW_SECONDS;
         let arrived = expected.saturating_sub(4 * expected.isqrt());
-        let promised = arrived.min(self.promised_rate * WINDOW_SECONDS);
+        let mut promised = arrived.min(self.promised_rate * WINDOW_SECONDS);
+        // Servers admit a burst before their limits adapt (A1). With quotas each of its requests first
+        // reads their records (Q4), so much of the store's work is for answers after this window.
+        if self.has_quotas
+            && (self.loads.iter().filter(runs)).any(|load| began < first(load) + ONSET)
+        {
+            promised /= 2;
+        }
         (served < promised).then(|| {
             format!(
                 "{served} requests were served in {WINDOW:?} while {offered} a second were \
