@@ -532,6 +532,36 @@ mod catalogue {
         RelayWithoutWindow "relay-without-window" ["continuous_store_access", "harmless_load"],
         /// The operations of all drivers wait in one line, leases too (V6).
         RelayInArrivalOrder "relay-in-arrival-order" ["continuous_store_access", "fair_goodput"],
+
+        // Submissions, resets, configured contexts and lost drivers
+        /// A callback with an unknown outcome counts as stored (K1, W4).
+        UnknownCallbackStored "unknown-callback-stored" ["callback_delivery"],
+        /// A callback that a late write has stored again is delivered again (K5).
+        CallbackRevived "callback-revived" ["callback_delivery"],
+        /// A submission with an unknown outcome is cleaned up like a refused one (K1).
+        CleansUpInDoubt "cleans-up-in-doubt" ["callback_delivery", "no_lost_object"],
+        /// A repeat is answered with an unacknowledged job, though its own write may still arrive (C5).
+        FollowsInDoubt "follows-in-doubt" ["callback_delivery"],
+        /// A repeat that gets the job of its idempotency key is not cleaned up (K1).
+        RepeatKeepsCallback "repeat-keeps-callback" ["clean_refusals"],
+        /// The callback of a job that has failed its validation is deleted (K1).
+        ValidationNotReported "validation-not-reported" ["clean_refusals"],
+        /// A user's reset stops the contexts of all users (C10).
+        ResetsAllUsers "resets-all-users" ["exact_resets"],
+        /// A reset counts a stop in progress as done (C10).
+        ResetDoesNotWait "reset-does-not-wait" ["exact_resets"],
+        /// A reset waits for a context's end without a timeout, even if its deletion was lost (C10).
+        ResetWaitsForever "reset-waits-forever" ["exact_resets"],
+        /// A reset does not start the contexts of the configuration (C10).
+        ResetStartsNothing "reset-starts-nothing" ["configured_contexts"],
+        /// An undecided request for a context of the configuration is not repeated (C11).
+        ConfiguredAskedOnce "configured-asked-once" ["configured_contexts"],
+        /// The search for lost drivers overlooks contexts that have ended (E8).
+        SearchSkipsEnded "search-skips-ended" ["lost_drivers_killed"],
+        /// The search kills the current driver of a context that has lost one (E8).
+        SearchKillsSuccessor "search-kills-successor" ["lost_drivers_killed"],
+        /// The search takes a successor's lock for a lost driver that it cannot kill (E8).
+        SuccessorLooksLost "successor-looks-lost" ["lost_drivers_killed"],
     }
 
     thread_local! {

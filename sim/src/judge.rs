@@ -172,7 +172,10 @@ impl Sink for Judge<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.task_seen(at, seen);
         }
-        if let TaskSeen::ChangeRequested { .. } | TaskSeen::LivyRequested { .. } = seen {
+        if let TaskSeen::ChangeRequested { .. }
+        | TaskSeen::LivyRequested { .. }
+        | TaskSeen::ResetRequested { .. } = seen
+        {
             self.facts.asked = at;
         }
         if let TaskSeen::RouteStarted { node } = seen {

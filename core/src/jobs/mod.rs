@@ -11,6 +11,8 @@ pub mod budget;
 pub mod callback;
 #[doc(hidden)]
 pub mod catalog;
+#[doc(hidden)]
+pub mod configured;
 mod contacts;
 pub mod driver;
 #[doc(hidden)]
@@ -19,6 +21,8 @@ mod gateway;
 #[doc(hidden)]
 pub mod livy;
 #[doc(hidden)]
+pub mod lost_drivers;
+#[doc(hidden)]
 pub mod proof;
 mod purpose;
 #[doc(hidden)]
@@ -26,9 +30,13 @@ pub mod quota;
 #[doc(hidden)]
 pub mod relay;
 #[doc(hidden)]
+pub mod reset;
+#[doc(hidden)]
 pub mod retention;
 pub mod server;
 mod settings;
+#[doc(hidden)]
+pub mod submission;
 mod supervisor;
 #[doc(hidden)]
 pub mod task;

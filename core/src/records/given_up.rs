@@ -11,7 +11,7 @@ use crate::records::layout::Layout;
 use crate::store::decode;
 use crate::store::transaction::{Query, Snapshot};
 
-/// Contexts per query; each has two records of at most 256 KiB (W6).
+/// Contexts per query; each has two records of at most 256 KiB (W6), and a small one.
 const CONTEXTS_AT_ONCE: usize = 40;
 
 /// The queries for the contexts in `standing`, whose drivers are on this host. Pass each result to
@@ -19,7 +19,13 @@ const CONTEXTS_AT_ONCE: usize = 40;
 #[must_use]
 pub fn queries(layout: &Layout, standing: &[ContextId]) -> Vec<Query> {
     let some = standing.chunks(CONTEXTS_AT_ONCE);
-    let keys = |context| [layout.context(context), layout.ended(context)];
+    let keys = |context| {
+        [
+            layout.context(context),
+            layout.ended(context),
+            layout.owner(context),
+        ]
+    };
     some.map(|some| Query::keys(some.iter().flat_map(keys)))
         .collect()
 }
@@ -48,6 +54,6 @@ mod tests {
         let standing: Vec<_> = (0..100).map(|n| ContextId::new(n.to_string())).collect();
         let queries = queries(&layout, &standing);
         let sizes: Vec<usize> = queries.iter().map(|query| query.keys.len()).collect();
-        assert_eq!(sizes, [80, 80, 40]);
+        assert_eq!(sizes, [120, 120, 60]);
     }
 }

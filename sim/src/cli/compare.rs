@@ -103,7 +103,8 @@ impl Schedules {
             suite.profile.servers = Between::new(servers, servers);
         }
         // The variants choose the strategy, and their limits may leave no room for a load.
-        for feature in ["strategies", "overload"] {
+        // The baseline has neither resets nor a search for lost drivers.
+        for feature in ["strategies", "overload", "resets", "lost-drivers"] {
             suite.profile.weights.entry(feature.to_owned()).or_insert(0);
         }
         let seeds = match (&options.seeds, &suite.seeds) {

@@ -12,16 +12,11 @@ use super::tasks::TaskOperation;
 use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::trace::seen::{Sink, TaskSeen};
 use doyen_core::identity::JobId;
-use doyen_core::input::{Command, Input, Ticket};
+use doyen_core::input::{Input, Ticket};
 use doyen_core::jobs::callback::{Attempt, Delivery, RetryPolicy, Step, Subject, turn};
-use doyen_core::output::Answer;
-use doyen_core::records::callback::CallbackRecord;
 use doyen_core::records::layout::Layout;
-use doyen_core::store::encode;
 use doyen_core::store::key::Key;
-use doyen_core::store::transaction::{
-    CommitOutcome, Query, ReadOutcome, Snapshot, Transaction, TransactionId,
-};
+use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot, TransactionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -65,8 +60,6 @@ struct Followed {
 /// Why the store was called.
 #[derive(Debug)]
 enum Purpose {
-    /// To store the callback of this submission, which comes before its job (K1).
-    Store(Box<Command>),
     List,
     Deliver(JobId),
 }
@@ -74,8 +67,6 @@ enum Purpose {
 /// What a task does next.
 #[derive(Debug)]
 pub(crate) enum CallbackEvent {
-    /// A submission arrives, whose receiver answers so many requests with an error.
-    Submitted(Box<Command>, u32),
     /// It lists the pending callbacks.
     List,
     /// The wait with this number is over.
@@ -87,7 +78,6 @@ pub(crate) enum CallbackEvent {
 impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn callback_event(&mut self, life: Life, event: CallbackEvent) {
         match event {
-            CallbackEvent::Submitted(command, errors) => self.store_callback(life, command, errors),
             CallbackEvent::List => self.list_callbacks(life),
             CallbackEvent::Waited(job, number) => {
                 let followed = self.sender(life).followed.get(&job);
@@ -147,7 +137,6 @@ impl<X: Executor, S: Sink> Env<X, S> {
             _ => (None, false),
         };
         match (purpose, found) {
-            (Purpose::Store(command), _) => self.callback_stored(life, *command, is_committed),
             (Purpose::List, None) => self.plan_callback(life, STORE_PAUSE, CallbackEvent::List),
             (Purpose::List, Some(found)) => {
                 for key in found.records.keys() {
@@ -157,30 +146,6 @@ impl<X: Executor, S: Sink> Env<X, S> {
             (Purpose::Deliver(job), Some(found)) => self.deliver_callback(life, job, &found),
             (Purpose::Deliver(job), None) if is_committed => self.read_callback(life, job),
             (Purpose::Deliver(job), None) => self.wait_for_callback(life, job, STORE_PAUSE),
-        }
-    }
-
-    fn store_callback(&mut self, life: Life, command: Box<Command>, errors: u32) {
-        let (Command::Submit { job, .. }, Some(layout)) =
-            (command.unpinned(), self.layout_at(life))
-        else {
-            return self.callback_stored(life, *command, false);
-        };
-        self.receivers.insert(job.id.clone(), errors);
-        let (key, record) = (layout.callback(&job.id), CallbackRecord::new("url", "url"));
-        let transaction = Transaction::new(self.transaction_id(life)).create(key, encode(&record));
-        self.commit_for(life, Purpose::Store(command), transaction);
-    }
-
-    fn callback_stored(&mut self, life: Life, command: Command, is_stored: bool) {
-        let Some(request) = command.request() else {
-            return;
-        };
-        if !is_stored {
-            let reason = "the callback cannot be stored".to_owned();
-            self.answered(request, Some(&Answer::NotReady { reason }));
-        } else if (self.clients.request_mut(request)).is_some_and(|asked| !asked.is_over) {
-            self.requested(life.node, command);
         }
     }
 
@@ -219,7 +184,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         match followed.delivery.next(found, turn, id) {
             Ok(Step::Claim { transaction, .. } | Step::Commit { transaction, .. }) => {
-                self.commit_for(life, Purpose::Deliver(job), transaction);
+                let call = Call::Commit(self.ticket(life, Purpose::Deliver(job)), transaction);
+                self.call_store(life.node, call, Response::Delivered);
             }
             Ok(Step::Send { subject, .. }) => {
                 self.begin_operation(life, TaskOperation::Post(job, subject));
@@ -270,11 +236,6 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(self.now.after(after), event);
     }
 
-    fn commit_for(&mut self, life: Life, purpose: Purpose, transaction: Transaction) {
-        let call = Call::Commit(self.ticket(life, purpose), transaction);
-        self.call_store(life.node, call, Response::Delivered);
-    }
-
     fn ticket(&mut self, life: Life, purpose: Purpose) -> Ticket {
         let sender = self.sender(life);
         sender.count += 1;
@@ -292,7 +253,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         ))
     }
 
-    fn layout_at(&mut self, life: Life) -> Option<Layout> {
+    pub(super) fn layout_at(&mut self, life: Life) -> Option<Layout> {
         let cluster = self.nodes[life.node].process.cluster.clone()?;
         Some(self.layout(cluster))
     }

@@ -247,7 +247,13 @@ impl Hosts {
     }
 
     fn is_locked(&self, host: HostId, context: &ContextId) -> bool {
-        self.attempts.iter().any(|one| {
+        self.lock_holders(host)
+            .any(|attempt| attempt.context == *context)
+    }
+
+    /// The attempts that hold a lock file in this host's data folder.
+    pub(super) fn lock_holders(&self, host: HostId) -> impl Iterator<Item = &DriverAttempt> {
+        self.attempts.iter().filter(move |one| {
             let its = &self.hosts[one.host.0];
             // The processes of jobs need not hold the lock. In a container they never do.
             let holds = if its.container.is_some() {
@@ -255,10 +261,7 @@ impl Hosts {
             } else {
                 one.shows()
             };
-            its.volume == self.hosts[host.0].volume
-                && one.context == *context
-                && holds
-                && !one.without_lock
+            its.volume == self.hosts[host.0].volume && holds && !one.without_lock
         })
     }
 

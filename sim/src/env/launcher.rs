@@ -28,7 +28,7 @@ const TERMINATE_WITHIN: Duration = Duration::from_secs(2);
 const KEEPER_WITHIN: Duration = Duration::from_secs(5);
 /// How long a driver waits for its lock.
 const LOCK_WITHIN: Duration = Duration::from_secs(10);
-const KILL_POLL: Duration = Duration::from_millis(50);
+pub(super) const KILL_POLL: Duration = Duration::from_millis(50);
 
 /// A kill under way.
 #[derive(Clone, Debug)]

@@ -130,14 +130,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if node.attempt.is_none() {
             self.plan_tasks(self.nodes[id].life);
             self.plan_pools(id);
+            self.plan_configured(self.nodes[id].life);
+            self.plan_search(self.nodes[id].life);
         }
     }
 
     /// A server gives core its pools once it has resolved their templates.
     fn plan_pools(&mut self, id: NodeId) {
         let node = &mut self.nodes[id];
-        let mut servers = self.schedule.servers.iter();
-        let server = servers.find(|server| server.name == node.name);
+        let server = self.schedule.server(&node.name);
         if let Some(pool) = server.and_then(|server| server.pool().ok()?) {
             let at = self.now.after(node.random.host.micros(10_000, 1_000_000));
             let command = Box::new(Command::KeepPools { pools: vec![pool] });

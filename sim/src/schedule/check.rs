@@ -120,9 +120,16 @@ fn servers(schedule: &Schedule) -> Checked {
             return wrong(at("name"), format!("`{}` appears twice", server.name));
         }
         time(at("start"), server.start)?;
-        let options = server.container().and(server.pool());
+        let options = server
+            .container()
+            .and(server.pool())
+            .and(server.contexts())
+            .and(server.search_interval());
         if let Err((option, expected)) = options.and(server.relays_drivers()) {
             return wrong(at(option), expected);
+        }
+        for context in server.contexts().unwrap_or_default() {
+            name(at("contexts"), &context)?;
         }
     }
     for (index, server) in schedule.servers.iter().enumerate() {
@@ -335,7 +342,7 @@ fn request(index: usize, what: &Request, names: &Names<'_>) -> Checked {
         Request::UploadData { file }
         | Request::DeleteData { file }
         | Request::DeleteDataFile { file } => name(at("file"), file),
-        Request::UploadApplicationFile { .. } => Ok(()),
+        Request::UploadApplicationFile { .. } | Request::ResetContexts { .. } => Ok(()),
         Request::Grant { name: object, .. } | Request::HandOver { name: object, .. } => {
             name(at("name"), object)
         }

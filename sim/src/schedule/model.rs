@@ -398,6 +398,12 @@ pub enum Request {
         /// A user, or `@` and a role.
         to: String,
     },
+    /// `PUT /contexts?reset=reboot`.
+    ResetContexts {
+        /// With `sync=false`.
+        #[serde(default, skip_serializing_if = "tagged::is_default")]
+        background: bool,
+    },
 }
 
 impl Request {

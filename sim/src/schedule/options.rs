@@ -28,8 +28,17 @@ pub(crate) const DRIVER_ACCESS: &str = "driver-access";
 pub(crate) const ABUSE: &str = "abuse";
 pub(crate) const ROWS: &str = "rows";
 pub(crate) const BACKGROUND: &str = "background";
-pub(crate) const SERVER_OPTIONS: [&str; 5] =
-    [DRIVER_ACCESS, MACHINE, SHARES_DATA, MAIN_PROCESS, SPARES];
+pub(crate) const CONTEXTS: &str = "contexts";
+pub(crate) const SEARCH_INTERVAL: &str = "lost-driver-search-interval";
+pub(crate) const SERVER_OPTIONS: [&str; 7] = [
+    DRIVER_ACCESS,
+    MACHINE,
+    SHARES_DATA,
+    MAIN_PROCESS,
+    SPARES,
+    CONTEXTS,
+    SEARCH_INTERVAL,
+];
 /// The name of a server's one pool of spares.
 pub(crate) const POOL_NAME: &str = "p";
 
@@ -95,6 +104,21 @@ impl Server {
         Ok(option(&self.rest, DRIVER_ACCESS)? == Some(DriverAccess::Servers))
     }
 
+    /// The contexts that its configuration names.
+    pub(crate) fn contexts(&self) -> Result<Vec<String>, InvalidOption> {
+        Ok(option(&self.rest, CONTEXTS)?.unwrap_or_default())
+    }
+
+    /// The pause between its searches for lost drivers; `None` if it makes none.
+    pub(crate) fn search_interval(&self) -> Result<Option<Duration>, InvalidOption> {
+        match option::<At>(&self.rest, SEARCH_INTERVAL)? {
+            Some(interval) if interval < At::from_secs(1) => {
+                Err((SEARCH_INTERVAL, "expected at least 1s".to_owned()))
+            }
+            interval => Ok(interval.map(|interval| interval.duration())),
+        }
+    }
+
     /// Its pool of warm spares.
     pub(crate) fn pool(&self) -> Result<Option<Pool>, InvalidOption> {
         let pool: Option<PoolOption> = option(&self.rest, SPARES)?;
@@ -150,6 +174,10 @@ impl Fault {
 }
 
 impl Schedule {
+    pub(crate) fn server(&self, name: &str) -> Option<&Server> {
+        self.servers.iter().find(|server| server.name == name)
+    }
+
     /// How the contexts of this name misuse their credentials.
     pub(crate) fn abuse_in(&self, name: &str) -> Option<Abuse> {
         self.workload.iter().find_map(|ask| match &ask.what {
@@ -230,6 +258,7 @@ impl Ask {
             | Request::UploadApplicationFile { .. }
             | Request::Grant { .. }
             | Request::HandOver { .. }
+            | Request::ResetContexts { .. }
             | Request::UploadData { .. }
             | Request::CreateBatch { .. } => &[USER],
             Request::CreateSession { .. } => &[USER, FIT],

@@ -110,6 +110,7 @@ pub(crate) fn request(request: &Request) -> String {
             let own = if *adhoc { "the ad-hoc context " } else { "" };
             format!("to run job {job} in {own}{context}, which lasts {lasts}{fails}{waits}")
         }
+        Request::ResetContexts { .. } => "to reset the contexts".to_owned(),
         Request::Kill { job } => format!("to kill job {job}"),
         Request::ReadJob { job } => format!("to read job {job}"),
         Request::ReadContext { context } => format!("to read context {context}"),

@@ -5,11 +5,14 @@ use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, RequestId, Verdict};
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::catalog::{ChangeError, Changed};
+use doyen_core::jobs::configured::StartOutcome;
 use doyen_core::jobs::livy::{OperationError, Report};
 use doyen_core::jobs::relay::{self, AttemptId};
+use doyen_core::jobs::reset::ResetMode;
 use doyen_core::output::{Answer, Output, StopReason};
 use doyen_core::process::ClusterView;
-use doyen_core::records::context::{IntentNumber, Owner};
+use doyen_core::records::context::{ContextRecord, IntentNumber, Owner};
+use doyen_core::records::grants::Grantee;
 use doyen_core::records::livy::ObjectId;
 use doyen_core::store::key::Key;
 use doyen_core::store::model::StoreModel;
@@ -433,6 +436,78 @@ pub enum TaskSeen<'a> {
     CrashPointReached {
         /// The node of its process.
         node: NodeId,
+    },
+    /// A server took a submission with a callback.
+    CallbackRequested {
+        /// The id that the server gave its job.
+        job: &'a JobId,
+    },
+    /// A submission with a callback or a stored configuration has ended, with its clean-up.
+    SubmissionEnded {
+        /// The id that the server gave its job.
+        job: &'a JobId,
+        /// The gateway's answer.
+        answer: &'a Answer,
+        /// Whether one of its own store operations has failed or timed out.
+        has_store_errors: bool,
+    },
+    /// A server has started whose configuration names contexts.
+    ContextsConfigured {
+        /// The server's node.
+        node: NodeId,
+        /// Their names.
+        names: &'a [String],
+    },
+    /// A server has stopped asking for such a context.
+    ConfiguredStartEnded {
+        /// The server's node.
+        node: NodeId,
+        /// The context's name.
+        name: &'a str,
+        /// What it logs.
+        outcome: &'a StartOutcome,
+    },
+    /// A server took a reset.
+    ResetRequested {
+        /// The server's node.
+        node: NodeId,
+        /// The request's id.
+        id: &'a str,
+        /// Its sender.
+        user: &'a str,
+        /// All contexts that have not ended, with their owners.
+        contexts: &'a [(ContextRecord, Grantee)],
+    },
+    /// A reset has ended.
+    ResetEnded {
+        /// The server's node.
+        node: NodeId,
+        /// The request's id.
+        id: &'a str,
+        /// Whether its client has waited.
+        mode: ResetMode,
+        /// The names of the contexts that it reports as not stopped.
+        remaining: &'a [String],
+    },
+    /// A server's search for lost drivers requests a kill.
+    DriverSearchKills {
+        /// The server's node.
+        node: NodeId,
+        /// The intended driver.
+        driver: Incarnation,
+    },
+    /// Such a search has ended.
+    DriverSearchEnded {
+        /// The server's node.
+        node: NodeId,
+        /// When it began.
+        began: Time,
+        /// Whether one of its own store operations has failed or timed out.
+        has_store_errors: bool,
+        /// The drivers whose attempts still hold a lock on the server's host.
+        survivors: &'a [Incarnation],
+        /// What it logs about its kills.
+        verdicts: &'a [(ContextId, Verdict)],
     },
 }
 

@@ -12,6 +12,7 @@
 //! | this server's claim, with time left | send |
 //! | the same after a failure | write when the next attempt is due, or give up |
 //! | anything after a success | delete the record, and add the report to the job |
+//! | a job that has its report already | delete the record |
 //! | no job, long after the callback was written | delete the record |
 //!
 //! A claim expires, so the death of its sender delays a callback and may repeat it, but cannot lose
@@ -19,6 +20,10 @@
 
 #[cfg(test)]
 mod tests;
+mod writer;
+
+#[doc(hidden)]
+pub use writer::CallbackWriter;
 
 use crate::gossip::Status;
 use crate::identity::{ContextId, JobId, Role};
@@ -145,7 +150,7 @@ pub enum Step {
     Commit {
         /// The change.
         transaction: Transaction,
-        /// The state that it records; `None` if there never was a job.
+        /// The state that it records; `None` if there was nothing to deliver.
         report: Option<CallbackReport>,
     },
     /// The callback is not pending any more.
@@ -222,6 +227,16 @@ impl Delivery {
         };
         let (now, transaction) = (found.stamp, Transaction::new(id));
         let progress = self.progress(found, &callback)?;
+        // A delayed attempt of the creation can bring the record back after its delivery (K5).
+        let has_report =
+            matches!(&progress, Progress::Ended(job) if job.value.callback().is_some());
+        planted!(CallbackRevived => let has_report = false);
+        if has_report {
+            return Ok(Step::Commit {
+                transaction: transaction.delete(self.key(), callback.version),
+                report: None,
+            });
+        }
         let (subject, since) = match &progress {
             Progress::Ended(job) => (Subject::Job(Box::new(job.value.clone())), job.created),
             Progress::Refused(error, since) => (Subject::Refusal(error.clone()), *since),

@@ -228,9 +228,13 @@ impl JobRequest {
     }
 
     fn timed_out(&self) -> Answer {
+        // Until the other request's job is acknowledged, a refusal can free the key for ours (C5).
+        let may_run_instead = self.may_still_write() && !self.is_acknowledged;
+        planted!(FollowsInDoubt => let may_run_instead = false);
         match self.overdue {
             Overdue::InDoubt => Answer::Unknown,
             Overdue::Settling if self.may_still_write() => Answer::Unknown,
+            Overdue::No if may_run_instead => Answer::Unknown,
             Overdue::No | Overdue::Settling => Answer::JobWaiting {
                 job: self.watched.clone(),
             },

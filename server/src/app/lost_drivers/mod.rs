@@ -1,20 +1,15 @@
-//! Kills this host's drivers that were declared lost. The singleton holder may be on another host and
-//! cannot (rules E5, E8).
-//!
-//! Which these are is decided in [`doyen_core::records::given_up`]; this finds what stands, reads records and
-//! asks for the kills.
+//! Kills this host's drivers that were declared lost, as [`LostDriverSearch`] decides (rule E8).
 
 use doyen_core::identity::ContextId;
 use doyen_core::input::{EffectReport, Verdict};
+use doyen_core::jobs::lost_drivers::{LostDriverSearch, Verdicts};
 use doyen_core::output::Effect;
-use doyen_core::records::context::GivenUp;
-use doyen_core::records::given_up::{given_up, queries};
 use doyen_core::records::layout::Layout;
-use doyen_core::store::transaction::ReadOutcome;
 use doyen_engine::leftovers::standing;
 use doyen_runtime::host::HostHandle;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::store::MetaDataDao;
+use doyen_support::task_runner::run_task;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,43 +50,37 @@ impl Killer {
         }
     }
 
-    /// Kills those that stand now, all at once.
+    /// Runs one search.
     async fn round(&self, layout: &Layout) {
-        let (killed, mut reports) = mpsc::channel(1);
-        for (context, GivenUp { intent, owner }) in self.given_up(layout).await {
-            let kill = Effect::Kill {
-                context,
-                intent,
-                owner,
-            };
-            self.launcher.begin(kill, killed.clone()).await;
+        let data_dir = self.data_dir.clone();
+        let locked = tokio::task::spawn_blocking(move || standing(&data_dir)).await;
+        let mut search = LostDriverSearch::new(layout.clone(), &locked.unwrap_or_default());
+        let verdicts = run_task(&mut search, &self.metadata, |kills| self.kill(kills)).await;
+        for (context, verdict) in verdicts {
+            log(&context, verdict);
         }
-        drop(killed);
+    }
+
+    async fn kill(&self, kills: Vec<Effect>) -> Verdicts {
+        let (sender, mut reports) = mpsc::channel(1);
+        for kill in kills {
+            self.launcher.begin(kill, sender.clone()).await;
+        }
+        drop(sender);
+        let mut verdicts = Vec::new();
         while let Some(report) = reports.recv().await {
             if let EffectReport::Verified {
                 context, verdict, ..
             } = report
             {
-                tell(&context, verdict);
+                verdicts.push((context, verdict));
             }
         }
-    }
-
-    async fn given_up(&self, layout: &Layout) -> Vec<(ContextId, GivenUp)> {
-        let data_dir = self.data_dir.clone();
-        let found = tokio::task::spawn_blocking(move || standing(&data_dir)).await;
-        let mut all = Vec::new();
-        for query in queries(layout, &found.unwrap_or_default()) {
-            // A store that is away is asked again in the next round.
-            if let ReadOutcome::Snapshot(found) = self.metadata.read(query).await {
-                all.extend(given_up(&found));
-            }
-        }
-        all
+        verdicts
     }
 }
 
-fn tell(context: &ContextId, verdict: Verdict) {
+fn log(context: &ContextId, verdict: Verdict) {
     match verdict {
         Verdict::Dead => tracing::info!(%context, "killed a driver that was declared lost"),
         Verdict::Alive => tracing::warn!(%context, "cannot kill a driver that was declared lost"),

@@ -4,7 +4,7 @@ use super::*;
 use doyen_core::identity::{ClusterId, Incarnation};
 use doyen_core::records::Rest;
 use doyen_core::records::context::{
-    ContextRecord, ContextState, IntentNumber, Owner, OwnerRecord, ProcessId,
+    ContextRecord, ContextState, GivenUp, IntentNumber, Owner, OwnerRecord, ProcessId,
 };
 use doyen_core::store::encode;
 use doyen_core::store::transaction::{CommitOutcome, Transaction, TransactionId};

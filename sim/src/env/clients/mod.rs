@@ -4,12 +4,12 @@ mod known_jobs;
 mod reads;
 
 use super::Env;
-use super::callbacks::CallbackEvent;
 use super::events::{Event, Life};
 use super::executor::Executor;
 use super::job_processes::{INVALID, main_class};
 use super::random::Random;
 use super::store::EPOCH_MS;
+use super::tasks::TaskEvent;
 use crate::fnv::fnv;
 use crate::schedule::model::{Ask, Request};
 use crate::trace::seen::{LoadOutcome, NodeId, Seen, Sink};
@@ -29,7 +29,7 @@ use std::time::Duration;
 const USER: &str = "anonymous";
 /// How long a context may take to start, and to stop (`server/crates/api/src/http/settings.rs`).
 const CREATION_TIMEOUT: Duration = Duration::from_secs(60);
-const DELETION_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a submission waits.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -151,7 +151,7 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
 
 /// The command for a request, as the REST interface hands it to core under this fresh id; `None` when the
 /// client begins with a read.
-fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
+pub(super) fn command(ask: &Ask, id: &str, request: RequestId) -> Option<Command> {
     let call = |route: &str, content: &str, operation, wait| {
         let path = route.split('?').next().unwrap_or(route);
         let key = ask.key.as_ref().map(|key| key_of(key, path, content));
@@ -248,6 +248,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 name: context.clone(),
                 ids: None,
             }),
+            Request::ResetContexts { background } => {
+                self.request_reset(node, ask.user(), *background);
+                return None;
+            }
             what if what.is_of_catalog() => {
                 self.request_change(node, what, ask.user());
                 return None;
@@ -282,12 +286,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let creates = !matches!(ask.what, Request::DeleteContext { .. });
         let account = self.schedule.account(&ask.user()).filter(|_| creates);
         let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask)));
-        let event = match (command.map(Box::new), ask.callback()) {
-            (Some(command), Ok(Some(errors))) => {
-                Event::Callback(life, Box::new(CallbackEvent::Submitted(command, errors)))
+        let errors = ask.callback().ok().flatten();
+        let needs_task = job.is_some() && (errors.is_some() || matches!(ask.binary(), Ok(Some(_))));
+        let event = match command.map(Box::new) {
+            Some(command) if needs_task => {
+                Event::Task(life, Box::new(TaskEvent::Submit(command, errors)))
             }
-            (Some(command), _) => Event::Request(life, command),
-            (None, _) => Event::ReadBegins(life, request),
+            Some(command) => Event::Request(life, command),
+            None => Event::ReadBegins(life, request),
         };
         self.queue.push(at, event);
         Some(request)
@@ -371,7 +377,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if std::mem::replace(&mut asked.is_over, true) {
             return;
         }
-        let node = asked.life.node;
+        let life = asked.life;
         let names = asked.names.clone();
         if let (Some(name), Some(answer)) = (names, answer) {
             self.clients.jobs.told(&name, answer);
@@ -383,12 +389,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             self.clients.contexts.insert(context.clone(), name);
         }
         let seen = Seen::Answered {
-            node,
+            node: life.node,
             request,
             answer,
         };
         self.observe(&seen);
         self.load_answered(request, LoadOutcome::of(answer));
+        self.request_ended(life, request, answer);
     }
 
     /// Every request that a process holds is answered; `None` when it is gone.
@@ -418,6 +425,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue
             .push(self.now, Event::Request(life, Box::new(forget)));
         self.load_answered(request, LoadOutcome::Failed);
+        self.request_ended(life, request, None);
     }
 }
 

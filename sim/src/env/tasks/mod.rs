@@ -1,12 +1,17 @@
 //! Runs core's background tasks beside a process, as the server's own runner does.
 //!
 //! A task lives, pauses and dies with its process, and reaches the store as that does. Tasks run only
-//! in schedules that use a cluster manager, the binary store or Livy's API.
+//! in schedules that need them.
 
 mod applications;
+mod configured;
+mod gateway;
 mod livy;
+mod lost_drivers;
 mod operations;
+mod resets;
 mod storage;
+mod submissions;
 
 use super::Env;
 use super::events::{Event, Life};
@@ -16,12 +21,15 @@ use super::store::Call;
 use crate::trace::seen::Sink;
 use applications::ApplicationTask;
 use doyen_core::identity::{ContextId, Incarnation};
-use doyen_core::input::{Input, Ticket};
+use doyen_core::input::{Command, Input, RequestId, Ticket};
 use doyen_core::jobs::application::{ManagerResponse, Tag};
 use doyen_core::jobs::livy::Notifications;
+use doyen_core::jobs::lost_drivers::Verdicts;
 use doyen_core::jobs::quota::Charged;
+use doyen_core::jobs::reset::ResetResponse;
 use doyen_core::jobs::retention::StorageResponse;
 use doyen_core::jobs::task::{Reply, Step, Task};
+use doyen_core::output::Answer;
 use doyen_core::records::context::IntentNumber;
 use doyen_core::records::layout::Layout;
 use doyen_core::records::quota::Account;
@@ -61,6 +69,10 @@ pub(crate) struct Tasks {
     checks: BTreeSet<(Incarnation, bool)>,
     /// Once its reconciler runs.
     livy: Option<Inbox>,
+    /// The step that waits for each request to the gateway.
+    requests: BTreeMap<RequestId, u64>,
+    /// By the id of their request.
+    resets: BTreeMap<String, resets::OpenReset>,
 }
 
 #[derive(Debug)]
@@ -68,6 +80,10 @@ enum Running {
     Application(ApplicationTask),
     Storage(StorageTask),
     Livy(LivyTask),
+    Submission(Box<submissions::SubmissionTask>),
+    Configured(configured::ConfiguredTask),
+    Stop(Box<resets::StopTask>),
+    Search(lost_drivers::SearchTask),
 }
 
 /// What the tasks of a process do next.
@@ -75,6 +91,8 @@ enum Running {
 pub(crate) enum TaskEvent {
     /// The periodic tasks start.
     Start,
+    /// A submission arrives, with the number of errors of its callback's receiver.
+    Submit(Box<Command>, Option<u32>),
     /// The step with this number has its result.
     Resume(u64, StepResult),
     /// An operation has reached a crash point.
@@ -92,6 +110,9 @@ pub(crate) enum StepResult {
     Manager(ManagerResponse),
     Storage(StorageResponse),
     Notifications(Notifications),
+    Answer(Answer),
+    Reset(ResetResponse),
+    Verdicts(Verdicts),
 }
 
 /// A kind of response that [`StepResult`] can hold.
@@ -146,6 +167,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             TaskEvent::Start => self.start_tasks(life),
             TaskEvent::CrashPoint(operation, point) => self.trigger_in_task(life, operation, point),
             TaskEvent::Perform(operation) => self.perform(life, operation, Response::Delivered),
+            TaskEvent::Submit(command, errors) => self.start_submission(life, *command, errors),
             TaskEvent::Resume(number, result) => {
                 if let Some(task) = self.tasks(life).waiting.remove(&number) {
                     self.resume_task(life, *task, result);
@@ -194,6 +216,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Running::Application(task) => self.resume_application_task(life, task, result),
             Running::Storage(task) => self.resume_storage_task(life, task, result),
             Running::Livy(task) => self.resume_livy_task(life, task, result),
+            Running::Submission(task) => self.resume_submission(life, task, result),
+            Running::Configured(task) => self.resume_configured(life, task, result),
+            Running::Stop(task) => self.resume_stop(life, task, result),
+            Running::Search(task) => self.resume_search(life, task, result),
         }
     }
 

@@ -9,6 +9,7 @@ pub(super) mod full_start_timeout;
 pub(super) mod harmless_expiry;
 pub(super) mod justified_driver_loss;
 pub(super) mod launch_recovery;
+pub(super) mod lost_drivers_killed;
 pub(super) mod managed_launch;
 pub(super) mod no_double_run;
 pub(super) mod no_stale_effect;

@@ -3,6 +3,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
+//! | the callback is stored for as long as its job is open (K1) | the store's clock never jumps |
 //! | a request reports the job's stored end | nothing |
 //! | a job says `DELIVERED` only if a request was accepted, and `FAILED` only after its last attempt | nothing |
 //! | a job reports at least as many attempts as there were requests, and changes in nothing else | nothing |
@@ -19,7 +20,7 @@ use crate::schedule::options::CALLBACK_ATTEMPTS;
 use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::Subject;
-use doyen_core::records::callback::CallbackStatus;
+use doyen_core::records::callback::{CallbackRecord, CallbackStatus};
 use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::store::transaction::{CommitOutcome, Operation};
 use doyen_core::time::Time;
@@ -32,6 +33,8 @@ const NAME: &str = "callback_delivery";
 pub(crate) struct CallbackDelivery {
     /// What each callback's receiver got.
     received: BTreeMap<JobId, Received>,
+    /// The callbacks that have a record.
+    stored: BTreeSet<JobId>,
     /// Jobs with a callback that have not ended. No other oracle waits for an unacknowledged one.
     open: BTreeSet<JobId>,
     /// Ended jobs without a report of their callback.
@@ -53,7 +56,7 @@ impl Oracle for CallbackDelivery {
         kinds::STORE
     }
 
-    fn seen(&mut self, _: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
         for change in &facts.changes {
             let (jobs, job, waits) = match change {
                 Change::Job(job, step) => {
@@ -71,12 +74,16 @@ impl Oracle for CallbackDelivery {
                 jobs.insert(job.clone());
             }
         }
-        Ok(())
+        self.check_stored(at)
     }
 
     fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
         match seen {
             TaskSeen::Store(written) => self.written(at, written, facts),
+            TaskSeen::CallbackRequested { job } => {
+                self.received.insert((*job).clone(), Received::default());
+                Ok(())
+            }
             TaskSeen::CallbackPosted {
                 job,
                 subject,
@@ -101,6 +108,19 @@ impl Oracle for CallbackDelivery {
 }
 
 impl CallbackDelivery {
+    fn check_stored(&self, at: Time) -> Result<(), Violation> {
+        for job in &self.open {
+            ensure!(
+                NAME,
+                at,
+                self.stored.contains(job),
+                "not stored",
+                "job {job} is open, and its callback is not stored"
+            );
+        }
+        Ok(())
+    }
+
     fn posted(
         &mut self,
         at: Time,
@@ -140,19 +160,20 @@ impl CallbackDelivery {
             return Ok(());
         }
         for operation in &written.transaction.operations {
-            match operation {
-                Operation::Create { key, .. } => {
-                    self.received.entry(JobId::new(key.name())).or_default();
-                }
-                Operation::Put { key, value, .. } if kind(key) == Kind::Done => {
-                    if let Ok(job) = value.read::<JobRecord>() {
-                        self.reported(at, &job, facts)?;
-                    }
-                }
-                _ => {}
+            if let Operation::Put { key, value, .. } = operation
+                && kind(key) == Kind::Done
+                && let Ok(job) = value.read::<JobRecord>()
+            {
+                self.reported(at, &job, facts)?;
             }
         }
-        Ok(())
+        for (job, record) in changed_callbacks(written) {
+            match record {
+                Some(_) => self.stored.insert(job),
+                None => self.stored.remove(&job),
+            };
+        }
+        self.check_stored(at)
     }
 
     fn reported(&mut self, at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> {
@@ -189,6 +210,20 @@ impl CallbackDelivery {
     }
 }
 
+/// The callbacks that a transaction has changed, each with its record unless that is deleted.
+pub(super) fn changed_callbacks(
+    written: &Written<'_>,
+) -> impl Iterator<Item = (JobId, Option<CallbackRecord>)> {
+    let keys = (written.changed.iter()).filter(|key| key.as_str().contains("/callback/"));
+    keys.map(|key| {
+        let record = written
+            .store
+            .get(key)
+            .and_then(|stored| stored.value.read().ok());
+        (JobId::new(key.name()), record)
+    })
+}
+
 /// A job as it was before the delivery of its callback ended.
 pub(super) fn without_callback(job: &JobRecord) -> JobRecord {
     let mut job = job.clone();
@@ -205,7 +240,7 @@ fn is_calm_since_its_end(job: &JobId, facts: &Facts) -> bool {
 }
 
 /// Claims and retries are timed by the store's clock.
-fn store_clock_jumps(facts: &Facts) -> bool {
+pub(super) fn store_clock_jumps(facts: &Facts) -> bool {
     facts.faults.iter().any(|fault| match fault {
         FaultKind::AtAct { what, .. } => *what == Accident::StampLeaps,
         other => matches!(other, FaultKind::StampStep { .. }),

@@ -3,7 +3,9 @@
 use super::selection::{self, Selection};
 use super::stream::Stream;
 use super::warm_up::FORMED;
-use super::{cleanup, livy, overload, quotas, relay, spares, task_crash_points, teams};
+use super::{
+    cleanup, livy, lost_drivers, overload, quotas, relay, resets, spares, task_crash_points, teams,
+};
 use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
     Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
@@ -51,7 +53,15 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     if run.has_part(selection::TASK_CRASH_POINTS, 40) {
         task_crash_points::add(schedule, &mut stream("tasks"));
     }
-    if run.has(selection::OVERLOAD, overload::share(run)) {
+    // The oracles of a load assume that its contexts stay.
+    let has_load = run.has(selection::OVERLOAD, overload::share(run));
+    if !has_load && run.has(selection::RESETS, 6) {
+        resets::add(schedule, &mut stream("configured contexts"));
+    }
+    if !has_load && run.has(selection::LOST_DRIVERS, 4) {
+        lost_drivers::add(schedule, &mut stream("searches"));
+    }
+    if has_load {
         overload::add(schedule, run.profile, &mut stream("loads"));
     } else if has_storage {
         cleanup::draw(schedule, run, &mut stream("jump"));

@@ -21,8 +21,10 @@ pub(super) const RELAY: &str = "relay";
 pub(super) const TASK_CRASH_POINTS: &str = "task-crash-points";
 pub(super) const STRATEGIES: &str = "strategies";
 pub(super) const PAGES: &str = "pages";
+pub(super) const RESETS: &str = "resets";
+pub(super) const LOST_DRIVERS: &str = "lost-drivers";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 17] = [
+pub(super) const FEATURES: [&str; 19] = [
     EVERYTHING,
     MANAGER,
     CONTAINERS,
@@ -40,6 +42,8 @@ pub(super) const FEATURES: [&str; 17] = [
     TASK_CRASH_POINTS,
     STRATEGIES,
     PAGES,
+    RESETS,
+    LOST_DRIVERS,
 ];
 
 /// The features of one run.

@@ -49,9 +49,9 @@ fn the_texts_of_some_seeds_are_the_known_ones() {
         [
             "eb5c00e8c2c9e68a",
             "6f9fac6df7394119",
-            "a01e93da1ad258db",
+            "c5a1134a50ccb3fa",
             "0e086c74e2abcbed",
-            "64adc1cfe7a04196"
+            "05d8c24e3fd596bc"
         ]
     );
 }
@@ -197,6 +197,15 @@ fn the_default_suite_has_every_feature_and_all_of_them_together() {
         together += u32::from(parts.iter().all(|(_, is_there)| *is_there));
         let setting = |name: &str| schedule.settings.get(name);
         let others = [
+            (
+                "resets",
+                (schedule.workload.iter())
+                    .any(|ask| matches!(ask.what, Request::ResetContexts { .. })),
+            ),
+            (
+                "lost drivers",
+                schedule.servers[0].search_interval().unwrap().is_some(),
+            ),
             ("strategies", setting("quorum-size").is_some()),
             (
                 "pages",

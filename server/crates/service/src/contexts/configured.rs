@@ -1,19 +1,15 @@
-//! Starts the contexts under `spark.contexts`.
-//!
-//! Every server asks for them once it has joined. The singleton admits one context of a name (rule C3),
-//! so each is started once for the cluster.
+//! Starts the contexts under `spark.contexts`, as [`ConfiguredStart`] decides.
 
 use super::settings::{self, Layer};
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
-use doyen_core::output::Answer;
-use doyen_core::records::call::CallOutcome;
+use doyen_core::jobs::configured::{ConfiguredStart, CreateResponse, StartOutcome};
+use doyen_support::task_runner::run_task;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates those that do not exist, in the background.
@@ -51,28 +47,25 @@ pub(super) async fn joined(service: &Service) {
 }
 
 async fn ensure(service: Arc<Service>, name: String, settings: Value) {
-    loop {
-        joined(&service).await;
-        let answer = async {
-            let settings = settings::resolve(&service, Layer::of_configured(&settings)).await?;
+    let request = |_| create(&service, &name, &settings);
+    match run_task(&mut ConfiguredStart::default(), &*service, request).await {
+        StartOutcome::Started => tracing::info!(name, "started a context of spark.contexts"),
+        StartOutcome::Failed(reason) => {
+            tracing::error!(name, reason, "cannot start a context of spark.contexts");
+        }
+        _ => {}
+    }
+}
+
+async fn create(service: &Service, name: &str, settings: &Value) -> CreateResponse {
+    joined(service).await;
+    match settings::resolve(service, Layer::of_configured(settings)).await {
+        Ok(settings) => {
             // All users share the objects of this owner.
-            let call = super::creation(&service, ANONYMOUS, &name, settings.text, None);
-            Ok::<_, Error>(service.gateway.call(call).await)
-        };
-        let reason = match answer.await {
-            Ok(Answer::Call(CallOutcome::ContextCreated { .. })) => {
-                return tracing::info!(name, "started a context of spark.contexts");
-            }
-            Ok(Answer::Call(CallOutcome::ContextExists) | Answer::CallInProgress { .. }) => return,
-            Ok(Answer::Call(CallOutcome::ContextFailed { error, .. })) => error.message,
-            Ok(Answer::Call(CallOutcome::TooMany { limit })) => format!("the limit is {limit}"),
-            Err(refusal) if !refusal.is_transient() => refusal.to_string(),
-            // Nothing was decided: the store or the singleton is unavailable.
-            Ok(_) | Err(_) => {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-        };
-        return tracing::error!(name, reason, "cannot start a context of spark.contexts");
+            let call = super::creation(service, ANONYMOUS, name, settings.text, None);
+            CreateResponse::Answered(service.gateway.call(call).await)
+        }
+        Err(error) if error.is_transient() => CreateResponse::Unavailable,
+        Err(error) => CreateResponse::Invalid(error.to_string()),
     }
 }

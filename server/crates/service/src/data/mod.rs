@@ -8,8 +8,9 @@ use super::{Error, Service, quotas, upload};
 use bytes::Bytes;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::jobs::reset::may_reset;
 use doyen_core::records::data::{DATA_OBJECT, DataRecord};
-use doyen_core::records::grants::{Grantee, Right};
+use doyen_core::records::grants::Right;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Query;
 use doyen_runtime::store::{BinaryError, Content};
@@ -136,9 +137,7 @@ pub async fn reset(
         all(service, caller, Right::Own)
     });
     let mut files = files.await?;
-    // One member's reset leaves the files of a role alone.
-    let is_of_user = |file: &DataRecord| matches!(file.current_owner(), Grantee::User(_));
-    files.retain(|(_, file)| is_of_user(file) || caller.has(Permission::AllUsers));
+    files.retain(|(_, file)| may_reset(caller, &file.current_owner()));
     let service = Arc::clone(service);
     let caller = caller.clone();
     Ok(async move { changes::remove(&service, &caller, &files).await })

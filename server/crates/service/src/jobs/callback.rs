@@ -4,17 +4,13 @@ use crate::catalog::transaction_id;
 use crate::tasks::callbacks::{not_allowed, origin};
 use crate::{Error, Service};
 use doyen_core::identity::JobId;
-use doyen_core::output::Answer;
+use doyen_core::jobs::callback::CallbackWriter;
 use doyen_core::records::callback::{CallbackRecord, CallbackReport, PENDING_CALLBACKS_MAX};
-use doyen_core::records::job::{JobRecord, JobRefusal};
-use doyen_core::store::encode;
-use doyen_core::store::transaction::{
-    CommitOutcome, Query, Snapshot, Stored, Transaction, Version,
-};
+use doyen_core::records::job::JobRecord;
+use doyen_core::store::transaction::{Query, Snapshot, Stored, Version};
 use doyen_stores::records::record;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use url::Url;
 
 const URL_BYTES_MAX: usize = 2_048;
@@ -62,57 +58,20 @@ fn refused(why: &str) -> Error {
     Error::Invalid(text)
 }
 
-/// Stores a callback. That comes before its job, so that no job is ever without it.
-pub(super) async fn store(
+/// The writer of a new job's callback.
+pub(super) fn writer(
     service: &Service,
     job: &JobId,
-    callback: Option<&CallbackRecord>,
-) -> Result<(), Error> {
-    let Some(callback) = callback else {
-        return Ok(());
-    };
-    let key = service.layout()?.callback(job);
-    let create = |transaction: Transaction| transaction.create(key.clone(), encode(callback));
-    commit(service, service.settings.gateway_hold, create).await
-}
-
-/// Deals with the callback of a job that was not taken. As in spark-jobserver, a failed validation is
-/// reported to it. What cannot be deleted now expires later.
-pub(super) async fn not_taken(
-    service: &Service,
-    job: &JobId,
-    mut callback: CallbackRecord,
-    why: &Answer,
-) {
-    let Ok(key) = service.layout().map(|layout| layout.callback(job)) else {
-        return;
-    };
-    if let Answer::JobRefused(JobRefusal::ValidationFailed { error }) = why {
-        callback.refusal = Some(error.clone());
-    }
-    let change = |transaction: Transaction| match callback.refusal {
-        Some(_) => transaction.put(key.clone(), encode(&callback), Version(0)),
-        None => transaction.delete(key.clone(), Version(0)),
-    };
-    let _ = commit(service, service.settings.short_timeout, change).await;
-}
-
-/// Commits the first change of a callback that only this request writes, so a refusal means that an
-/// earlier try went through.
-async fn commit(
-    service: &Service,
-    limit: Duration,
-    change: impl Fn(Transaction) -> Transaction,
-) -> Result<(), Error> {
-    let attempt = || async {
-        let transaction = change(Transaction::new(transaction_id(service)));
-        match service.metadata.commit(transaction).await {
-            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => Ok(()),
-            CommitOutcome::NotSent { reason } => Err(Error::StoreUnavailable(reason)),
-            CommitOutcome::Unknown => Err(Error::StoreUnavailable("no response".to_owned())),
-        }
-    };
-    service.patiently(limit, attempt).await
+    record: CallbackRecord,
+) -> Result<CallbackWriter, Error> {
+    Ok(CallbackWriter::new(
+        &service.layout()?,
+        job,
+        record,
+        transaction_id(service),
+        service.settings.gateway_hold,
+        service.settings.short_timeout,
+    ))
 }
 
 /// The path of a webhook may be its secret, so those who only share the job's context get the origin.

@@ -12,11 +12,13 @@ use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::{CallId, ContextId, JobId};
 use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
+use doyen_core::jobs::submission;
 use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::callback::CallbackRecord;
-use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal, Payload};
+use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal};
 use doyen_core::records::quota::Account;
+use doyen_support::task_runner::run_task;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,7 +138,6 @@ pub async fn submit(
 pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitted, Error> {
     idempotency::unless_known(service, job.key.as_ref(), service.check_space()).await?;
     let wait = timeout(service, &job);
-    let callback = job.callback.map(|callback| callback.0);
     let (context_name, pin, adhoc) = (job.context_name, job.pin, job.adhoc);
     let request = Request {
         main_class: job.main_class,
@@ -147,25 +148,40 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
     let miss = adhoc.as_ref().and_then(|new| fit::miss_of(&new.settings));
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
     let config = payload::store(service, &id, job.config).await?;
-    callback::store(service, &id, callback.as_ref()).await?;
-    drop(job.memory);
+    let callback = job
+        .callback
+        .map(|Callback(record)| callback::writer(service, &id, record));
     let new = NewJob {
-        id: id.clone(),
+        id,
         context_name: context_name.clone(),
         adhoc,
         main_class: job.main_class.to_owned(),
         class_path: job.class_path,
-        config: config.clone(),
+        config,
         sync: job.sync,
         user: job.user.to_owned(),
         key: job.key,
         wait,
     };
-    let answer = match job.account {
-        Some(account) => service.gateway.submit_charged(new, pin, account).await,
-        None => service.gateway.submit_pinned(new, pin).await,
+    let mut task = submission::Submission::new(&new, callback.transpose()?);
+    let mut unsent = Some((new, pin, job.account, job.memory));
+    let submit = |_| {
+        let Some((new, pin, account, memory)) = unsent.take() else {
+            unreachable!("a job is submitted once");
+        };
+        drop(memory);
+        match account {
+            Some(account) => service.gateway.submit_charged(new, pin, account),
+            None => service.gateway.submit_pinned(new, pin),
+        }
     };
-    clean_up(service, &id, config, callback, &answer).await;
+    let answered = run_task(&mut task, service, submit)
+        .await
+        .map_err(Error::StoreUnavailable)?;
+    if let Some(name) = answered.released {
+        delete_config(service, name);
+    }
+    let answer = answered.answer;
     let (job, context) = match &answer {
         Answer::JobAccepted(job) | Answer::JobDone(job) => (Some(&job.id), &job.context_name),
         Answer::JobWaiting { job } => (Some(job), &context_name),
@@ -234,35 +250,14 @@ pub(super) fn adhoc(
     (name, adhoc)
 }
 
-/// Removes the configuration and the callback of a job that was not taken, or not under this id. What
-/// stays is swept later. An ad-hoc context that got no job stops by itself.
-async fn clean_up(
-    service: &Service,
-    id: &JobId,
-    config: Payload,
-    callback: Option<CallbackRecord>,
-    answer: &Answer,
-) {
-    let taken = match answer {
-        Answer::JobAccepted(job) | Answer::JobDone(job) => job.id == *id,
-        Answer::JobWaiting { job } => job == id,
-        // Whether it was taken is not known.
-        Answer::Unknown => true,
-        _ => false,
-    };
-    if let Some(callback) = callback.filter(|_| !taken) {
-        callback::not_taken(service, id, callback, answer).await;
-    }
-    if let Payload::Object(name) = config
-        && !taken
-    {
-        let binaries = Arc::clone(&service.binaries);
-        tokio::spawn(async move {
-            if let Err(error) = binaries.delete(&name).await {
-                tracing::warn!(%error, name, "an unused configuration was not removed");
-            }
-        });
-    }
+/// Deletes the configuration of a job that was not taken, in the background. What stays is swept later.
+fn delete_config(service: &Service, name: String) {
+    let binaries = Arc::clone(&service.binaries);
+    tokio::spawn(async move {
+        if let Err(error) = binaries.delete(&name).await {
+            tracing::warn!(%error, name, "an unused configuration was not removed");
+        }
+    });
 }
 
 /// What the errors of a submission name.

@@ -1,0 +1,103 @@
+//! A reset: stops the contexts of its caller, and then starts those of the configuration (rule C10).
+
+mod stop;
+
+pub use stop::{ContextStop, Deletion, DeletionResponse, StopPolicy};
+
+use crate::jobs::task::{Reply, Step, Task};
+use crate::planted::planted;
+use crate::records::context::ContextRecord;
+use crate::records::grants::{Grantee, Principal};
+use crate::time::Time;
+use std::mem::take;
+
+/// Whether the client waits for a reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResetMode {
+    /// It waits, and the contexts of the configuration are started afterwards.
+    Sync,
+    /// It does not wait. As in spark-jobserver, no context is started.
+    Background,
+}
+
+/// What a [`Reset`] needs of its host.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ResetRequest {
+    /// Run these tasks, at most [`Reset::STOPS_AT_ONCE`] at a time.
+    Stop(Vec<ContextStop>),
+    /// Start the contexts of the configuration, without waiting for them.
+    StartConfigured,
+}
+
+/// The response to a [`ResetRequest`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ResetResponse {
+    /// The outcomes of all stops.
+    Stopped(Vec<Result<(), String>>),
+    /// The starts have begun.
+    Starting,
+}
+
+/// The task of one reset. It ends with the names of the contexts that are not known to have ended.
+#[derive(Debug)]
+pub struct Reset {
+    mode: ResetMode,
+    stops: Vec<ContextStop>,
+    remaining: Vec<String>,
+}
+
+impl Reset {
+    /// Well below the limit of open context operations (C6).
+    pub const STOPS_AT_ONCE: usize = 32;
+
+    /// `contexts` are those of all users, each with its owner.
+    #[must_use]
+    pub fn new(
+        caller: &dyn Principal,
+        contexts: &[(ContextRecord, Grantee)],
+        mode: ResetMode,
+        policy: &StopPolicy,
+    ) -> Self {
+        let stops = contexts
+            .iter()
+            .filter(|(context, _)| !context.state.is_final() && !context.is_spare())
+            .filter(|(_, owner)| may_reset(caller, owner))
+            .map(|(context, _)| ContextStop::new(context, policy.clone()));
+        Self {
+            mode,
+            stops: stops.collect(),
+            remaining: Vec::new(),
+        }
+    }
+}
+
+/// Whether this caller's reset covers a context or data file of this owner. One member's reset
+/// leaves those of a role alone.
+#[must_use]
+pub fn may_reset(caller: &dyn Principal, owner: &Grantee) -> bool {
+    planted!(ResetsAllUsers => return true);
+    caller.is_administrator() || matches!(owner, Grantee::User(user) if caller.is_user(user))
+}
+
+impl Task for Reset {
+    type Request = ResetRequest;
+    type Response = ResetResponse;
+    type Outcome = Vec<String>;
+
+    fn next(&mut self, _: Time, reply: Reply<ResetResponse>) -> Step<ResetRequest, Vec<String>> {
+        let Reply::Response(response) = reply else {
+            return Step::Request(ResetRequest::Stop(take(&mut self.stops)));
+        };
+        if let ResetResponse::Stopped(outcomes) = response {
+            self.remaining = outcomes.into_iter().filter_map(Result::err).collect();
+            planted!(ResetStartsNothing => self.mode = ResetMode::Background);
+            if self.mode == ResetMode::Sync {
+                return Step::Request(ResetRequest::StartConfigured);
+            }
+        }
+        Step::Done(take(&mut self.remaining))
+    }
+}

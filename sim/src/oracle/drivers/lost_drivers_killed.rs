@@ -1,0 +1,114 @@
+//! `lost_drivers_killed`: a driver that was declared lost does not survive the next search of a
+//! server on its host, even if the holder could not reach that host (E8).
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | a search kills only drivers that were declared lost | nothing |
+//! | no lost driver, or its engine, survives a search | see below |
+//! | a search reports no failed kill for a context that runs again on the same host | its reads succeed; the successor owns the context throughout |
+//!
+//! The second check assumes that the search's reads succeed, and that the attempt holds its lock file.
+//! The context must have restarted or ended before the search began, and still have that record. The
+//! record names only the last lost driver; the lease ends the engine of an earlier one (E7).
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::ensure;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::{Seen, TaskSeen};
+use doyen_core::identity::{ContextId, Incarnation};
+use doyen_core::input::Verdict;
+use doyen_core::records::context::Owner;
+use doyen_core::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "lost_drivers_killed";
+
+/// The oracle `lost_drivers_killed`.
+#[derive(Debug, Default)]
+pub(crate) struct LostDriversKilled {
+    lost: BTreeSet<Incarnation>,
+    /// The last driver that each context has lost, and when.
+    last: BTreeMap<ContextId, (Owner, Time)>,
+}
+
+impl Oracle for LostDriversKilled {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        for change in &facts.changes {
+            if let Change::Owner(context, step) = change
+                && let Some(lost) = step.now().and_then(|record| record.given_up.as_ref())
+                && self.lost.insert(lost.owner.driver)
+            {
+                self.last.insert(context.clone(), (lost.owner.clone(), at));
+            }
+        }
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match *seen {
+            TaskSeen::DriverSearchKills { node, driver } => ensure!(
+                NAME,
+                at,
+                self.lost.contains(&driver),
+                "not lost",
+                "{} kills {driver}, which was not declared lost",
+                facts.name_at(node)
+            ),
+            TaskSeen::DriverSearchEnded {
+                node,
+                began,
+                has_store_errors: false,
+                survivors,
+                verdicts,
+            } => {
+                let server = facts.name_at(node);
+                for (context, (lost, since)) in &self.last {
+                    let driver = lost.driver;
+                    let is_due = *since < began && has_moved_on(context, began, facts);
+                    ensure!(
+                        NAME,
+                        at,
+                        !is_due || !survivors.contains(&driver),
+                        "survived",
+                        "{driver} was declared lost at {since}, and has survived a search of {server}"
+                    );
+                    ensure!(
+                        NAME,
+                        at,
+                        !has_successor_on_host(context, lost, began, facts)
+                            || !verdicts.contains(&(context.clone(), Verdict::Alive)),
+                        "false alarm",
+                        "{server} warns that it cannot kill {driver}, whose successor runs in its place"
+                    );
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether a context that has lost a driver goes on without it, or has ended before this time.
+fn has_moved_on(context: &ContextId, before: Time, facts: &Facts) -> bool {
+    match facts.records.contexts.get(context) {
+        Some(live) => live.value.ending.is_none(),
+        None => (facts.records.ended.get(context)).is_some_and(|ended| ended.since < before),
+    }
+}
+
+fn has_successor_on_host(context: &ContextId, lost: &Owner, since: Time, facts: &Facts) -> bool {
+    let record = facts.records.owners.get(context);
+    let record = record.filter(|record| record.at < since);
+    let owner = record.and_then(|record| record.value.owner.as_ref());
+    owner.is_some_and(|owner| owner.process.host == lost.process.host)
+}

@@ -1,0 +1,128 @@
+//! `clean_refusals`: a submission whose job was not taken leaves nothing behind, except that a failed
+//! validation is reported to its callback (K1).
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | its configuration and its callback are gone when the submission ends | delivery has not begun, as it does for a job that stays refused (K2) |
+//! | a failed validation is posted to its callback | the faults end; the store's clock never jumps |
+//!
+//! Both assume that server and client outlive the submission, and that none of the submission's own
+//! store operations fails. That a job which was taken loses nothing is checked by
+//! `callback_delivery` and `no_lost_object`.
+
+use super::callback_delivery::{changed_callbacks, store_clock_jumps};
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::report::ensure;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::describe;
+use crate::trace::seen::{Seen, TaskSeen};
+use doyen_core::identity::JobId;
+use doyen_core::output::Answer;
+use doyen_core::records::job::JobRefusal;
+use doyen_core::time::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "clean_refusals";
+
+/// The oracle `clean_refusals`.
+#[derive(Debug, Default)]
+pub(crate) struct CleanRefusals {
+    /// The objects in the binary store, with the id of the request that stored each.
+    objects: BTreeMap<String, String>,
+    /// The stored callbacks whose delivery has not begun.
+    waiting: BTreeSet<JobId>,
+    /// The callbacks whose receiver has had no request.
+    unposted: BTreeSet<JobId>,
+    /// Those of them whose job has failed its validation.
+    due: BTreeSet<JobId>,
+}
+
+impl Oracle for CleanRefusals {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        0
+    }
+
+    fn seen(&mut self, _: Time, _: &Seen<'_>, _: &Facts) -> Result<(), Violation> {
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match *seen {
+            TaskSeen::ObjectStored { name, by } => {
+                self.objects.insert(name.to_owned(), by.to_owned());
+            }
+            TaskSeen::ObjectDeleted { name, .. } => _ = self.objects.remove(name),
+            TaskSeen::CallbackRequested { job } => _ = self.unposted.insert(job.clone()),
+            TaskSeen::CallbackPosted { job, .. } => {
+                self.unposted.remove(job);
+                self.due.remove(job);
+            }
+            TaskSeen::Store(ref written) => {
+                for (job, record) in changed_callbacks(written) {
+                    match record.is_some_and(|record| record.report.attempts == 0) {
+                        true => self.waiting.insert(job),
+                        false => self.waiting.remove(&job),
+                    };
+                }
+            }
+            TaskSeen::SubmissionEnded {
+                job,
+                answer,
+                has_store_errors: false,
+            } => return self.ended(at, job, answer, facts),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        let job = self.due.first()?;
+        Some(format!("the failed validation of job {job} was not posted"))
+    }
+}
+
+impl CleanRefusals {
+    fn ended(
+        &mut self,
+        at: Time,
+        job: &JobId,
+        answer: &Answer,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let is_invalid = match answer {
+            Answer::Unknown => return Ok(()),
+            Answer::JobAccepted(told) | Answer::JobDone(told) if told.id == *job => return Ok(()),
+            Answer::JobWaiting { job: told } if told == job => return Ok(()),
+            Answer::JobRefused(JobRefusal::ValidationFailed { .. }) => true,
+            _ => false,
+        };
+        if is_invalid && self.unposted.contains(job) && !store_clock_jumps(facts) {
+            self.due.insert(job.clone());
+        }
+        let has_callback = !is_invalid && self.waiting.contains(job);
+        let has_config =
+            (self.objects.iter()).any(|(name, by)| by == job.as_str() && name.contains("-config-"));
+        ensure!(
+            NAME,
+            at,
+            !has_callback && !has_config,
+            "left behind",
+            "the submission of job {job} was answered with \"{}\", but its {} stays",
+            describe::answer(answer),
+            if has_callback {
+                "callback"
+            } else {
+                "configuration"
+            }
+        );
+        Ok(())
+    }
+}

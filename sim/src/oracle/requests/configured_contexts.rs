@@ -1,0 +1,133 @@
+//! `configured_contexts`: after a server's start, and after each reset that a client waits for there,
+//! every context of that server's configuration is created unless it exists (C11).
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | the server stops asking only when a context of that name has existed since, or with the error of a limit | nothing |
+//! | it gets that far | the server lives; the faults end; some server is a seed node |
+//!
+//! The context need not run: it may fail, or be deleted at once.
+
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::records::Change;
+use crate::oracle::support::report::ensure;
+use crate::oracle::support::{kinds, liveness};
+use crate::oracle::{Oracle, Violation};
+use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use doyen_core::jobs::configured::StartOutcome;
+use doyen_core::jobs::reset::ResetMode;
+use doyen_core::records::call::{CallOutcome, CallState};
+use doyen_core::time::Time;
+use std::collections::BTreeMap;
+
+const NAME: &str = "configured_contexts";
+
+/// The oracle `configured_contexts`.
+#[derive(Debug, Default)]
+pub(crate) struct ConfiguredContexts {
+    configured: BTreeMap<NodeId, Vec<String>>,
+    /// The oldest first.
+    due: Vec<DueStart>,
+}
+
+#[derive(Debug)]
+struct DueStart {
+    node: NodeId,
+    name: String,
+    has_existed: bool,
+    has_hit_limit: bool,
+}
+
+impl Oracle for ConfiguredContexts {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::STORE | kinds::LIFE
+    }
+
+    fn seen(&mut self, _: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Ended { node, .. } => self.due.retain(|start| start.node != *node),
+            Seen::Store(_) => {
+                for start in &mut self.due {
+                    start.has_existed |= facts.records.names.contains_key(&start.name);
+                    start.has_hit_limit |=
+                        (facts.changes.iter()).any(|change| hits_limit(change, &start.name));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match *seen {
+            TaskSeen::ContextsConfigured { node, names } if !liveness::is_never_founded(facts) => {
+                self.configured.insert(node, names.to_vec());
+                self.expect_starts(node, facts);
+            }
+            TaskSeen::ResetEnded {
+                node,
+                mode: ResetMode::Sync,
+                ..
+            } => self.expect_starts(node, facts),
+            TaskSeen::ConfiguredStartEnded {
+                node,
+                name,
+                outcome,
+            } => {
+                let oldest =
+                    (self.due.iter()).position(|start| start.node == node && start.name == name);
+                let start = oldest.map(|index| self.due.remove(index));
+                let is_error = matches!(outcome, StartOutcome::Failed(_));
+                ensure!(
+                    NAME,
+                    at,
+                    start.is_some_and(|start| start.has_existed || start.has_hit_limit && is_error),
+                    "not started",
+                    "{} ended the start of {name} with {outcome:?}, but no such context has existed \
+                     since a start became due",
+                    facts.name_at(node)
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_settled(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        let name = &self.due.first()?.name;
+        Some(format!("a start of the configured context {name} is due"))
+    }
+}
+
+impl ConfiguredContexts {
+    fn expect_starts(&mut self, node: NodeId, facts: &Facts) {
+        let names = self.configured.get(&node).into_iter().flatten();
+        self.due.extend(names.map(|name| DueStart {
+            node,
+            name: name.clone(),
+            has_existed: facts.records.names.contains_key(name),
+            has_hit_limit: false,
+        }));
+    }
+}
+
+/// Whether a limit of the cluster refuses an operation on this name.
+fn hits_limit(change: &Change, name: &str) -> bool {
+    let Change::Settled(_, step) = change else {
+        return false;
+    };
+    step.now().is_some_and(|call| {
+        let CallState::Settled { outcome } = &call.progress else {
+            return false;
+        };
+        call.operation.context_name() == name && matches!(outcome, CallOutcome::TooMany { .. })
+    })
+}

@@ -1,0 +1,68 @@
+//! Lets the servers of a run search their hosts for lost drivers, and loses one: it is paused until
+//! its lease expires or its context is deleted by force, often while its server is down.
+
+use super::features::ask;
+use super::stream::Stream;
+use super::warm_up::FORMED;
+use crate::schedule::model::{At, Fault, FaultKind, Request, Schedule, Target};
+use crate::schedule::options::{FORCE, LEASE, RESTART, SEARCH_INTERVAL};
+
+const CONTEXT: &str = "lost";
+/// The shortest lease, and the holder's margin (E7).
+const LEASE_EXPIRY: At = At::from_secs(20);
+
+pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
+    for server in &mut schedule.servers {
+        let interval = format!("{}s", stream.between(2, 4));
+        (server.rest).insert(SEARCH_INTERVAL.to_owned(), interval.into());
+    }
+    let heal = schedule.phases.heal;
+    let paused = stream.time(At::from_secs(4), At::from_secs(6));
+    let after = |from: At, span: At| At(from.0 + span.0);
+    let expires = after(paused, LEASE_EXPIRY) < heal && stream.percent(60);
+    let lost = after(
+        paused,
+        if expires {
+            LEASE_EXPIRY
+        } else {
+            At::from_secs(3)
+        },
+    );
+    if lost >= heal {
+        return;
+    }
+    let context = || CONTEXT.to_owned();
+    ask(
+        schedule,
+        FORMED,
+        Request::CreateContext { context: context() },
+        stream,
+    );
+    if expires {
+        set_option(schedule, RESTART, "on-failure".into());
+        set_option(schedule, LEASE, "10s".into());
+    } else {
+        ask(
+            schedule,
+            lost,
+            Request::DeleteContext { context: context() },
+            stream,
+        );
+        set_option(schedule, FORCE, true.into());
+    }
+    let target = Target::DriverOf(context());
+    (schedule.faults).push(Fault::new(paused, FaultKind::Pause { target }));
+    // Without a placement, the driver runs on the holder's host.
+    if stream.percent(if expires { 30 } else { 80 }) {
+        let target = Target::SingletonHost;
+        let until = after(lost, stream.time(At(0), At::from_secs(3))).min(heal);
+        (schedule.faults).push(Fault::new(paused, FaultKind::Crash { target }).until(until));
+    }
+}
+
+/// Sets an option of the request that was added last.
+fn set_option(schedule: &mut Schedule, name: &str, value: toml::Value) {
+    if let Some(ask) = schedule.workload.last_mut() {
+        ask.rest.insert(name.to_owned(), value);
+    }
+}
