@@ -125,6 +125,9 @@ pub mod input;
 pub mod jobs;
 #[doc(hidden)]
 pub mod load;
+#[cfg(feature = "planted")]
+#[doc(hidden)]
+pub mod mutation;
 mod once;
 #[doc(hidden)]
 pub mod outbox;

@@ -47,6 +47,7 @@ const EXAMPLES: &str = "Examples:
   cargo xtask chaos --minutes 10 --seed 1
   cargo xtask soak --minutes 60 --json   a month in an hour: does anything keep growing?
   cargo xtask sim run --seeds 0..10000   10,000 simulated clusters under faults
+  cargo xtask sim mutants --sample 20    how many random bugs in core the simulator finds
 
 Exit codes: 0 success, 1 failure, 2 invalid usage.";
 
@@ -258,12 +259,17 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Statement(options)) => block_on(bench::spark::statement(options)),
         Verb::Bench(Bench::Restart(options)) => block_on(bench::restart::run(options)),
     };
+    exit_code(outcome, ExitCode::FAILURE)
+}
+
+/// Reports an error, which gets the code `on_error`.
+fn exit_code(outcome: Outcome<Verdict>, on_error: ExitCode) -> ExitCode {
     match outcome {
         Ok(Verdict::Good) => ExitCode::SUCCESS,
         Ok(Verdict::Bad) => ExitCode::FAILURE,
         Err(error) => {
             say::note(format!("error: {error}"));
-            ExitCode::FAILURE
+            on_error
         }
     }
 }

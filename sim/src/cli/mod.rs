@@ -10,6 +10,8 @@ mod history;
 mod manuals;
 mod measured;
 mod merge;
+#[cfg(feature = "planted")]
+mod mutant;
 mod recordings;
 mod replay;
 mod run;
@@ -102,6 +104,10 @@ enum Verb {
     /// Print what `selfcheck` compares.
     #[command(hide = true)]
     Digests(selfcheck::DigestOptions),
+    /// Run seeds for `cargo xtask sim mutants`.
+    #[cfg(feature = "planted")]
+    #[command(hide = true)]
+    Mutant(mutant::Options),
 }
 
 /// The backend that runs schedules.
@@ -162,6 +168,8 @@ pub fn main() -> ExitCode {
         Verb::Corpus(verb) => corpus::run(&verb),
         Verb::Selfcheck(options) => selfcheck::run(&options),
         Verb::Digests(options) => selfcheck::digests(&options),
+        #[cfg(feature = "planted")]
+        Verb::Mutant(options) => mutant::run(&options),
     };
     match outcome {
         Ok(exit) => ExitCode::from(exit.code()),

@@ -1,10 +1,11 @@
 //! `cargo xtask sim`: `doyen-sim` in the flavour that its arguments, or the suite that they name,
 //! need.
 
+mod mutants;
 mod tuned;
 
 use crate::{Verdict, say};
-use clap::Args;
+use clap::{Args, Parser};
 use doyen_tests::program::Profile;
 use doyen_tests::{Outcome, program, trouble};
 use std::os::unix::process::CommandExt;
@@ -169,6 +170,9 @@ fn doyen_for(arguments: &[String]) -> Outcome<Option<PathBuf>> {
 /// Builds it and becomes it, so that signals and exit codes are its own; returns only if that fails.
 pub(crate) fn main(options: &Options) -> ExitCode {
     let arguments = &options.arguments;
+    if arguments.first().is_some_and(|verb| verb == "mutants") {
+        return run_mutants(arguments);
+    }
     let built = Flavour::of(arguments).build();
     let error = match built.and_then(|program| Ok((program, doyen_for(arguments)?))) {
         Err(error) => error,
@@ -181,6 +185,19 @@ pub(crate) fn main(options: &Options) -> ExitCode {
     };
     say::note(format!("error: {error}"));
     ExitCode::from(FAULT)
+}
+
+/// The one verb that needs the sources. Its exit codes are those of `doyen-sim`.
+fn run_mutants(arguments: &[String]) -> ExitCode {
+    let outcome = match mutants::Options::try_parse_from(arguments) {
+        Ok(options) => crate::block_on(mutants::run(options)),
+        Err(help) if !help.use_stderr() => help.exit(),
+        Err(usage) => {
+            say::note(usage.to_string());
+            return ExitCode::from(FAULT);
+        }
+    };
+    crate::exit_code(outcome, ExitCode::from(FAULT))
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The layers of core, the lowest first.
 const LAYERS: [&[&str]; 10] = [
-    &["identity", "once", "planted", "splitmix", "time"],
+    &[
+        "identity", "mutation", "once", "planted", "splitmix", "time",
+    ],
     &["config", "store"],
     &["records"],
     &["gossip"],

@@ -1,0 +1,131 @@
+//! Runs seeds in the mutated simulator, in child processes: a mutant may loop or allocate without end.
+
+use doyen_tests::{Outcome, trouble};
+use rustix::process::Signal;
+use serde::{Deserialize, Serialize};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use tokio::process::Command;
+
+/// The seeds of one process. They need about a second.
+pub(super) const BATCH: usize = 50;
+/// 60 s of CPU time, so that a busy machine gives the same result, and 4 GiB of memory.
+const LIMITED: &str = "ulimit -c 0; ulimit -S -t 60; ulimit -v 4194304; exec \"$0\" \"$@\"";
+/// How a process ends at those limits, or when its stack overflows.
+const CRASHES: [Signal; 3] = [Signal::XCPU, Signal::ABORT, Signal::SEGV];
+
+/// The result of one seed, as `doyen-sim mutant` prints it.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Run {
+    pub(super) seed: u64,
+    /// An oracle's name, `undecided`, `error` or `crash`.
+    pub(super) failure: Option<String>,
+    /// The hash of its trace.
+    trace: u64,
+    /// In a run without a mutant, those that would have had an effect.
+    reached: Vec<usize>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub(super) enum Fate {
+    /// The first seed that failed, and how.
+    Found { seed: u64, by: String },
+    /// The numbers of seeds in which it had an effect, and in which that changed the trace.
+    Survived { reached: usize, changed: usize },
+}
+
+/// Runs the seeds, with a mutant only until one fails.
+pub(super) async fn run(
+    simulator: &Path,
+    mutant: Option<usize>,
+    seeds: &[u64],
+) -> Outcome<Vec<Run>> {
+    let mut command = Command::new("sh");
+    command.args(["-c", LIMITED]).arg(simulator).arg("mutant");
+    command.args(mutant.map(|number| format!("--on={number}")));
+    command.args(seeds.iter().map(u64::to_string));
+    let output = command.kill_on_drop(true).output().await?;
+    let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    let mut runs: Vec<Run> = lines.collect::<Result<_, _>>()?;
+    let signal = output.status.signal();
+    let has_crashed = CRASHES.iter().any(|crash| Some(crash.as_raw()) == signal);
+    match seeds.get(runs.len()) {
+        _ if output.status.success() => {}
+        Some(&seed) if has_crashed && mutant.is_some() => runs.push(Run {
+            seed,
+            failure: Some("crash".to_owned()),
+            ..Run::default()
+        }),
+        _ => {
+            let said = String::from_utf8_lossy(&output.stderr);
+            let status = output.status;
+            return Err(trouble(format!("the simulator failed, {status}: {said}")));
+        }
+    }
+    Ok(runs)
+}
+
+/// Repeats, with the mutant, those runs of the baseline that passed and that it can change.
+pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) -> Outcome<Fate> {
+    let passed = baseline.iter().filter(|run| run.failure.is_none());
+    let reached: Vec<_> = passed.filter(|run| run.reached.contains(&mutant)).collect();
+    let mut changed = 0;
+    for batch in reached.chunks(BATCH) {
+        let seeds: Vec<_> = batch.iter().map(|run| run.seed).collect();
+        let runs = run(simulator, Some(mutant), &seeds).await?;
+        for (run, original) in runs.into_iter().zip(batch) {
+            if let Some(by) = run.failure {
+                return Ok(Fate::Found { seed: run.seed, by });
+            }
+            changed += usize::from(run.trace != original.trace);
+        }
+    }
+    Ok(Fate::Survived {
+        reached: reached.len(),
+        changed,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    /// Seed 0 fails without a mutant too, and seed 3 reaches none.
+    const SIMULATOR: &str = r#"#!/bin/sh
+shift
+case $1 in --on=*) on=${1#--on=}; shift;; esac
+for seed; do
+    failure=null trace=7 reached=0,1,2,3
+    case $on:$seed in
+        *:0|0:2) failure='"no_lost_job"';;
+        :3) reached=;;
+        1:1) trace=8;;
+        2:2) kill -XCPU $$;;
+        3:2) kill -KILL $$;;
+    esac
+    echo "{\"seed\":$seed,\"failure\":$failure,\"trace\":$trace,\"reached\":[$reached]}"
+done
+"#;
+
+    #[tokio::test]
+    async fn a_mutant_is_found_only_by_a_failure_that_it_causes() {
+        let folder = tempfile::tempdir().unwrap();
+        let simulator = folder.path().join("simulator");
+        std::fs::write(&simulator, SIMULATOR).unwrap();
+        std::fs::set_permissions(&simulator, PermissionsExt::from_mode(0o700)).unwrap();
+        let baseline = run(&simulator, None, &[0, 1, 2, 3]).await.unwrap();
+        let fate = |mutant| search(&simulator, mutant, &baseline);
+        let found = |by: &str| Fate::Found {
+            seed: 2,
+            by: by.to_owned(),
+        };
+        let survived = |reached, changed| Fate::Survived { reached, changed };
+        assert_eq!(fate(0).await.unwrap(), found("no_lost_job"));
+        assert_eq!(fate(1).await.unwrap(), survived(2, 1));
+        assert_eq!(fate(2).await.unwrap(), found("crash"));
+        assert!(fate(3).await.unwrap_err().to_string().contains("SIGKILL"));
+        assert_eq!(fate(4).await.unwrap(), survived(0, 0));
+    }
+}
