@@ -121,6 +121,8 @@ pub mod config;
 pub mod gossip;
 pub mod identity;
 pub mod input;
+#[cfg(debug_assertions)]
+mod invariants;
 #[doc(hidden)]
 pub mod jobs;
 #[doc(hidden)]

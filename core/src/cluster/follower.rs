@@ -288,3 +288,18 @@ fn fresh<T: Record>(
     state.records.decoded = state.records.decoded.saturating_add(1);
     state.decode_stored(key, what, stored)
 }
+
+#[cfg(debug_assertions)]
+impl Follower {
+    pub(super) fn check_invariants(&self, state: &State, in_flight: usize) {
+        assert_eq!(in_flight, usize::from(self.reading));
+        assert!(self.reading || !self.dirty, "B1: a change is read at once");
+        assert!(
+            self.last
+                .is_some_and(|last| last <= state.now && last <= self.next)
+        );
+        let records = &state.records;
+        assert_eq!(records.layout.is_some(), records.cluster.is_some());
+        assert!(records.cluster.is_none() || records.replaced > 0);
+    }
+}

@@ -465,3 +465,15 @@ fn pulse(epoch: Epoch) -> PulseRecord {
 fn nth(step: Duration, turn: usize) -> Duration {
     step.saturating_mul(u32::try_from(turn).unwrap_or(u32::MAX))
 }
+
+#[cfg(debug_assertions)]
+impl Join {
+    pub(super) fn check_invariants(&self, in_flight: usize) {
+        planted!(BootstrapUnknownAwaited => return);
+        assert_eq!(in_flight, usize::from(self.committing));
+        assert!(
+            self.answered.is_disjoint(&self.bystanders),
+            "F1: the last answer counts"
+        );
+    }
+}

@@ -82,3 +82,12 @@ impl Links {
         }
     }
 }
+
+#[cfg(debug_assertions)]
+impl Links {
+    pub(super) fn check_invariants(&self, state: &State) {
+        assert!(self.broken.is_disjoint(&self.connected), "S4");
+        assert!(!self.dialled.contains(&state.me.address));
+        assert_eq!(self.has_credentials, state.records.cluster.is_some());
+    }
+}

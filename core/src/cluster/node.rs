@@ -342,6 +342,8 @@ impl<S: Service> Node<S> {
         }
         let topology_changed = self.protocol.decide();
         self.with_service(S::step);
+        #[cfg(debug_assertions)]
+        self.operations.check_invariants();
         match self.protocol.continue_leaving(self.service.is_idle()) {
             Departure::Quiet => {}
             // We may be the leader, which removes exiting members.
@@ -355,6 +357,8 @@ impl<S: Service> Node<S> {
             .links
             .send_credentials(&mut self.protocol.state);
         self.protocol.transmit();
+        #[cfg(debug_assertions)]
+        self.protocol.check_invariants();
     }
 
     fn plan(&mut self) {

@@ -86,3 +86,10 @@ impl<T> Operations<T> {
         assert!(replaced.is_none(), "a ticket names one operation");
     }
 }
+
+#[cfg(debug_assertions)]
+impl<T> Operations<T> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Pending<T>> {
+        self.0.values().map(|pending| &**pending)
+    }
+}

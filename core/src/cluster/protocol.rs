@@ -375,3 +375,34 @@ impl Protocol {
         }
     }
 }
+
+#[cfg(debug_assertions)]
+impl Protocol {
+    /// A part that waits for the store has one operation in flight, and any other has none.
+    pub(super) fn check_invariants(&self) {
+        use super::state::{Purpose, SingletonOp};
+        let state = &self.state;
+        let [
+            mut reads,
+            mut bootstraps,
+            mut rosters,
+            mut pulses,
+            mut claims,
+        ] = [0; 5];
+        for pending in state.operations.iter() {
+            match pending.tag {
+                Purpose::Follow => reads += 1,
+                Purpose::Join(_) => bootstraps += 1,
+                Purpose::Roster(_) => rosters += 1,
+                Purpose::Singleton(_) if pending.epoch != state.epoch() => {}
+                Purpose::Singleton(SingletonOp::Pulse) => pulses += 1,
+                Purpose::Singleton(_) => claims += 1,
+            }
+        }
+        self.follower.check_invariants(state, reads);
+        self.join.check_invariants(bootstraps);
+        self.roster.check_invariants(rosters);
+        self.singleton.check_invariants(pulses, claims);
+        self.links.check_invariants(state);
+    }
+}

@@ -326,3 +326,11 @@ impl<T> Handle<'_, T> {
         holder.is_some_and(|holder| is_majority || has_store(holder))
     }
 }
+
+#[cfg(debug_assertions)]
+impl<T> Handle<'_, T> {
+    /// The service's store operations that have no outcome yet.
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &T> {
+        self.operations.tags()
+    }
+}

@@ -109,3 +109,22 @@ impl<T> StoreQueue<T> {
         self.sent.insert(ticket, operation);
     }
 }
+
+#[cfg(debug_assertions)]
+impl<T> StoreQueue<T> {
+    pub(super) fn tags(&self) -> impl Iterator<Item = &T> {
+        let all = self.waiting.values().flatten().chain(self.sent.iter());
+        all.map(|operation| &operation.tag)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        let priorities = self.sent.iter().map(|sent| (self.priority_of)(&sent.tag));
+        let counted = priorities.filter(|priority| *priority != Priority::Immediate);
+        assert_eq!(counted.count(), self.window.in_flight());
+        let is_empty = self.waiting.values().all(VecDeque::is_empty);
+        assert!(
+            is_empty || self.window.is_full(),
+            "A6: nothing waits beside room"
+        );
+    }
+}

@@ -173,6 +173,8 @@ impl Admission {
 
     /// Frees the seats whose time is over, and decides about waiting requests.
     pub fn step(&mut self, now: Time) {
+        #[cfg(debug_assertions)]
+        self.check_invariants();
         while self.next_free_seat(now).is_some_and(|at| at <= now) {
             self.free_seat(0);
         }
@@ -379,5 +381,30 @@ impl Admission {
             self.flows.remove(key);
         }
         result
+    }
+}
+
+#[cfg(debug_assertions)]
+impl Admission {
+    fn check_invariants(&self) {
+        assert!(self.waiting.len() <= WAITING_MAX);
+        assert!(
+            self.reserve_taken <= 2 * RESERVE_SEATS || crate::planted::is_on!(AdmitsEverything)
+        );
+        if self.flows.len() + self.seats.len() > crate::invariants::SCANNED_MAX {
+            return;
+        }
+        let flows = || self.flows.values();
+        assert!(flows().all(|flow| flow.seats + flow.waiting() > 0));
+        assert_eq!(
+            flows().map(|flow| flow.seats).sum::<usize>(),
+            self.seats.len()
+        );
+        assert_eq!(
+            flows().map(Flow::waiting).sum::<usize>(),
+            self.waiting.len()
+        );
+        let reserve = self.seats.iter().filter(|seat| seat.is_reserve);
+        assert_eq!(reserve.count(), self.reserve_taken);
     }
 }

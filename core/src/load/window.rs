@@ -29,11 +29,19 @@ pub(crate) struct Window {
 impl Window {
     /// Asks whether one more operation may be sent. A refusal counts as demand.
     pub(crate) fn has_room(&mut self) -> bool {
-        let has_room = self.in_flight.len() < self.limit.get();
+        let has_room = !self.is_full();
         if !has_room {
             self.limit.reached();
         }
         has_room
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.in_flight() >= self.limit.get()
+    }
+
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
     pub(crate) fn sent(&mut self, now: Time, ticket: Ticket, access: Access) {

@@ -7,7 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The layers of core, the lowest first.
 const LAYERS: [&[&str]; 10] = [
     &[
-        "identity", "mutation", "once", "planted", "splitmix", "time",
+        "identity",
+        "invariants",
+        "mutation",
+        "once",
+        "planted",
+        "splitmix",
+        "time",
     ],
     &["config", "store"],
     &["records"],

@@ -447,3 +447,14 @@ fn roster_change(state: &mut State, next: Roster) -> Option<Transaction> {
     }
     Some(transaction)
 }
+
+#[cfg(debug_assertions)]
+impl RosterKeeper {
+    pub(crate) fn check_invariants(&self, in_flight: usize) {
+        assert_eq!(in_flight, usize::from(self.committing));
+        assert_eq!(self.since.is_some(), !self.unconnected.is_empty(), "R4");
+        if self.announcement.is_some_and(|own| own.committed.is_none()) {
+            assert!(self.committing, "R4: a failed announcement is void");
+        }
+    }
+}

@@ -451,3 +451,28 @@ fn is_first_candidate(state: &State) -> bool {
     };
     first_candidates(&roster.listed, holder).any(|one| *one == state.me)
 }
+
+#[cfg(debug_assertions)]
+impl Singleton {
+    /// The arguments count this epoch's commits in flight.
+    pub(super) fn check_invariants(&self, pulses: usize, others: usize) {
+        planted!(ClaimUnknownAwaited => return);
+        planted!(ChallengeNotForgotten => return);
+        assert_eq!(pulses, usize::from(self.pulsing));
+        assert_eq!(others, usize::from(self.committing));
+        if let Some(challenge) = &self.challenged {
+            assert!(
+                challenge.claim_at.is_some() || self.committing,
+                "S5: a failed challenge is void"
+            );
+            assert!(self.last_challenge.is_some());
+        }
+        if let Some((victim, _)) = &self.proof {
+            assert!(
+                self.victims.contains(victim),
+                "S4: a heartbeat refutes a proof"
+            );
+        }
+        assert!(self.victims.is_disjoint(&self.alive_after_proof));
+    }
+}

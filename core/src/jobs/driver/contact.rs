@@ -197,3 +197,23 @@ impl Contact {
 fn addresses(of: &[Identity]) -> impl Iterator<Item = Address> + '_ {
     of.iter().map(|one| one.address.clone())
 }
+
+#[cfg(debug_assertions)]
+impl Contact {
+    pub(super) fn check_invariants(&self, env: &Env) {
+        assert!(
+            self.beat_at > env.now,
+            "E8: a heartbeat that is due is sent"
+        );
+        assert!(self.beats.len() <= HEARTBEATS_MAX);
+        assert!(self.named.len() <= env.config.limits().members_max);
+        let dialled = self.dialled.as_ref().expect("a driver dials at its start");
+        for server in &self.roster.listed {
+            assert!(
+                dialled.contains(&server.address),
+                "E9: every member is dialled"
+            );
+        }
+        assert!(self.rejected.keys().all(|server| dialled.contains(server)));
+    }
+}

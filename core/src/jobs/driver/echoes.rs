@@ -75,3 +75,16 @@ impl Echoes {
         self.queue.front().map(|(at, _)| *at)
     }
 }
+
+#[cfg(debug_assertions)]
+impl Echoes {
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(
+            self.queue.len(),
+            self.queued.len(),
+            "B1: no echo is dropped"
+        );
+        assert!(self.queue.len() <= ECHOES_MAX);
+        assert!(self.expected.len() <= ECHOES_MAX);
+    }
+}

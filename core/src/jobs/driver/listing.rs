@@ -186,6 +186,15 @@ impl Listing {
     }
 }
 
+#[cfg(debug_assertions)]
+impl Listing {
+    /// Whether a read by name is under way, or will follow.
+    pub(super) fn reads_by_name(&self) -> bool {
+        let is_by_name = matches!(self.asked, Some(Scope::Named(_)));
+        !self.named.is_empty() || (is_by_name && self.reader.is_outstanding())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,6 +17,8 @@ mod ending;
 mod env;
 mod expiry;
 mod finish;
+#[cfg(debug_assertions)]
+mod invariants;
 mod life;
 mod listing;
 mod queue;
@@ -342,5 +344,7 @@ impl DriverProcess {
         let owns = self.owns();
         self.contact.pump(owns, &mut self.env);
         self.send_reads();
+        #[cfg(debug_assertions)]
+        self.check_invariants();
     }
 }

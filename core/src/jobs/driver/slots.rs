@@ -297,3 +297,15 @@ impl Jobs {
             .collect()
     }
 }
+
+#[cfg(debug_assertions)]
+impl Jobs {
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.over.len(), self.over_order.len());
+        assert!(self.over.len() <= ENDED_MAX);
+        assert_eq!(self.settled, !self.over.is_empty());
+        assert!(self.seen || self.table.is_empty());
+        assert!(self.asked.len() <= IN_DOUBT_MAX, "V2");
+        self.echoes.check_invariants();
+    }
+}

@@ -743,3 +743,31 @@ impl JobRequest {
         self.missed.then(|| Next::Look(self.records(layout)))
     }
 }
+
+#[cfg(debug_assertions)]
+impl JobRequest {
+    pub(super) fn check_invariants(&self, wrote: bool) {
+        assert!(wrote || !self.in_doubt, "W4: only a write can be in doubt");
+        assert!(self.job.key.is_some() || !self.is_repeat(), "C5");
+        match self.stage {
+            Stage::Creating => assert!(self.creation.is_some()),
+            Stage::Following => assert!(self.job.key.is_some()),
+            Stage::Denied(_) => assert!(self.in_doubt),
+            Stage::Naming | Stage::Placing(_) | Stage::Writing(_) => assert!(!self.is_repeat()),
+            Stage::Waiting(_) => {}
+        }
+        if self.queues.is_some() {
+            assert!(matches!(self.stage, Stage::Writing(_)));
+            assert!(!self.job.sync && self.creation.is_none(), "J2");
+        }
+        if self.refusal.is_some() || self.overdue != Overdue::No {
+            assert!(matches!(self.stage, Stage::Waiting(_)));
+        }
+        if self.creation.is_some() {
+            assert!(
+                !self.may_await_restart,
+                "J7: an ad-hoc job awaits no restart"
+            );
+        }
+    }
+}

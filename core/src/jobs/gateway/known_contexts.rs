@@ -121,3 +121,13 @@ impl KnownContexts {
         }
     }
 }
+
+#[cfg(debug_assertions)]
+impl KnownContexts {
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            self.names.len() <= 3 * self.by_name.len(),
+            "keys are evicted with their context"
+        );
+    }
+}

@@ -15,6 +15,8 @@
 mod adhoc;
 mod busy_contexts;
 mod calls;
+#[cfg(debug_assertions)]
+mod invariants;
 mod job_writes;
 mod jobs;
 mod kills;
@@ -261,6 +263,8 @@ impl Gateway {
             }
         }
         self.pass_turns(node);
+        #[cfg(debug_assertions)]
+        self.check_invariants(node);
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {

@@ -182,3 +182,17 @@ fn not_sent(reason: &str) -> CommitOutcome {
     let reason = reason.to_owned();
     CommitOutcome::NotSent { reason }
 }
+
+#[cfg(debug_assertions)]
+impl Charge {
+    pub(super) const fn awaits_turn(&self) -> bool {
+        self.admission.is_some() && !self.has_turn
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            !self.has_turn || self.admission.is_some(),
+            "a turn ends with its admission"
+        );
+    }
+}

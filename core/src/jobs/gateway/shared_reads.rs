@@ -102,3 +102,17 @@ fn part_of(outcome: &ReadOutcome, query: &Query) -> ReadOutcome {
         ..Snapshot::default()
     })
 }
+
+#[cfg(debug_assertions)]
+impl SharedReads {
+    pub(super) fn places_of(&self, request: RequestId) -> usize {
+        self.waiting.iter().filter(|id| **id == request).count()
+    }
+
+    pub(super) fn check_invariants(&self, node: &NodeHandle<'_>) {
+        let sent = (node.pending()).filter(|purpose| matches!(purpose, Purpose::SharedRead(_)));
+        assert_eq!(self.in_flight, sent.count());
+        assert!(self.in_flight <= FULL_READS_MAX);
+        assert!(self.waiting.is_empty() || self.in_flight >= READS_MAX, "A7");
+    }
+}

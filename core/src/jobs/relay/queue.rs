@@ -159,3 +159,27 @@ impl<T> Queue<T> {
 fn drop_expired<T>(line: &mut VecDeque<Ticket>, waiting: &BTreeMap<Ticket, T>) {
     while (line.pop_front_if(|ticket| !waiting.contains_key(ticket))).is_some() {}
 }
+
+#[cfg(debug_assertions)]
+impl<T> Queue<T> {
+    /// The operations that wait or are in flight.
+    pub(super) fn operations(&self) -> usize {
+        self.waiting.len() + self.beyond_window.len() + self.window.in_flight()
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(
+            self.waiting.len(),
+            self.deadlines.len(),
+            "every wait has a timeout"
+        );
+        assert_eq!(
+            self.flows.len(),
+            self.turns.len(),
+            "V6: every driver has one turn"
+        );
+        planted!(RelayWithoutWindow => return);
+        assert!(self.beyond_window.len() <= URGENT_MAX);
+        assert!(self.reads.len() <= self.window.in_flight());
+    }
+}

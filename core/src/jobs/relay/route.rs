@@ -235,6 +235,8 @@ impl Route {
         {
             self.connect(now);
         }
+        #[cfg(debug_assertions)]
+        self.check_invariants(now);
     }
 
     /// The next thing to do.
@@ -378,5 +380,19 @@ impl Route {
                 is_idle: false,
             },
         };
+    }
+}
+
+#[cfg(debug_assertions)]
+impl Route {
+    fn check_invariants(&self, now: Time) {
+        assert!(
+            self.deadline().is_none_or(|at| at > now),
+            "nothing is overdue"
+        );
+        if let Some((_, newest)) = self.requests.last_key_value() {
+            assert_eq!(newest.sent.is_some(), self.server().is_some(), "V5");
+            assert!(!matches!(self.state, State::Waiting { is_idle: true, .. }));
+        }
     }
 }

@@ -192,6 +192,8 @@ impl Relay {
         while let Some((_, output)) = self.queue.pop(now) {
             self.outputs.push_back(output);
         }
+        #[cfg(debug_assertions)]
+        self.check_invariants();
     }
 
     /// The next thing to do.
@@ -318,4 +320,30 @@ fn denied(denial: &Denial) -> Response {
 
 fn busy() -> Response {
     Response::Unavailable("too many operations of drivers are waiting for the store".to_owned())
+}
+
+#[cfg(debug_assertions)]
+impl Relay {
+    fn check_invariants(&self) {
+        self.queue.check_invariants();
+        assert!(self.queue.operations() <= self.requests.len());
+        assert!(self.uninformed.is_empty() || self.notify_at.is_some());
+        if self.sessions.len() + self.requests.len() > crate::invariants::SCANNED_MAX {
+            return;
+        }
+        for (attempt, session) in &self.sessions {
+            assert!(session.connections + session.requests > 0);
+            let own = || {
+                self.requests
+                    .values()
+                    .filter(|open| open.attempt == *attempt)
+            };
+            assert_eq!(session.requests, own().count());
+            assert_eq!(session.bytes, own().map(|open| open.bytes).sum::<usize>());
+            let urgent = own().filter(|open| open.operation.is_urgent());
+            assert_eq!(usize::from(session.writes_status), urgent.count(), "V6");
+        }
+        let bytes: usize = self.sessions.values().map(|session| session.bytes).sum();
+        assert_eq!(self.bytes, bytes);
+    }
 }

@@ -119,3 +119,20 @@ impl Supervisor {
             && (self.locals.get(id)).is_some_and(|local| !local.busy && local.over.is_none())
     }
 }
+
+#[cfg(debug_assertions)]
+impl Agenda {
+    pub(super) fn knows(&self, context: &ContextId) -> bool {
+        self.contexts.contains(context) || self.due.contains_key(context)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.due.len(), self.timers.len());
+        for (at, context) in &self.timers {
+            assert_eq!(self.due.get(context), Some(at));
+            assert!(!self.contexts.contains(context));
+        }
+        assert!(self.contexts.is_subset(&self.active));
+        assert!(self.active.iter().all(|context| self.knows(context)));
+    }
+}

@@ -91,3 +91,10 @@ impl Supervisor {
         }
     }
 }
+
+#[cfg(debug_assertions)]
+impl Expiry {
+    pub(super) fn check_invariants(&self, in_flight: usize) {
+        assert_eq!(in_flight, usize::from(!self.batch.is_empty()), "C8");
+    }
+}

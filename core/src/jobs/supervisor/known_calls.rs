@@ -101,3 +101,18 @@ impl KnownCalls {
         self.open.len().saturating_add(self.accepted.len())
     }
 }
+
+#[cfg(debug_assertions)]
+impl KnownCalls {
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.open.len(), self.deadlines.len());
+        if self.records.len() > crate::invariants::SCANNED_MAX {
+            return;
+        }
+        let states = self.records.values().map(|call| &call.value.progress);
+        let open = states.clone().filter(|state| **state == CallState::Open);
+        assert_eq!(open.count(), self.open.len() + self.overdue.len());
+        let accepted = states.filter(|state| matches!(state, CallState::Accepted { .. }));
+        assert_eq!(accepted.count(), self.accepted.len());
+    }
+}

@@ -14,6 +14,8 @@ mod cleanup;
 mod contexts;
 mod ending;
 mod expiry;
+#[cfg(debug_assertions)]
+mod invariants;
 mod known_calls;
 mod lookups;
 mod placement;
@@ -238,6 +240,8 @@ impl Supervisor {
             self.decide_all(node, drivers);
         }
         self.continue_scan(node);
+        #[cfg(debug_assertions)]
+        self.check_invariants(node);
     }
 
     fn decide_all(&mut self, node: &mut NodeHandle<'_>, drivers: &Contacts) {

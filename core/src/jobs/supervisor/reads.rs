@@ -375,3 +375,22 @@ impl Supervisor {
         }
     }
 }
+
+#[cfg(debug_assertions)]
+impl Reads {
+    pub(super) fn check_invariants(&self, in_flight: usize) {
+        assert_eq!(in_flight, usize::from(self.is_reading), "C8");
+        if self.is_reading {
+            return;
+        }
+        assert!(self.newer.is_empty());
+        if self.retry_at.is_none() {
+            // B1: nothing that may have changed waits while no read is under way.
+            assert!(!self.wants_relist);
+            assert!(self.dirty.is_empty());
+            assert!(self.overflow.is_empty());
+            assert!(self.announced.is_empty());
+            assert!(self.unread_creations.is_empty());
+        }
+    }
+}

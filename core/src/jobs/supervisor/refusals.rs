@@ -90,3 +90,11 @@ impl Supervisor {
         node.commit(transaction, Purpose::Supervisor(op));
     }
 }
+
+#[cfg(debug_assertions)]
+impl Refusals {
+    pub(super) fn check_invariants(&self, in_flight: usize) {
+        assert_eq!(in_flight, usize::from(self.deleting > 0));
+        assert!(self.deleting <= self.queue.len());
+    }
+}

@@ -334,6 +334,13 @@ fn fit_of_creation(operation: &CallOperation) -> Option<String> {
     }
 }
 
+#[cfg(debug_assertions)]
+impl Spares {
+    pub(super) fn awaited_calls(&self) -> impl Iterator<Item = &CallId> {
+        self.news.keys()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

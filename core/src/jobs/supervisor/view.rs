@@ -229,3 +229,18 @@ fn put<K: Ord, T: Record>(
     map.insert(id, record);
     Ok(())
 }
+
+#[cfg(debug_assertions)]
+impl View {
+    /// The indexes agree with the records.
+    pub(super) fn check_invariants(&self) {
+        let contexts = || self.contexts.values().map(|known| &known.value);
+        assert_eq!(self.names.len(), self.contexts.len());
+        let bytes: usize = contexts().map(|context| context.settings.len()).sum();
+        assert_eq!(self.settings_bytes, bytes);
+        let spares = contexts().filter(|context| context.is_spare());
+        assert_eq!(self.spares.len(), spares.count());
+        let placed = contexts().filter_map(ContextRecord::server);
+        assert_eq!(self.placed.values().sum::<usize>(), placed.count());
+    }
+}
