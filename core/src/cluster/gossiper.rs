@@ -25,6 +25,9 @@ pub(super) struct Gossiper {
     turn: usize,
     /// Replies to each member since the last round.
     replies: BTreeMap<Identity, u32>,
+    /// Our own entry in the version that last went to all members.
+    #[cfg(debug_assertions)]
+    spread: u64,
 }
 
 impl Gossiper {
@@ -35,6 +38,8 @@ impl Gossiper {
             next: now.next(INTERVAL),
             turn: 0,
             replies: BTreeMap::new(),
+            #[cfg(debug_assertions)]
+            spread: 1,
         }
     }
 
@@ -49,6 +54,8 @@ impl Gossiper {
             planted!(GossipForgotten => self.dirty = false);
             return;
         }
+        #[cfg(debug_assertions)]
+        self.check_invariants(state, membership);
         self.sent = state.now;
         self.next = state.now.next(INTERVAL);
         self.replies.clear();
@@ -100,5 +107,19 @@ pub(super) fn send(state: &mut State, membership: &Membership, to: &Identity) {
             gossip: membership.gossip().clone(),
         };
         state.outbox.send(to, message);
+    }
+}
+
+#[cfg(debug_assertions)]
+impl Gossiper {
+    /// Called before each round.
+    fn check_invariants(&mut self, state: &State, membership: &Membership) {
+        planted!(GossipForgotten => return);
+        let own = membership.gossip().version.entries().get(&state.me);
+        let before = std::mem::replace(&mut self.spread, own.copied().unwrap_or_default());
+        assert!(
+            self.dirty || self.spread <= before,
+            "R2: our change goes to all members"
+        );
     }
 }

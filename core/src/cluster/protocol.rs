@@ -401,7 +401,7 @@ impl Protocol {
         }
         self.follower.check_invariants(state, reads);
         self.join.check_invariants(bootstraps);
-        self.roster.check_invariants(rosters);
+        self.roster.check_invariants(state, rosters);
         self.singleton.check_invariants(pulses, claims);
         self.links.check_invariants(state);
     }

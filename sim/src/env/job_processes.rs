@@ -268,7 +268,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let result = match self.finish_query(id, &job) {
                 Some(result) => result,
                 None if running.uses_objects => self.store_result(id, &job),
-                None => Payload::Inline("\"slept\"".to_owned()),
+                None => self.inline_result(),
             };
             EffectReport::JobFinished { job, result }
         };

@@ -11,6 +11,7 @@
 
 mod downing;
 mod drivers;
+mod healthy;
 mod livy;
 mod load;
 mod membership;
@@ -227,6 +228,15 @@ oracles! {
     load::sustained_goodput::SustainedGoodput,
     load::goodput_recovery::GoodputRecovery,
     load::fair_goodput::FairGoodput,
+    drivers::engine_contract::EngineContract,
+    drivers::timely_endings::TimelyEndings,
+    livy::truthful_livy_states::TruthfulLivyStates,
+    storage::kept_budget::KeptBudget,
+    storage::no_dangling_records::NoDanglingRecords,
+    process::complete_log::CompleteLog,
+    healthy::no_spurious_errors::NoSpuriousErrors,
+    healthy::prompt_formation::PromptFormation,
+    healthy::low_latency::LowLatency,
 }
 
 impl Oracles {

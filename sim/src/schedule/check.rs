@@ -124,7 +124,8 @@ fn servers(schedule: &Schedule) -> Checked {
             .container()
             .and(server.pool())
             .and(server.contexts())
-            .and(server.search_interval());
+            .and(server.search_interval())
+            .and(server.budget());
         if let Err((option, expected)) = options.and(server.relays_drivers()) {
             return wrong(at(option), expected);
         }

@@ -3,6 +3,7 @@
 
 use super::model::{Act, Ask, At, Fault, FaultKind, Request, Rest, Schedule, Server};
 use doyen_core::jobs::application::is_cluster_mode;
+use doyen_core::jobs::budget::Budget;
 use doyen_core::records::restart::{RestartPolicy, RestartWhen};
 use doyen_core::records::spare::{FIT_SETTING, Pool};
 use serde::Deserialize;
@@ -25,12 +26,14 @@ pub(crate) const MAIN_PROCESS: &str = "main-process";
 pub(crate) const SPARES: &str = "spares";
 pub(crate) const FIT: &str = "fit";
 pub(crate) const DRIVER_ACCESS: &str = "driver-access";
+pub(crate) const BUDGET: &str = "budget";
 pub(crate) const ABUSE: &str = "abuse";
 pub(crate) const ROWS: &str = "rows";
 pub(crate) const BACKGROUND: &str = "background";
 pub(crate) const CONTEXTS: &str = "contexts";
 pub(crate) const SEARCH_INTERVAL: &str = "lost-driver-search-interval";
-pub(crate) const SERVER_OPTIONS: [&str; 7] = [
+pub(crate) const SERVER_OPTIONS: [&str; 8] = [
+    BUDGET,
     DRIVER_ACCESS,
     MACHINE,
     SHARES_DATA,
@@ -119,6 +122,11 @@ impl Server {
         }
     }
 
+    /// Its budget for the metadata store.
+    pub(crate) fn budget(&self) -> Result<Option<Budget>, InvalidOption> {
+        Ok(option(&self.rest, BUDGET)?.map(Budget))
+    }
+
     /// Its pool of warm spares.
     pub(crate) fn pool(&self) -> Result<Option<Pool>, InvalidOption> {
         let pool: Option<PoolOption> = option(&self.rest, SPARES)?;
@@ -196,11 +204,21 @@ impl Schedule {
         settings.any(|settings| has_executors(&settings))
     }
 
-    /// Whether a request needs the binary store.
+    /// Whether a server has a budget for the metadata store.
+    pub(crate) fn has_budget(&self) -> bool {
+        self.servers
+            .iter()
+            .any(|server| server.rest.contains_key(BUDGET))
+    }
+
+    /// Whether a request or a budget needs the binary store.
     pub(crate) fn uses_objects(&self) -> bool {
-        (self.workload.iter()).any(|ask| {
-            ask.what.is_of_catalog() || ask.rest.contains_key(BINARY) || ask.rest.contains_key(ROWS)
-        })
+        self.has_budget()
+            || (self.workload.iter()).any(|ask| {
+                ask.what.is_of_catalog()
+                    || ask.rest.contains_key(BINARY)
+                    || ask.rest.contains_key(ROWS)
+            })
     }
 }
 

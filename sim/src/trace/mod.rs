@@ -5,5 +5,6 @@ pub(crate) mod describe;
 pub mod differ;
 pub mod digest;
 pub mod hash;
+pub(crate) mod moved;
 pub mod seen;
 pub mod trail;

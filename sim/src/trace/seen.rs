@@ -3,6 +3,7 @@
 use crate::schedule::model::Request;
 use doyen_core::identity::{ContextId, Identity, Incarnation, JobId, Role};
 use doyen_core::input::{Input, RequestId, Verdict};
+use doyen_core::jobs::budget::Budget;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::catalog::{ChangeError, Changed};
 use doyen_core::jobs::configured::StartOutcome;
@@ -323,6 +324,15 @@ pub enum TaskSeen<'a> {
     ExecutorsEnded {
         /// Their driver.
         driver: Incarnation,
+    },
+    /// A server that takes itself for the holder begins a round of measuring the store.
+    AccountingRound {
+        /// Its node.
+        node: NodeId,
+        /// Its budget.
+        budget: Budget,
+        /// The store.
+        store: &'a StoreModel,
     },
     /// An object was written to the binary store.
     ObjectStored {

@@ -279,6 +279,10 @@ impl RosterKeeper {
     }
 
     fn announce(&mut self, state: &mut State, generation: Generation) {
+        debug_assert!(
+            self.announcement.is_none(),
+            "R4: an announcement is acted on"
+        );
         let (Some(layout), Some(split), Some(cluster)) = (
             state.layout(),
             state.records.split.clone(),
@@ -450,11 +454,22 @@ fn roster_change(state: &mut State, next: Roster) -> Option<Transaction> {
 
 #[cfg(debug_assertions)]
 impl RosterKeeper {
-    pub(crate) fn check_invariants(&self, in_flight: usize) {
+    pub(crate) fn check_invariants(&self, state: &State, in_flight: usize) {
         assert_eq!(in_flight, usize::from(self.committing));
         assert_eq!(self.since.is_some(), !self.unconnected.is_empty(), "R4");
         if self.announcement.is_some_and(|own| own.committed.is_none()) {
             assert!(self.committing, "R4: a failed announcement is void");
         }
+        if self.since.is_some() && !self.committing && !state.leaving {
+            assert!(
+                self.deadline(state).is_some(),
+                "R4: a partition has a timer"
+            );
+        }
+        planted!(AnnouncementNotVoided => return);
+        assert!(
+            self.since.is_some() || self.announcement.is_none(),
+            "R4: a healed partition voids its announcement"
+        );
     }
 }

@@ -81,6 +81,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let change = Change::Record(key.clone());
                 self.notify_reconciler(life, &change);
                 self.notify_relay(life, &change);
+                self.notify_accountant(life, &change);
                 X::deliver(self, life.node, Input::StoreChanged(change));
             }
         }
@@ -102,6 +103,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.list_callbacks(life);
         self.notify_reconciler(life, &Change::Everything);
         self.notify_relay(life, &Change::Everything);
+        self.notify_accountant(life, &Change::Everything);
         X::deliver(self, life.node, Input::StoreChanged(Change::Everything));
     }
 

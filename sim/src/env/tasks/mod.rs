@@ -4,6 +4,7 @@
 //! in schedules that need them.
 
 mod applications;
+mod budget;
 mod configured;
 mod gateway;
 mod livy;
@@ -23,6 +24,7 @@ use applications::ApplicationTask;
 use doyen_core::identity::{ContextId, Incarnation};
 use doyen_core::input::{Command, Input, RequestId, Ticket};
 use doyen_core::jobs::application::{ManagerResponse, Tag};
+use doyen_core::jobs::budget::{BudgetResponse, Changes};
 use doyen_core::jobs::livy::Notifications;
 use doyen_core::jobs::lost_drivers::Verdicts;
 use doyen_core::jobs::quota::Charged;
@@ -73,11 +75,14 @@ pub(crate) struct Tasks {
     requests: BTreeMap<RequestId, u64>,
     /// By the id of their request.
     resets: BTreeMap<String, resets::OpenReset>,
+    /// The changes during the current round of its accountant.
+    unmeasured: Option<Changes>,
 }
 
 #[derive(Debug)]
 enum Running {
     Application(ApplicationTask),
+    Budget(budget::BudgetTask),
     Storage(StorageTask),
     Livy(LivyTask),
     Submission(Box<submissions::SubmissionTask>),
@@ -107,6 +112,7 @@ pub(crate) enum StepResult {
     Resumed,
     Read(ReadOutcome),
     Committed(CommitOutcome),
+    Budget(BudgetResponse),
     Manager(ManagerResponse),
     Storage(StorageResponse),
     Notifications(Notifications),
@@ -207,13 +213,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         if self.objects.is_some() {
             let layout = self.layout(cluster);
-            self.start_retention(life, layout);
+            self.start_retention(life, layout.clone());
+            self.start_accounting(life, layout);
         }
     }
 
     fn resume_task(&mut self, life: Life, task: Running, result: StepResult) {
         match task {
             Running::Application(task) => self.resume_application_task(life, task, result),
+            Running::Budget(task) => self.resume_budget_task(life, task, result),
             Running::Storage(task) => self.resume_storage_task(life, task, result),
             Running::Livy(task) => self.resume_livy_task(life, task, result),
             Running::Submission(task) => self.resume_submission(life, task, result),

@@ -3,6 +3,7 @@
 pub(super) mod abandoned_applications;
 pub(super) mod bounded_lease;
 pub(super) mod driver_self_fencing;
+pub(super) mod engine_contract;
 mod executors;
 pub(super) mod fenced_drivers_exit;
 pub(super) mod full_start_timeout;
@@ -15,5 +16,6 @@ pub(super) mod no_double_run;
 pub(super) mod no_stale_effect;
 pub(super) mod policy_compliance;
 pub(super) mod sound_placement;
+pub(super) mod timely_endings;
 pub(super) mod timely_expiry;
 pub(super) mod truthful_endings;

@@ -17,6 +17,7 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{Accident, FaultKind};
 use crate::schedule::options::CALLBACK_ATTEMPTS;
+use crate::trace::moved::move_result;
 use crate::trace::seen::{Seen, TaskSeen, Written};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::callback::Subject;
@@ -131,7 +132,9 @@ impl CallbackDelivery {
     ) -> Result<(), Violation> {
         let done = facts.records.done.get(job);
         let is_true = match subject {
-            Subject::Job(told) => done.is_none_or(|done| done.value == **told),
+            Subject::Job(told) => {
+                done.is_none_or(|done| without_amendments(&done.value) == without_amendments(told))
+            }
             _ => done.is_none(),
         };
         let is_live = facts.records.jobs.get(job);
@@ -182,10 +185,14 @@ impl CallbackDelivery {
         ensure!(
             NAME,
             at,
-            before == Some(&without_callback(job)),
+            before.map(without_amendments) == Some(without_amendments(job)),
             "job changed",
             "the report of its callback changed job {id}"
         );
+        if report.is_none() && before.is_some_and(|before| before.result != job.result) {
+            // This write only moved its result (O7).
+            return Ok(());
+        }
         let received = self.received.entry(id.clone()).or_default();
         let is_true = report.as_ref().is_some_and(|report| {
             let has_ended = match report.status {
@@ -224,9 +231,11 @@ pub(super) fn changed_callbacks(
     })
 }
 
-/// A job as it was before the delivery of its callback ended.
-pub(super) fn without_callback(job: &JobRecord) -> JobRecord {
+/// A job as it was before the delivery of its callback ended. A result that may move to the binary
+/// store has moved.
+pub(super) fn without_amendments(job: &JobRecord) -> JobRecord {
     let mut job = job.clone();
+    move_result(&mut job);
     job.rest.remove("callback");
     job
 }

@@ -17,6 +17,7 @@ use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::support::report::{ensure, list};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::Request;
+use crate::trace::moved::is_moved;
 use crate::trace::seen::{Deed, Seen};
 use doyen_core::identity::JobId;
 use doyen_core::input::RequestId;
@@ -131,7 +132,8 @@ impl ConsistentJobStatus {
         }
         if let Some((since, end)) = self.ends.get(id) {
             // Of a job that has expired before its key, a server tells only the state (rule C5).
-            let has_same_outcome = (&job.error, &job.result) == (&end.error, &end.result);
+            let has_same_outcome = job.error == end.error
+                && (job.result == end.result || is_moved(job, end) || is_moved(end, job));
             let is_same = *state == end.state && (has_same_outcome || job.is_expired());
             ensure!(
                 NAME,

@@ -11,7 +11,7 @@
 //! A job that is stored as refused needs no result for a failure that was reported after its
 //! engine's end: its start came too late to run. Rules J2 to J5.
 
-use super::callback_delivery::without_callback;
+use super::callback_delivery::without_amendments;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::records::{Change, Kind, Transition, kind};
 use crate::oracle::support::report::{ensure, or_none};
@@ -173,7 +173,9 @@ impl NoLostJob {
         ensure!(
             NAME,
             at,
-            !is_final || done.is_some_and(|done| done.value == without_callback(job)),
+            !is_final
+                || done
+                    .is_some_and(|done| without_amendments(&done.value) == without_amendments(job)),
             "answer",
             "a client was told that job {} ended as {}, which differs from its stored result ({})",
             job.id,

@@ -146,6 +146,13 @@ impl AtomicUploads {
             "version twice",
             "one upload of {name} became two versions"
         );
+        ensure!(
+            NAME,
+            at,
+            size.is_some() || name.is_empty(),
+            "no version",
+            "an upload of {name} added no version"
+        );
         self.binaries.insert(key.clone(), versions);
         Ok(())
     }

@@ -337,6 +337,12 @@ impl Facts {
         self.records.singleton.as_ref().map(|one| &one.value.holder)
     }
 
+    /// Whether the current holder runs at this node.
+    pub(crate) fn is_holder(&self, node: NodeId) -> bool {
+        self.at_node(node)
+            .is_some_and(|server| self.holder() == Some(&server.identity))
+    }
+
     /// The restart policy of a context that has not ended.
     pub(crate) fn restart_policy(&self, context: &ContextId) -> Option<RestartPolicy> {
         self.records.contexts.get(context)?.value.restart_policy()

@@ -45,6 +45,11 @@ impl LoadHistory {
         }
     }
 
+    /// Whether the run has neither a load nor a store of limited capacity.
+    pub(crate) const fn is_absent(&self) -> bool {
+        self.loads.is_empty() && self.promised_rate == 0
+    }
+
     /// The new requests in a second of all loads together, whenever they run.
     pub(crate) fn total_rate(&self) -> u64 {
         self.loads.iter().map(|load| u64::from(load.rate)).sum()

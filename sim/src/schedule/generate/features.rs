@@ -10,7 +10,9 @@ use crate::schedule::model::ManagerFault;
 use crate::schedule::model::{
     Ask, At, Fault, FaultKind, Request, Schedule, Setting, Target, Topology,
 };
-use crate::schedule::options::{BINARY, MACHINE, MAIN_PROCESS, ROWS, SETTINGS, SHARES_DATA};
+use crate::schedule::options::{
+    BINARY, BUDGET, MACHINE, MAIN_PROCESS, ROWS, SETTINGS, SHARES_DATA,
+};
 
 const BINARIES: [&str; 3] = ["b1", "b2", "b3"];
 const OWN_BINARY: &str = "b4";
@@ -26,6 +28,11 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
     }
     if run.has(selection::CONTAINERS, if loses_soon { 25 } else { 4 }) {
         add_containers(schedule, &mut stream("machines"));
+    }
+    let may_die =
+        run.profile.weights.get("engine-death") != Some(&0) && !schedule.faults.is_empty();
+    if may_die && run.has(selection::INTERRUPTIONS, 10) {
+        interrupt_a_job(schedule, &mut stream("interruption"));
     }
     let has_storage = run.has_part(selection::STORAGE, 10);
     if has_storage {
@@ -65,6 +72,9 @@ pub(super) fn draw(schedule: &mut Schedule, run: Selection<'_>, loses_soon: bool
         overload::add(schedule, run.profile, &mut stream("loads"));
     } else if has_storage {
         cleanup::draw(schedule, run, &mut stream("jump"));
+        if run.has(selection::BUDGET, 20) {
+            add_budget(schedule, &mut stream("bytes"));
+        }
     }
     if run.has_part(selection::RELAY, 18) {
         relay::add(schedule, run.has_everything(), &mut stream("driver access"));
@@ -285,6 +295,41 @@ fn change(binary: &str, is_data: bool, stream: &mut Stream) -> Request {
             Request::UploadBinary { binary, content }
         }
         (false, false) => Request::DeleteBinary { binary },
+    }
+}
+
+/// An engine dies while it validates or runs a job. At a random time, most engines are idle.
+fn interrupt_a_job(schedule: &mut Schedule, stream: &mut Stream) {
+    let jobs = schedule.workload.iter().filter_map(|ask| match &ask.what {
+        Request::Submit {
+            context,
+            lasts,
+            adhoc: false,
+            ..
+        } => Some((ask.at, *lasts, context)),
+        _ => None,
+    });
+    if let Some(&(at, lasts, context)) = stream.pick(&jobs.collect::<Vec<_>>()) {
+        let target = Target::DriverOf(context.clone());
+        let at = stream.time(at, At(at.0 + lasts.0 + 30_000));
+        if at < schedule.phases.heal
+            && schedule
+                .workload
+                .iter()
+                .any(|ask| creates(ask) == Some(context))
+        {
+            schedule
+                .faults
+                .push(Fault::new(at, FaultKind::EngineDeath { target }));
+        }
+    }
+}
+
+/// Most runs use more than half of it.
+fn add_budget(schedule: &mut Schedule, stream: &mut Stream) {
+    let bytes = stream.between_u32(20_000, 80_000);
+    for server in &mut schedule.servers {
+        server.rest.insert(BUDGET.to_owned(), bytes.into());
     }
 }
 

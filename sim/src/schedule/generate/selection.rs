@@ -9,6 +9,8 @@ pub(super) const MANAGER: &str = "manager";
 pub(super) const CONTAINERS: &str = "containers";
 pub(super) const STORAGE: &str = "binary-store";
 pub(super) const ROWS: &str = "rows";
+pub(super) const BUDGET: &str = "budget";
+pub(super) const INTERRUPTIONS: &str = "interruptions";
 pub(super) const DAYS: &str = "days";
 pub(super) const CLEANUP_FAULTS: &str = "cleanup-faults";
 pub(super) const CALLBACKS: &str = "callbacks";
@@ -24,12 +26,14 @@ pub(super) const PAGES: &str = "pages";
 pub(super) const RESETS: &str = "resets";
 pub(super) const LOST_DRIVERS: &str = "lost-drivers";
 /// The names of the features in a suite's weights.
-pub(super) const FEATURES: [&str; 19] = [
+pub(super) const FEATURES: [&str; 21] = [
     EVERYTHING,
     MANAGER,
     CONTAINERS,
     STORAGE,
     ROWS,
+    BUDGET,
+    INTERRUPTIONS,
     DAYS,
     CLEANUP_FAULTS,
     CALLBACKS,

@@ -1,0 +1,106 @@
+//! `no_spurious_errors`: on a healthy site nothing fails that a user or operator has not caused.
+//!
+//! | check | assumes |
+//! | --- | --- |
+//! | no upload, grant or request of Livy's API reports a failed or damaged store | a healthy site |
+//! | no process logs a warning | the same; equal seed lists, and room in the cluster |
+//! | no member is unreachable or challenged, and no process loses the store | a healthy site |
+//! | the store refuses no write of an owner's driver status, which nobody else writes | the same |
+
+use super::is_healthy;
+use crate::oracle::support::facts::Facts;
+use crate::oracle::support::kinds;
+use crate::oracle::support::records::Kind;
+use crate::oracle::support::report::ensure;
+use crate::oracle::{Oracle, Violation};
+use crate::trace::describe;
+use crate::trace::seen::{Seen, TaskSeen};
+use doyen_core::jobs::catalog::ChangeError;
+use doyen_core::jobs::livy::OperationError;
+use doyen_core::output::{ClusterEvent, Output};
+use doyen_core::store::transaction::CommitOutcome;
+use doyen_core::time::Time;
+
+const NAME: &str = "no_spurious_errors";
+
+/// The oracle `no_spurious_errors`.
+#[derive(Debug, Default)]
+pub(crate) struct NoSpuriousErrors;
+
+impl Oracle for NoSpuriousErrors {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn listens(&self) -> u32 {
+        kinds::EVENT | kinds::STORE
+    }
+
+    fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
+        match seen {
+            Seen::Output {
+                node,
+                output: Output::Event(event),
+            } => ensure!(
+                NAME,
+                at,
+                !(is_healthy(facts) && is_alarm(event, facts)),
+                "alarm",
+                "{} {}, though no fault has begun",
+                facts.name_at(*node),
+                describe::event(event)
+            ),
+            Seen::Store(written) => {
+                let is_conflict = matches!(written.outcome, CommitOutcome::Refused { operation } if facts.kinds.get(*operation) == Some(&Kind::Life));
+                ensure!(
+                    NAME,
+                    at,
+                    !(is_conflict && facts.is_current(written.by.incarnation) && is_healthy(facts)),
+                    "conflict",
+                    "{} did not know the version of its own status",
+                    facts.name(written.by)
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn task_seen(&mut self, at: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        use ChangeError::{Damaged, Uncommitted, Unreadable};
+        use OperationError::{TooLarge, Unavailable, Unknown};
+        let error: &dyn std::fmt::Debug = match seen {
+            TaskSeen::ChangeAnswered {
+                outcome: Err(error @ (Damaged(_) | Uncommitted(_) | Unreadable(_))),
+                ..
+            } => error,
+            TaskSeen::LivyAnswered {
+                outcome:
+                    Err(error @ (OperationError::Damaged(_) | TooLarge | Unavailable(_) | Unknown)),
+                ..
+            } => error,
+            _ => return Ok(()),
+        };
+        ensure!(
+            NAME,
+            at,
+            !is_healthy(facts),
+            "request",
+            "a request failed with {error:?}, though no fault has begun"
+        );
+        Ok(())
+    }
+}
+
+fn is_alarm(event: &ClusterEvent, facts: &Facts) -> bool {
+    match event {
+        ClusterEvent::Warning { .. } => {
+            let lists = facts.seeds.values();
+            lists.len() <= facts.limits.members_max && lists.clone().min() == lists.max()
+        }
+        ClusterEvent::Unreachable { .. }
+        | ClusterEvent::Challenged { .. }
+        | ClusterEvent::StoreReachable { .. } => true,
+        _ => false,
+    }
+}
