@@ -387,7 +387,7 @@ impl Route {
 impl Route {
     fn check_invariants(&self, now: Time) {
         assert!(
-            self.deadline().is_none_or(|at| at > now),
+            self.deadline().is_none_or(|at| at > now) || self.timeout.is_zero(),
             "nothing is overdue"
         );
         if let Some((_, newest)) = self.requests.last_key_value() {
