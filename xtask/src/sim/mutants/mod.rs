@@ -12,6 +12,7 @@ use mutation::Mutation;
 use search::{Fate, Run};
 use serde::Serialize;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -112,7 +113,12 @@ pub(super) async fn run(options: Options) -> Outcome<Verdict> {
     for survivor in &survivors {
         say::line(survivor.to_string());
     }
-    say::line(format!("found {} of {}", finds.len(), sample.len()));
+    say::line(format!(
+        "found {} of {}: {}",
+        finds.len(),
+        sample.len(),
+        by_finder(&finds)
+    ));
     if options.json {
         say::json(&json!({
             "seed": options.seed,
@@ -126,6 +132,18 @@ pub(super) async fn run(options: Options) -> Outcome<Verdict> {
         }));
     }
     Ok(Verdict::of(failing_seeds.is_empty()))
+}
+
+/// How many each oracle has found, and how many only broke the run.
+fn by_finder(finds: &[&Mutant<'_>]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for mutant in finds {
+        if let Fate::Found { by, .. } = &mutant.fate {
+            *counts.entry(by).or_default() += 1;
+        }
+    }
+    let counts = counts.iter().map(|(by, count)| format!("{by} {count}"));
+    counts.collect::<Vec<_>>().join(", ")
 }
 
 /// The mutations at any of these places; all, if none is named.
