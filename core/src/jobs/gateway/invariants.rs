@@ -7,7 +7,7 @@ use crate::jobs::purpose::{NodeHandle, Purpose};
 
 impl Gateway {
     pub(super) fn check_invariants(&self, node: &NodeHandle<'_>) {
-        if self.held.len() > SCANNED_MAX {
+        if self.held.len() > SCANNED_MAX || self.has_reused_id {
             return;
         }
         self.reads.check_invariants(node);
@@ -21,6 +21,12 @@ impl Gateway {
             assert_eq!(self.operations_of(node, *request), usize::from(held.busy));
             held.check_invariants();
         }
+    }
+
+    /// No server reuses an id, but the API allows it. Operations cannot be told apart then.
+    pub(super) fn note_id(&mut self, node: &NodeHandle<'_>, request: RequestId) {
+        self.has_reused_id |=
+            self.held.len() <= SCANNED_MAX && self.operations_of(node, request) > 0;
     }
 
     /// The store operations that a request waits for, sent or not.

@@ -112,6 +112,9 @@ pub(crate) struct Gateway {
     busy_contexts: BusyContexts,
     charges: Charges,
     reads: SharedReads,
+    /// The host has given a request the id of one whose store operation was still in flight.
+    #[cfg(debug_assertions)]
+    has_reused_id: bool,
 }
 
 impl Gateway {
@@ -174,6 +177,8 @@ impl Gateway {
             look_at: node.now(),
             pause: RETRY_FIRST,
         };
+        #[cfg(debug_assertions)]
+        self.note_id(node, request);
         if let Some(limit) = self.limit_against(node, &held) {
             return answer(node, request, Answer::TooMany { limit });
         }
