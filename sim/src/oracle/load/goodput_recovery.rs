@@ -1,7 +1,8 @@
 //! `goodput_recovery`: after any fault, goodput returns while the load goes on.
 //!
 //! It has three seconds after a fault of the store. After other faults, membership must converge
-//! first. Rules A5 to A7.
+//! first. Assumes that a server is running: one that left or crashed may stay away until the heal.
+//! Rules A5 to A7.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
@@ -30,7 +31,8 @@ impl Oracle for GoodputRecovery {
     }
 
     fn seen(&mut self, at: Time, _: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        if facts.load.loads.is_empty() || !has_had_fault(facts) {
+        if facts.load.loads.is_empty() || !has_had_fault(facts) || facts.servers().next().is_none()
+        {
             return Ok(());
         }
         let Some(healed) = facts.envelope.healed_since() else {

@@ -72,6 +72,17 @@ fn with_quotas_half_of_it_is_enough_only_at_the_onset() {
 }
 
 #[test]
+fn recent_requests_of_the_workload_count_against_the_promise() {
+    for (sent, is_enough) in [(1, false), (18, true), (30, false)] {
+        let mut history = loaded(SustainedGoodput, 100);
+        history.facts.load.others = vec![At::from_secs(sent).duration(); 5];
+        serve(&mut history, 20, 14);
+        serve(&mut history, 15, 1);
+        assert_eq!(history.verdict().is_ok(), is_enough, "sent at {sent} s");
+    }
+}
+
+#[test]
 fn goodput_must_return_after_an_outage() {
     let mut history = loaded(GoodputRecovery, 100);
     history

@@ -23,6 +23,8 @@ pub(crate) struct LoadHistory {
     /// The requests in a second that the store's capacity must be enough for.
     pub(crate) promised_rate: u64,
     pub(crate) has_quotas: bool,
+    /// When the requests of the workload are sent.
+    pub(crate) others: Vec<Duration>,
     /// The requests that were answered before their clients hung up, by the second of the answer.
     served: BTreeMap<u64, u64>,
 }
@@ -33,6 +35,11 @@ impl LoadHistory {
             loads: schedule.loads(),
             promised_rate: schedule.capacity().map_or(0, Capacity::promised_rate),
             has_quotas: schedule.quotas().is_ok_and(|quotas| !quotas.is_empty()),
+            others: schedule
+                .workload
+                .iter()
+                .map(|ask| ask.at.duration())
+                .collect(),
             served: BTreeMap::new(),
         }
     }
@@ -79,7 +86,12 @@ impl LoadHistory {
         // Arrivals are random, so a window may have fewer than their rate says.
         let expected = offered * WINDOW_SECONDS;
         let arrived = expected.saturating_sub(4 * expected.isqrt());
-        let mut promised = arrived.min(self.promised_rate * WINDOW_SECONDS);
+        // The workload's requests pass no admission, so their share of the store comes first. On a
+        // full store, those of the previous window are still at work.
+        let competes = |sent: &&Duration| began < **sent + WINDOW && **sent < now;
+        let others = self.others.iter().filter(competes).count() as u64;
+        let mut promised =
+            arrived.min((self.promised_rate * WINDOW_SECONDS).saturating_sub(others));
         // Servers admit a burst before their limits adapt (A1). With quotas each of its requests first
         // reads their records (Q4), so much of the store's work is for answers after this window.
         if self.has_quotas

@@ -1,7 +1,7 @@
 //! Swarm testing: each run has its own random subset of fault kinds and topologies, with its own
 //! wildly different weights, so that kinds that hide each other's bugs are often alone.
 
-use super::combinations::{COMBOS, NAMED_ONLY};
+use super::combinations::{COMBOS, RARE};
 use super::profile::Profile;
 use super::selection::FEATURES;
 use super::stream::Stream;
@@ -41,7 +41,7 @@ pub const KINDS: [(&str, u32); 26] = [
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     let kinds = KINDS.iter().map(|(name, _)| *name);
-    let combos = COMBOS.iter().map(|(name, _)| *name).chain(NAMED_ONLY);
+    let combos = COMBOS.iter().chain(&RARE).map(|(name, _)| *name);
     kinds
         .chain(combos)
         .chain(TOPOLOGIES)
@@ -61,9 +61,10 @@ pub(super) struct Swarm {
 impl Swarm {
     /// Draws a run's own.
     pub(super) fn draw(profile: &Profile, stream: &mut Stream) -> Self {
-        let named = NAMED_ONLY.iter().map(|name| (*name, 0));
-        let named = named.filter(|(name, _)| profile.weights.contains_key(*name));
-        let kinds = KINDS.iter().chain(COMBOS.iter()).copied().chain(named);
+        let rare = RARE.into_iter().filter(|(name, weight)| {
+            (profile.swarm && *weight > 0) || profile.weights.contains_key(*name)
+        });
+        let kinds = KINDS.iter().chain(COMBOS.iter()).copied().chain(rare);
         let topologies = TOPOLOGIES.iter().map(|name| (*name, 10));
         Self {
             kinds: subset(weigh(kinds, profile), profile.swarm, stream),

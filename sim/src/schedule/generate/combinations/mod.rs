@@ -11,7 +11,7 @@ use super::topology;
 use crate::schedule::model::{Accident, Act, At, Fault, FaultKind, LaunchFault, Target, Topology};
 
 /// Every combination, with its weight in a run that has them all.
-pub(super) const COMBOS: [(&str, u32); 29] = [
+pub(super) const COMBOS: [(&str, u32); 27] = [
     ("leave-and-accident", 12),
     ("holder-paused-and-cut", 10),
     ("take-over-and-accident", 14),
@@ -39,12 +39,15 @@ pub(super) const COMBOS: [(&str, u32); 29] = [
     ("bootstrap-outcome-unknown", 4),
     ("launch-outlives-holder", 6),
     ("restart-unnoticed", 6),
+];
+
+/// Combinations that need long runs, with their weights under `swarm`. Otherwise they come only
+/// where a suite names them.
+pub(super) const RARE: [(&str, u32); 3] = [
+    ("hours-later", 0),
     ("store-lost-at-a-launch", 4),
     (RESTARTS, 6),
 ];
-
-/// Combinations that come only where a suite names them: the runs that they need are too long for all.
-pub(super) const NAMED_ONLY: [&str; 1] = ["hours-later"];
 /// A suite that names this one gets restart policies in every run.
 pub(super) const RESTARTS: &str = "driver-fails-repeatedly";
 
