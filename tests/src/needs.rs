@@ -67,6 +67,10 @@ define! {
     Release0_1_0,
     /// The program of release 0.2.0.
     Release0_2_0,
+    /// The program of release 0.3.0.
+    Release0_3_0,
+    /// The program of commit 1b809747.
+    Release1b809747,
     /// An optimised build of this tree in `DOYEN_TEST_OPTIMISED`.
     Optimised,
     /// A Java runtime, as for ZooKeeper and HDFS.
@@ -143,6 +147,8 @@ impl Need {
             Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
+            Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
+            Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
             Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(
                 java().is_some(),

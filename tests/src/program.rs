@@ -14,6 +14,10 @@ pub enum Release {
     V0_1_0,
     /// 0.2.0.
     V0_2_0,
+    /// 0.3.0.
+    V0_3_0,
+    /// A released state between 0.3.0 and 0.4.0. It has Livy's API, SQL, grants, quotas and spares.
+    Commit1b809747,
 }
 
 impl Release {
@@ -25,6 +29,8 @@ impl Release {
         released_doyen(match self {
             Self::V0_1_0 => "1da1c57b",
             Self::V0_2_0 => "38f32aef",
+            Self::V0_3_0 => "ef64599a",
+            Self::Commit1b809747 => "1b809747",
         })
     }
 }

@@ -157,7 +157,7 @@ impl History {
 }
 
 /// Any error fails the test. A response that is marked stale, as on a busy machine, is read again.
-async fn read(api: &Api, path: &str) -> Value {
+pub(super) async fn read(api: &Api, path: &str) -> Value {
     let fresh = wait::until(path, SOON, async || {
         let reply = api.get(path).await.unwrap();
         assert_eq!(reply.status, 200, "{path}: {}", reply.brief());

@@ -1,43 +1,24 @@
 //! A rolling upgrade from each release under load, and the way back, as the book describes them.
 
+mod features;
 mod history;
+mod operator;
 
 use doyen_tests::api::Api;
 use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{SOON, drivers, stop_clean};
 use doyen_tests::http::Client;
 use doyen_tests::load::{ORDERS, Orders, sum_up};
-use doyen_tests::needs::Need;
+use doyen_tests::ports;
 use doyen_tests::program::{Release, find_doyen};
-use doyen_tests::running::{Fault, run, send};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
-use doyen_tests::{leftovers, ports, wait};
 use history::History;
-use serde_json::Value;
-use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 const SERVERS: [usize; 3] = [0, 1, 2];
-
-/// Replaces a program as a package manager does: processes of the old file keep running.
-fn install(program: &Path, at: &Path) {
-    fs::create_dir_all(at.parent().unwrap()).unwrap();
-    let staged = at.with_extension("new");
-    // A file that this process wrote could still be open in a child of another thread.
-    run(Command::new("cp").arg(program).arg(&staged)).unwrap();
-    fs::rename(staged, at).unwrap();
-}
-
-fn version_of(program: &Path) -> String {
-    let output = run(Command::new(program).args(["version", "--json"])).unwrap();
-    let output: Value = serde_json::from_str(&output).unwrap();
-    output["version"].as_str().unwrap().to_owned()
-}
 
 /// Three servers behind HAProxy, and clients that never pause.
 struct Site {
@@ -49,21 +30,9 @@ struct Site {
 }
 
 impl Site {
-    /// Starts a release. `program_of` names a server's program file: servers on one host
-    /// share it.
-    async fn start(released: &Path, mut options: Options, program_of: fn(usize) -> String) -> Self {
-        options.python = Some(Need::Spark.python());
+    async fn start(released: &Path, options: Options, program_of: fn(usize) -> String) -> Self {
         let has_embedded_store = !options.extra.contains("zookeeperdao");
-        let mut cluster = Cluster::prepare(options).unwrap();
-        for index in SERVERS {
-            let program = cluster.path().join(program_of(index));
-            if !program.exists() {
-                install(released, &program);
-            }
-            cluster.server_mut(index).program = program;
-            cluster.start_server(index).unwrap();
-        }
-        cluster.wait_up(&SERVERS).await.unwrap();
+        let cluster = operator::start(released, options, program_of).await;
         let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
         let backends = SERVERS.map(|index| cluster.server(index).http_address());
         let mut quiet = |_: &str| ();
@@ -80,64 +49,24 @@ impl Site {
         }
     }
 
-    /// The new program can back up a site of the old one.
-    fn back_up(&self) {
-        let file = self.cluster.path().join("before.backup");
-        let mut backup = Command::new(find_doyen());
-        backup.args(["backup", "--config"]);
-        run(backup.arg(&self.cluster.server(0).config).arg(&file)).unwrap();
-        let mut verify = Command::new(find_doyen());
-        run(verify.args(["backup", "--verify"]).arg(&file)).unwrap();
-    }
-
     /// Installs `program` and restarts the servers one at a time, oldest first.
     async fn roll(&mut self, program: &Path) {
-        let version = version_of(program);
         let mut installed: Vec<PathBuf> = Vec::new();
         for index in SERVERS {
             let file = self.cluster.server(index).program.clone();
             if !installed.contains(&file) {
-                install(program, &file);
+                operator::install(program, &file);
                 installed.push(file);
                 // Servers of one version now start drivers of the other.
                 self.work().await;
             }
-            let status = self.cluster.stop(index).await.unwrap();
-            assert_eq!(status.code(), Some(0));
-            self.cluster.start_server(index).unwrap();
-            self.cluster.wait_up(&SERVERS).await.unwrap();
-            self.assert_version(index, &version).await;
+            operator::restart(&mut self.cluster, index).await;
             self.work().await;
         }
         if self.has_embedded_store {
-            self.restart_embedded_store(&installed[0]).await;
+            operator::restart_embedded_store(&self.cluster).await;
+            self.work().await;
         }
-    }
-
-    /// Operators follow an upgrade by the versions in the member list.
-    async fn assert_version(&self, index: usize, version: &str) {
-        let address = self.cluster.server(index).address();
-        let view = self.cluster.api(0).get("/cluster").await.unwrap().json();
-        let mut members = view["members"].as_array().unwrap().iter();
-        let member = members.find(|member| member["address"] == address);
-        assert_eq!(member.unwrap()["version"], version, "{view}");
-    }
-
-    /// The embedded store outlives the servers, so it is restarted separately.
-    async fn restart_embedded_store(&mut self, program: &Path) {
-        let stores = |site: &Self| leftovers::with_verb(site.cluster.path(), "store");
-        let old = stores(self).pop().unwrap();
-        send(old.pid, Fault::Terminate).unwrap();
-        let inode = fs::metadata(program).unwrap().ino();
-        wait::until("the store runs the installed program", SOON, async || {
-            let new = stores(self).pop().ok_or("no store")?;
-            let running = fs::metadata(format!("/proc/{}/exe", new.pid));
-            let is_new = running.is_ok_and(|file| file.ino() == inode);
-            is_new.then_some(()).ok_or_else(|| new.to_string())
-        })
-        .await
-        .unwrap();
-        self.work().await;
     }
 
     /// Stores more through every server, and reads everything so far at every server.
@@ -172,13 +101,10 @@ async fn upgrade_and_roll_back(
     program_of: fn(usize) -> String,
 ) {
     let released = release.program().unwrap();
-    // Until the next release, this program has the version number of the last one.
-    let is_same = fs::read(&released).unwrap() == fs::read(find_doyen()).unwrap();
-    assert!(!is_same, "the program under test is the release itself");
     let mut site = Site::start(&released, options, program_of).await;
     let first_drivers = drivers(&site.cluster);
     assert!(first_drivers.len() >= 2);
-    site.back_up();
+    operator::prepare(&site.cluster);
     site.roll(find_doyen()).await;
     site.roll(&released).await;
     let last_drivers = drivers(&site.cluster);
@@ -224,4 +150,28 @@ async fn from_0_2_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost
 async fn from_0_2_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
     needs!(Heavy, Release0_2_0, Spark, HaProxy);
     with_zookeeper(Release::V0_2_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_3_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+    needs!(Heavy, Release0_3_0, Spark, HaProxy);
+    with_the_embedded_store(Release::V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_3_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+    needs!(Heavy, Release0_3_0, Spark, HaProxy);
+    with_zookeeper(Release::V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_1b809747_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+    needs!(Heavy, Release1b809747, Spark, HaProxy);
+    with_the_embedded_store(Release::Commit1b809747).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_1b809747_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+    needs!(Heavy, Release1b809747, Spark, HaProxy);
+    with_zookeeper(Release::Commit1b809747).await;
 }

@@ -118,7 +118,10 @@ impl Provided {
             Need::Notebook => NOTEBOOK.programs()?.join("python"),
             Need::Dbt => DBT.programs()?.join("python"),
             // Built here, so that it does not count against the time limit of a test.
-            Need::Release0_1_0 | Need::Release0_2_0 => return check(need),
+            Need::Release0_1_0
+            | Need::Release0_2_0
+            | Need::Release0_3_0
+            | Need::Release1b809747 => return check(need),
             Need::Optimised => optimised()?,
             _ => {
                 let found = match need {

@@ -84,6 +84,12 @@ pub(super) enum Part {
     /// Rolling upgrades from release 0.2.0, and back
     #[value(name = "upgrade-0.2.0")]
     Upgrade0_2_0,
+    /// Rolling upgrades from release 0.3.0, and back
+    #[value(name = "upgrade-0.3.0")]
+    Upgrade0_3_0,
+    /// Rolling upgrades from commit 1b809747, and back
+    #[value(name = "upgrade-1b809747")]
+    Upgrade1b809747,
     /// Builds without default features, and with `kerberos`
     Features,
     /// Each fuzz target, briefly
@@ -109,6 +115,8 @@ impl Part {
             (false, false) => Self::Crates,
             (true, _) if needs(Need::Release0_1_0) => Self::Upgrade0_1_0,
             (true, _) if needs(Need::Release0_2_0) => Self::Upgrade0_2_0,
+            (true, _) if needs(Need::Release0_3_0) => Self::Upgrade0_3_0,
+            (true, _) if needs(Need::Release1b809747) => Self::Upgrade1b809747,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
             (true, _) if needs(Need::Spark4) => Self::Spark4,
@@ -146,7 +154,9 @@ impl Part {
             | Self::Spark4
             | Self::PlainSpark
             | Self::Upgrade0_1_0
-            | Self::Upgrade0_2_0 => self.run_tests(steps, tools, scope),
+            | Self::Upgrade0_2_0
+            | Self::Upgrade0_3_0
+            | Self::Upgrade1b809747 => self.run_tests(steps, tools, scope),
             Self::Madsim => {
                 let tests = steps.calls(&super::madsim(&tools.nextest));
                 tests.and(simulations::short(steps))
@@ -249,6 +259,8 @@ mod tests {
             ("cluster_managers::a", &[Heavy, Need::Kerberos], "kerberos"),
             ("cluster_mode::a", &[Spark, Spark4], "spark-4"),
             ("a", &[Heavy, Spark, Release0_2_0], "upgrade-0.2.0"),
+            ("a", &[Heavy, Need::Release0_3_0], "upgrade-0.3.0"),
+            ("a", &[Heavy, Need::Release1b809747], "upgrade-1b809747"),
         ] {
             let test = Test {
                 binary: "doyen-tests::programs".to_owned(),
