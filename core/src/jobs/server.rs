@@ -73,6 +73,9 @@ impl JobService {
                 owns,
                 ..
             } => {
+                if owns {
+                    self.gateway.note_heartbeat(node, &context_name);
+                }
                 let driver = from.incarnation;
                 let heartbeat = Heartbeat {
                     from,

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// A limit is lifted when it has refused no job for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(2);
+/// A live driver may work on the jobs of other gateways for this long, and acknowledge none of ours.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(15);
 /// A smaller limit would save the store little.
 const LIMIT_MIN: usize = 8;
 /// Each slot may hold a job that is slow to validate, but slots beyond this count do not make a
@@ -29,9 +31,17 @@ pub(super) struct Context {
     /// The start of the current measurement, and the jobs that were acknowledged in it.
     round: (Time, usize),
     last_acknowledged: Time,
+    /// Until when its last heartbeat shows that the driver is alive.
+    alive_until: Time,
 }
 
 impl BusyContexts {
+    pub(super) fn driver_is_alive(&mut self, name: &str, until: Time) {
+        if let Some(context) = self.contexts.get_mut(name) {
+            context.alive_until = until;
+        }
+    }
+
     pub(super) fn entry(&mut self, now: Time, name: &str) -> &mut Context {
         if now.since(self.pruned) >= FORGET_AFTER {
             self.pruned = now;
@@ -43,10 +53,14 @@ impl BusyContexts {
     }
 }
 
+fn first_limit(slots: usize) -> usize {
+    slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX)
+}
+
 impl Context {
     /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
-        self.limit = Some((slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX), now));
+        self.limit = Some((first_limit(slots), now));
     }
 
     /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that
@@ -70,8 +84,12 @@ impl Context {
         let left = waiting_since(began);
         if left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged) {
             self.mark_busy(now, slots);
-        } else if let Some((limit, _)) = self.limit.as_mut().filter(|_| left == 0) {
-            *limit = limit.saturating_add(*limit / 4);
+        } else if let Some((limit, _)) = &mut self.limit {
+            *limit = match left {
+                0 => limit.saturating_add(*limit / 4),
+                // A limit that only grew would keep a standing queue.
+                _ => (*limit - *limit / 5).max(first_limit(slots)),
+            };
         }
     }
 
@@ -83,7 +101,13 @@ impl Context {
     ) -> Option<usize> {
         let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
         // The limit is renewed only while the driver works. If it has a fault, jobs wait instead.
-        if now.since(self.last_acknowledged) < FORGET_AFTER / 2 {
+        // Gateways that forgot it behind another's burst would send bursts in turn, for ever.
+        let patience = if now < self.alive_until {
+            TURN_WAIT_MAX
+        } else {
+            FORGET_AFTER / 2
+        };
+        if now.since(self.last_acknowledged) < patience {
             self.limit = Some((limit, now));
         }
         Some(limit)
@@ -121,6 +145,31 @@ mod tests {
         assert_eq!(context.refuse(ms(3_000), || 500), Some(15));
         assert_eq!(context.refuse(ms(4_500), || 500), Some(15));
         assert_eq!(context.refuse(ms(5_000), || 500), None);
+    }
+
+    #[test]
+    fn a_limit_falls_again_while_jobs_wait_for_more_than_a_round() {
+        let mut context = Context::default();
+        context.mark_busy(ms(1_000), 12);
+        acknowledge(&mut context, 1_000, 2_600, 0);
+        assert_eq!(context.refuse(ms(2_600), || 500), Some(18));
+        acknowledge(&mut context, 2_700, 3_400, 1);
+        assert_eq!(context.refuse(ms(3_400), || 500), Some(15));
+        acknowledge(&mut context, 3_500, 5_000, 1);
+        assert_eq!(context.refuse(ms(5_000), || 500), Some(12));
+    }
+
+    #[test]
+    fn a_live_driver_that_serves_other_gateways_stays_limited_for_a_while() {
+        let mut context = Context {
+            alive_until: ms(60_000),
+            ..Context::default()
+        };
+        context.mark_busy(ms(0), 12);
+        for at in (1_000..=15_000).step_by(1_000) {
+            assert_eq!(context.refuse(ms(at), || 500), Some(12), "{at}");
+        }
+        assert_eq!(context.refuse(ms(16_000), || 500), None);
     }
 
     #[test]

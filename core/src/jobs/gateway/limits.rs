@@ -49,6 +49,14 @@ impl Gateway {
             .then(|| format!("{max} MiB of contexts' settings in requests held by this server"))
     }
 
+    /// Notes a heartbeat of the driver that owns this context. Without the store it cannot work.
+    pub(crate) fn note_heartbeat(&mut self, node: &NodeHandle<'_>, context_name: &str) {
+        if node.store_reachable_since().is_some() {
+            let until = node.now().after(node.times().driver_beat);
+            self.busy_contexts.driver_is_alive(context_name, until);
+        }
+    }
+
     /// Notes that a driver has acknowledged or refused this request's job, once that is known.
     pub(super) fn note_pickup(
         &mut self,
