@@ -210,6 +210,12 @@ impl Need {
     /// The machine lacks it.
     #[track_caller]
     pub fn require(self) {
+        if matches!(self, Self::Browser | Self::Hosts)
+            && let Ok(group) = std::env::var("NEXTEST_TEST_GROUP")
+        {
+            let remedy = "add this test to that group in .config/nextest.toml";
+            assert_eq!(group, "network", "{remedy}");
+        }
         if let Err(error) = self.check(&mut |_| ()) {
             panic!("this test needs {self:?}: {error}");
         }
