@@ -10,6 +10,7 @@ use crate::records::call::CallOutcome;
 use crate::time::Time;
 use std::time::Duration;
 
+/// The retries have a rate but no end: after an outage of any length, nobody else would start the context.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Wait until this server is a member, resolve the context's settings, and ask the gateway for it.

@@ -2,7 +2,7 @@
 
 mod stop;
 
-pub use stop::{ContextStop, Deletion, DeletionResponse, StopPolicy};
+pub use stop::{ContextStop, Deletion, DeletionResponse, NotEnded, StopPolicy};
 
 use crate::jobs::task::{Reply, Step, Task};
 use crate::planted::planted;
@@ -36,7 +36,7 @@ pub enum ResetRequest {
 #[non_exhaustive]
 pub enum ResetResponse {
     /// The outcomes of all stops.
-    Stopped(Vec<Result<(), String>>),
+    Stopped(Vec<Result<(), NotEnded>>),
     /// The starts have begun.
     Starting,
 }
@@ -92,7 +92,8 @@ impl Task for Reset {
             return Step::Request(ResetRequest::Stop(take(&mut self.stops)));
         };
         if let ResetResponse::Stopped(outcomes) = response {
-            self.remaining = outcomes.into_iter().filter_map(Result::err).collect();
+            let remaining = outcomes.into_iter().filter_map(Result::err);
+            self.remaining = remaining.map(|context| context.name).collect();
             planted!(ResetStartsNothing => self.mode = ResetMode::Background);
             if self.mode == ResetMode::Sync {
                 return Step::Request(ResetRequest::StartConfigured);

@@ -55,7 +55,14 @@ pub enum DeletionResponse {
     DiskFull,
 }
 
-/// The task that stops one context. It fails with the context's name unless that has ended.
+/// A context is not known to have ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NotEnded {
+    pub(super) name: String,
+}
+
+/// The task that stops one context.
 #[derive(Debug)]
 pub struct ContextStop {
     deletion: Deletion,
@@ -66,7 +73,7 @@ pub struct ContextStop {
     read_deadline: Option<Time>,
 }
 
-type Next = Step<Deletion, Result<(), String>>;
+type Next = Step<Deletion, Result<(), NotEnded>>;
 
 impl ContextStop {
     pub(super) fn new(context: &ContextRecord, policy: StopPolicy) -> Self {
@@ -124,7 +131,8 @@ impl ContextStop {
     }
 
     fn fail(&self) -> Next {
-        Step::Done(Err(self.deletion.name.clone()))
+        let name = self.deletion.name.clone();
+        Step::Done(Err(NotEnded { name }))
     }
 }
 
@@ -135,7 +143,7 @@ fn has_passed(deadline: Option<Time>, now: Time) -> bool {
 impl Task for ContextStop {
     type Request = Deletion;
     type Response = DeletionResponse;
-    type Outcome = Result<(), String>;
+    type Outcome = Result<(), NotEnded>;
 
     fn next(&mut self, now: Time, reply: Reply<DeletionResponse>) -> Next {
         if self.deadline.is_none() {

@@ -11,8 +11,8 @@ use crate::trace::seen::{NodeId, Sink, TaskSeen};
 use doyen_core::identity::CallId;
 use doyen_core::input::{Command, NewCall};
 use doyen_core::jobs::reset::{
-    ContextStop, Deletion, DeletionResponse, Reset, ResetMode, ResetRequest, ResetResponse,
-    StopPolicy,
+    ContextStop, Deletion, DeletionResponse, NotEnded, Reset, ResetMode, ResetRequest,
+    ResetResponse, StopPolicy,
 };
 use doyen_core::output::Answer;
 use doyen_core::records::call::DeletionMode;
@@ -35,7 +35,7 @@ pub(super) struct OpenReset {
     mode: ResetMode,
     queued: Vec<ContextStop>,
     running: usize,
-    outcomes: Vec<Result<(), String>>,
+    outcomes: Vec<Result<(), NotEnded>>,
 }
 
 #[derive(Debug)]

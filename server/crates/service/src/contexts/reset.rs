@@ -6,8 +6,8 @@ use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::jobs::reset::{
-    ContextStop, Deletion, DeletionResponse, Reset, ResetMode, ResetRequest, ResetResponse,
-    StopPolicy,
+    ContextStop, Deletion, DeletionResponse, NotEnded, Reset, ResetMode, ResetRequest,
+    ResetResponse, StopPolicy,
 };
 use doyen_core::output::Answer;
 use doyen_core::records::call::DeletionMode;
@@ -83,7 +83,7 @@ async fn perform(service: &Arc<Service>, user: &str, request: ResetRequest) -> R
     }
 }
 
-async fn stop(service: &Service, user: &str, mut task: ContextStop) -> Result<(), String> {
+async fn stop(service: &Service, user: &str, mut task: ContextStop) -> Result<(), NotEnded> {
     run_task(&mut task, service, |deletion| {
         delete(service, user, deletion)
     })
