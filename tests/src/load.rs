@@ -295,7 +295,11 @@ async fn timed(
     let job = submitted.and_then(job_of);
     let outcome = reply
         .and_then(|reply| match reply.code() {
-            "overloaded" => Err(trouble(orders::OVERLOADED)),
+            "overloaded" => Err(trouble(format!(
+                "{}: {}",
+                orders::OVERLOADED,
+                reply.json()["result"]
+            ))),
             _ => reply.expect(expected),
         })
         .and_then(|reply| {

@@ -27,7 +27,7 @@ const SPARK_WITHIN: Duration = Duration::from_secs(360);
 pub(super) const RETRIED_WITHIN: Duration = Duration::from_secs(4 * 40);
 /// The failure of a call that succeeded after an ordinary client's deadline.
 const LATE: &str = "succeeded only after";
-/// The failure of a call that got 503 `overloaded`.
+/// How the failure of a call begins that got 503 `overloaded`.
 pub(super) const OVERLOADED: &str = "refused with 503 overloaded";
 const KEY: &str = "idempotency-key";
 
@@ -88,7 +88,8 @@ impl Account {
     /// Leaves out the calls that got `overloaded` during a flood, and counts them.
     pub fn excuse_flood(&mut self, time: &Range<Instant>) -> usize {
         let is_refused = |sample: &mut Sample| {
-            sample.failure.as_deref() == Some(OVERLOADED) && sample.overlaps(time)
+            let failure = sample.failure.as_deref().unwrap_or_default();
+            failure.starts_with(OVERLOADED) && sample.overlaps(time)
         };
         self.samples.extract_if(.., is_refused).count()
     }
