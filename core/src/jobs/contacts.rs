@@ -46,6 +46,15 @@ pub(super) struct Heartbeat {
     pub(super) owns: bool,
 }
 
+/// The part of a context's name that a heartbeat carries.
+pub(super) fn name_in_heartbeat(name: &str) -> &str {
+    /// Texts in a message are limited to 256 bytes, and a character takes up to four.
+    const NAME_CHARS_MAX: usize = 64;
+
+    let cut = name.char_indices().nth(NAME_CHARS_MAX);
+    cut.map_or(name, |(at, _)| name.split_at(at).0)
+}
+
 impl Contacts {
     pub(crate) fn get(&self, driver: Incarnation) -> Option<&Contact> {
         self.drivers.get(&driver)

@@ -3,15 +3,13 @@
 use super::env::Env;
 use crate::identity::{Address, Identity};
 use crate::input::LinkEvent;
+use crate::jobs::contacts::name_in_heartbeat;
 use crate::output::Output;
 use crate::planted::planted;
 use crate::records::cluster::Roster;
 use crate::time::Time;
 use crate::wire::Message;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
-/// Texts in a message are limited to 256 bytes, and a character takes up to four.
-const NAME_CHARS_MAX: usize = 64;
 
 /// How many heartbeats are remembered, to know when a confirmed one was sent: three times
 /// `driver-lost-after` at the default interval. The confirmation of an older one is ignored.
@@ -184,7 +182,7 @@ impl Contact {
             sequence: self.sequence,
             context: env.launch.context.clone(),
             // The name is only displayed, so a long one may be truncated to fit the message.
-            context_name: env.context_name().chars().take(NAME_CHARS_MAX).collect(),
+            context_name: name_in_heartbeat(env.context_name()).to_owned(),
             intent: env.launch.intent,
             owns,
         };

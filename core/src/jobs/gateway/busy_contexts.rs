@@ -3,8 +3,10 @@
 //! A job that its driver refuses costs the store as much as one that runs. Without a limit, such
 //! jobs slow the store down, each slot is held for longer, and ever fewer jobs run.
 
+use crate::jobs::contacts::name_in_heartbeat;
 use crate::time::Time;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Duration;
 
 /// A limit is lifted when it has refused no job for this long.
@@ -31,13 +33,19 @@ pub(super) struct Context {
     /// The start of the current measurement, and the jobs that were acknowledged in it.
     round: (Time, usize),
     last_acknowledged: Time,
+    /// When the driver last acknowledged a job, or refused one for lack of slots.
+    last_answered: Time,
     /// Until when its last heartbeat shows that the driver is alive.
     alive_until: Time,
 }
 
 impl BusyContexts {
+    /// `name` is from a heartbeat, so it stands for all long names that begin with it.
     pub(super) fn driver_is_alive(&mut self, name: &str, until: Time) {
-        if let Some(context) = self.contexts.get_mut(name) {
+        let from_name = self
+            .contexts
+            .range_mut::<str, _>((Bound::Included(name), Bound::Unbounded));
+        for (_, context) in from_name.take_while(|(stored, _)| name_in_heartbeat(stored) == name) {
             context.alive_until = until;
         }
     }
@@ -61,6 +69,7 @@ impl Context {
     /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
         self.limit = Some((first_limit(slots), now));
+        self.last_answered = now;
     }
 
     /// The driver has acknowledged a job. `waiting_since` counts the unacknowledged jobs that
@@ -70,8 +79,9 @@ impl Context {
         now: Time,
         round: Duration,
         slots: usize,
-        waiting_since: impl FnOnce(Time) -> usize,
+        waiting_since: impl Fn(Time) -> usize,
     ) {
+        self.last_answered = now;
         // A silent driver had a fault or was idle, which says nothing about its rate.
         if now.since(std::mem::replace(&mut self.last_acknowledged, now)) >= round {
             self.round = (now, 0);
@@ -83,7 +93,11 @@ impl Context {
         let (began, acknowledged) = std::mem::replace(&mut self.round, (now, 0));
         let left = waiting_since(began);
         if left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged) {
-            self.mark_busy(now, slots);
+            // A backlog from a fault drains by itself while few jobs arrive. Refusing them would gain little.
+            let arrived = waiting_since(now).saturating_sub(left);
+            if 2 * arrived > acknowledged || self.limit(now).is_some() {
+                self.mark_busy(now, slots);
+            }
         } else if let Some((limit, _)) = &mut self.limit {
             *limit = match left {
                 0 => limit.saturating_add(*limit / 4),
@@ -107,7 +121,7 @@ impl Context {
         } else {
             FORGET_AFTER / 2
         };
-        if now.since(self.last_acknowledged) < patience {
+        if now.since(self.last_answered) < patience {
             self.limit = Some((limit, now));
         }
         Some(limit)
@@ -127,10 +141,16 @@ mod tests {
         Time::from_millis(millis)
     }
 
-    /// Acknowledges one job every 100 ms in this range, while `left` older jobs wait.
     fn acknowledge(context: &mut Context, from: u64, until: u64, left: usize) {
+        acknowledge_beside(context, from, until, left, 5);
+    }
+
+    /// Acknowledges one job every 100 ms in this range, while `left` older jobs wait, and `new` ones of
+    /// each round.
+    fn acknowledge_beside(context: &mut Context, from: u64, until: u64, left: usize, new: usize) {
         for at in (from..=until).step_by(100) {
-            context.acknowledged(ms(at), Duration::from_millis(800), 12, |_| left);
+            let waiting = |before| if before < ms(at) { left } else { left + new };
+            context.acknowledged(ms(at), Duration::from_millis(800), 12, waiting);
         }
     }
 
@@ -165,11 +185,32 @@ mod tests {
             alive_until: ms(60_000),
             ..Context::default()
         };
-        context.mark_busy(ms(0), 12);
-        for at in (1_000..=15_000).step_by(1_000) {
+        context.mark_busy(ms(20_000), 12);
+        for at in (21_000..=35_000).step_by(1_000) {
             assert_eq!(context.refuse(ms(at), || 500), Some(12), "{at}");
         }
-        assert_eq!(context.refuse(ms(16_000), || 500), None);
+        assert_eq!(context.refuse(ms(36_000), || 500), None);
+    }
+
+    #[test]
+    fn a_heartbeat_counts_for_a_context_whose_name_it_truncates() {
+        let long = "é".repeat(100);
+        let mut busy = BusyContexts::default();
+        for name in ["etl", "etl-2", &long] {
+            busy.entry(ms(0), name).mark_busy(ms(0), 12);
+        }
+        for name in ["etl", &long] {
+            busy.driver_is_alive(name_in_heartbeat(name), ms(5));
+        }
+        let alive = ["etl", "etl-2", &long].map(|name| busy.entry(ms(0), name).alive_until);
+        assert_eq!(alive, [ms(5), ms(0), ms(5)]);
+    }
+
+    #[test]
+    fn a_backlog_that_drains_under_a_light_load_refuses_nothing() {
+        let mut context = Context::default();
+        acknowledge_beside(&mut context, 1_000, 3_400, 100, 4);
+        assert_eq!(context.refuse(ms(3_400), || 104), None);
     }
 
     #[test]
