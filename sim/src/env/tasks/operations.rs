@@ -14,13 +14,14 @@ use doyen_core::jobs::application::executors::Executors;
 use doyen_core::jobs::callback::Subject;
 use doyen_core::jobs::retention::StorageRequest;
 use doyen_core::output::Output;
+use doyen_core::time::Time;
 
 /// What a task does outside its process. All but `Store` are effects.
 #[derive(Debug)]
 pub(crate) enum TaskOperation {
     Store(Call),
-    /// The step with this number deletes an object.
-    Delete(u64, StorageRequest),
+    /// The step with this number deletes an object, as decided at this time.
+    Delete(u64, StorageRequest, Time),
     /// Deletes the objects that a change of the catalog has released.
     Release(Vec<String>),
     /// The step with this number submits or kills something at the cluster manager.
@@ -119,8 +120,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn perform(&mut self, life: Life, operation: TaskOperation, response: Response) {
         match operation {
             TaskOperation::Store(call) => self.send_store_call(life.node, call, response),
-            TaskOperation::Delete(step, request) => {
-                self.call_storage(life, step, request, response);
+            TaskOperation::Delete(step, request, decided) => {
+                self.call_storage(life, step, request, decided, response);
             }
             TaskOperation::Release(names) => self.delete_objects(life.node, &names),
             TaskOperation::Manager(step, effect) => self.call_manager(life, step, effect, response),

@@ -16,6 +16,7 @@ use doyen_core::jobs::retention::{
 use doyen_core::records::layout::Layout;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::{Transaction, TransactionId};
+use doyen_core::time::Time;
 use std::time::Duration;
 
 /// What an hour is to a simulated sweep: no request that uses an object is meant to last so long.
@@ -164,9 +165,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let step = self.tasks(life).steps;
         match request {
             StorageRequest::Delete(_) | StorageRequest::DeleteOlder(..) => {
-                self.begin_operation(life, TaskOperation::Delete(step, request));
+                self.begin_operation(life, TaskOperation::Delete(step, request, self.now));
             }
-            _ => self.call_storage(life, step, request, Response::Delivered),
+            _ => self.call_storage(life, step, request, self.now, Response::Delivered),
         }
     }
 
@@ -175,6 +176,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         life: Life,
         step: u64,
         request: StorageRequest,
+        decided: Time,
         fate: Response,
     ) {
         let mut response = match request {
@@ -185,6 +187,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             StorageRequest::List(after) => self.list_objects(after.as_deref()),
             StorageRequest::Delete(name) => {
                 StorageResponse::Deleted(self.delete_object(life.node, &name, Duration::ZERO))
+            }
+            // These seconds stand for a day, which no request takes to reach the store (O4).
+            StorageRequest::DeleteOlder(..) if self.now.since(decided) >= policy().age_min => {
+                StorageResponse::Failed("timed out".to_owned())
             }
             StorageRequest::DeleteOlder(name, age) => {
                 StorageResponse::Deleted(self.delete_object(life.node, &name, age))
