@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | no upload, grant or request of Livy's API reports a failed or damaged store | a healthy site |
 //! | no process logs a warning | the same; equal seed lists, and room in the cluster |
-//! | no member is unreachable or challenged, and no process loses the store | a healthy site |
+//! | no member is unreachable or challenged, and no process loses the store | a healthy site; for a relayed driver, no joiner has just restarted |
 //! | the store refuses no write of an owner's driver status, which nobody else writes | the same |
 
 use super::is_healthy;
@@ -14,7 +14,8 @@ use crate::oracle::support::records::Kind;
 use crate::oracle::support::report::ensure;
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
-use crate::trace::seen::{Seen, TaskSeen};
+use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use doyen_core::identity::Role;
 use doyen_core::jobs::catalog::ChangeError;
 use doyen_core::jobs::livy::OperationError;
 use doyen_core::output::{ClusterEvent, Output};
@@ -44,7 +45,7 @@ impl Oracle for NoSpuriousErrors {
             } => ensure!(
                 NAME,
                 at,
-                !(is_healthy(facts) && is_alarm(event, facts)),
+                !(is_healthy(facts) && is_alarm(*node, event, facts)),
                 "alarm",
                 "{} {}, though no fault has begun",
                 facts.name_at(*node),
@@ -92,11 +93,21 @@ impl Oracle for NoSpuriousErrors {
     }
 }
 
-fn is_alarm(event: &ClusterEvent, facts: &Facts) -> bool {
+fn is_alarm(node: NodeId, event: &ClusterEvent, facts: &Facts) -> bool {
     match event {
         ClusterEvent::Warning { .. } => {
             let lists = facts.seeds.values();
             lists.len() <= facts.limits.members_max && lists.clone().min() == lists.max()
+        }
+        // A joiner that restarts as a new incarnation closes the connections of its drivers.
+        ClusterEvent::StoreReachable { .. } if facts.relayed.contains(&node) => {
+            let servers = facts
+                .lives()
+                .iter()
+                .filter(|life| life.role == Role::Server);
+            servers
+                .filter_map(|life| life.ended)
+                .all(|ended| facts.at.since(ended) > facts.times.driver_beat)
         }
         ClusterEvent::Unreachable { .. }
         | ClusterEvent::Challenged { .. }
