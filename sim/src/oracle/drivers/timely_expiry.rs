@@ -225,8 +225,10 @@ impl Attempt {
         let by_idling = self.idle_timeout.map(|timeout| self.active.after(timeout));
         let by_age = self.max_age.filter(|_| are_ages_true(at, facts));
         let by_age = by_age.map(|max| {
-            context
-                .since
+            // The record of a context that took a spare is older than the context.
+            let as_spare = context.value.started.0.saturating_sub(context.created.0);
+            let started = context.since.after(Duration::from_millis(as_spare));
+            started
                 .max(self.adopted)
                 .after(max)
                 .max(self.active.after(GRACE))
