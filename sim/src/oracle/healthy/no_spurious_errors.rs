@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | no upload, grant or request of Livy's API reports a failed or damaged store | a healthy site |
 //! | no process logs a warning | the same; equal seed lists, and room in the cluster |
-//! | no member is unreachable or challenged, and no process loses the store | a healthy site; for a relayed driver, no joiner has just restarted |
+//! | no member is unreachable or challenged, and no process loses the store | a healthy site; a challenger has not just joined; for a relayed driver, no joiner has just restarted |
 //! | the store refuses no write of an owner's driver status, which nobody else writes | the same |
 
 use super::is_healthy;
@@ -109,9 +109,14 @@ fn is_alarm(node: NodeId, event: &ClusterEvent, facts: &Facts) -> bool {
                 .filter_map(|life| life.ended)
                 .all(|ended| facts.at.since(ended) > facts.times.driver_beat)
         }
-        ClusterEvent::Unreachable { .. }
-        | ClusterEvent::Challenged { .. }
-        | ClusterEvent::StoreReachable { .. } => true,
+        // The silence of S5 includes the time as a joiner, to which the holder owes no heartbeats.
+        ClusterEvent::Challenged { .. } => {
+            let server = facts.at_node(node);
+            let joined =
+                server.and_then(|server| facts.members_since.get(&server.identity.incarnation));
+            joined.is_none_or(|joined| facts.at.since(*joined) >= facts.times.claim_after)
+        }
+        ClusterEvent::Unreachable { .. } | ClusterEvent::StoreReachable { .. } => true,
         _ => false,
     }
 }
