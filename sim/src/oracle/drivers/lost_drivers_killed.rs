@@ -112,3 +112,81 @@ fn has_successor_on_host(context: &ContextId, lost: &Owner, since: Time, facts: 
     let owner = record.and_then(|record| record.value.owner.as_ref());
     owner.is_some_and(|owner| owner.process.host == lost.process.host)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, driver, layout, owner_of, server};
+    use crate::trace::seen::NodeId;
+    use doyen_core::records::context::{GivenUp, IntentNumber, OwnerRecord};
+    use doyen_core::store::encode;
+
+    /// The context `a` has just lost driver 1.
+    fn after_a_loss() -> History {
+        let mut history = History::cluster(LostDriversKilled::default(), Vec::new());
+        history
+            .creates_context(&server(1, 1), "a")
+            .launches(1, "a", 1, 1);
+        let record = OwnerRecord {
+            intent: IntentNumber(2),
+            owner: None,
+            given_up: Some(GivenUp {
+                intent: IntentNumber(1),
+                owner: owner_of(1),
+            }),
+            rest: Default::default(),
+        };
+        let loss = history
+            .takes_context(1, "a")
+            .fenced()
+            .put_any(layout().owner(&ContextId::new("a")), encode(&record));
+        history.writes(&server(1, 1), &loss);
+        history
+    }
+
+    fn search(history: &mut History, survivors: &[Incarnation], verdicts: &[(ContextId, Verdict)]) {
+        let began = history.now();
+        history.wait(100).sees_task(&TaskSeen::DriverSearchEnded {
+            node: NodeId(1),
+            began,
+            has_store_errors: false,
+            survivors,
+            verdicts,
+        });
+    }
+
+    #[test]
+    fn a_search_kills_only_lost_drivers() {
+        let kills = |number| TaskSeen::DriverSearchKills {
+            node: NodeId(1),
+            driver: driver(number).incarnation,
+        };
+        let mut history = after_a_loss();
+        history.sees_task(&kills(1));
+        assert_eq!(history.verdict(), Ok(()));
+        history.sees_task(&kills(2));
+        assert_eq!(history.fails(), "lost_drivers_killed/not lost");
+    }
+
+    #[test]
+    fn a_lost_driver_survives_no_search_that_began_after_its_loss() {
+        let mut history = after_a_loss();
+        search(&mut history, &[driver(1).incarnation], &[]);
+        search(&mut history, &[driver(2).incarnation], &[]);
+        assert_eq!(history.verdict(), Ok(()));
+        search(&mut history, &[driver(1).incarnation], &[]);
+        assert_eq!(history.fails(), "lost_drivers_killed/survived");
+    }
+
+    #[test]
+    fn a_successor_on_the_same_host_is_not_reported_as_a_failed_kill() {
+        let alive = [(ContextId::new("a"), Verdict::Alive)];
+        let mut history = after_a_loss();
+        search(history.wait(100), &[], &alive);
+        history.launches(2, "a", 2, 1);
+        search(history.takes_context(2, "a"), &[], &alive);
+        assert_eq!(history.verdict(), Ok(()));
+        search(&mut history, &[], &alive);
+        assert_eq!(history.fails(), "lost_drivers_killed/false alarm");
+    }
+}

@@ -147,3 +147,168 @@ fn check_report(at: Time, sent: Time, report: &Report, facts: &Facts) -> Result<
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, context_record, driver, layout, owner, server};
+    use doyen_core::jobs::livy::{Action, Operation, Policy, Writer};
+    use doyen_core::jobs::task::{Reply, Step, Task};
+    use doyen_core::records::job::Payload;
+    use doyen_core::records::livy::PlannedJob;
+    use doyen_core::store::encode;
+    use doyen_core::store::model::StoreModel;
+    use doyen_core::store::transaction::{ReadOutcome, Transaction, TransactionId};
+    use doyen_core::time::Stamp;
+    use serde_json::json;
+    use std::time::Duration;
+
+    const SESSION: ObjectId = Kind::Session.id(0);
+
+    fn transaction() -> Transaction {
+        Transaction::new(TransactionId("livy/t".into()))
+    }
+
+    fn session() -> ObjectRecord {
+        let record = json!({
+            "id": SESSION, "token": "t", "holds_name": false, "owner": "ann", "details": null,
+            "context": "a", "context_name": "a", "owns_context": true, "starting_bytes": 0,
+            "idle_contexts": 0, "driver": driver(1).incarnation, "job": "j", "timeouts": {},
+            "statements": {"first": 0, "submitted": 1, "next": 1, "cancelled": []},
+            "created": 1, "heartbeat": 1, "active": 1, "deleted": false,
+        });
+        serde_json::from_value(record).unwrap()
+    }
+
+    fn creation() -> Transaction {
+        let statement = PlannedJob {
+            id: JobId::new("j"),
+            main_class: "m".into(),
+            class_path: Vec::new(),
+            config: Payload::Inline("{}".into()),
+        };
+        transaction()
+            .create(layout().livy_object(SESSION), encode(&session()))
+            .create(layout().livy_statement(0, 0), encode(&statement))
+    }
+
+    /// A session whose only statement has the live job `j`.
+    fn busy_session() -> History {
+        let mut history = History::cluster(TruthfulLivyStates::default(), Vec::new());
+        history
+            .creates_context(&server(1, 1), "a")
+            .launches(1, "a", 1, 1);
+        let running = context_record("a", ContextState::Running, None);
+        let ready = creation().put_any(layout().context(&running.id), encode(&running));
+        history
+            .takes_context(1, "a")
+            .writes(&server(1, 1), &ready)
+            .creates_job(&server(1, 1), "a", "j");
+        history
+    }
+
+    /// Only core can construct a report, so this reads one and replaces its states.
+    fn report(state: State, statement: StatementState) -> Report {
+        let mut store = StoreModel::new();
+        store.commit(&creation(), Stamp(1));
+        let writer = Writer::new(layout(), Policy::default(), transaction().id);
+        let mut read = Operation::on(
+            writer,
+            SESSION,
+            None,
+            Action::Inspect(0..1),
+            Duration::from_secs(1),
+        );
+        let mut step = read.next(Time::ZERO, Reply::Resumed);
+        while let Step::Read(query) = &step {
+            let found = ReadOutcome::Snapshot(store.read(query, Stamp(1)));
+            step = read.next(Time::ZERO, Reply::Read(found));
+        }
+        let Step::Done(Ok(mut report)) = step else {
+            panic!("{step:?}")
+        };
+        report.state = state;
+        report.statements[0].state = statement;
+        report
+    }
+
+    fn request(history: &mut History) -> &mut History {
+        let what = &Request::ReadLivy { object: "s".into() };
+        history.wait(1).sees_task(&TaskSeen::LivyRequested {
+            id: "r",
+            what,
+            object: Some(SESSION),
+        });
+        history.wait(1)
+    }
+
+    fn answer(history: &mut History, outcome: &Result<Report, OperationError>) {
+        let what = &Request::ReadLivy { object: "s".into() };
+        history.wait(1).sees_task(&TaskSeen::LivyAnswered {
+            id: "r",
+            what,
+            outcome,
+        });
+    }
+
+    #[test]
+    fn a_state_was_true_at_some_time_during_the_request() {
+        let busy = Ok(report(State::Busy, StatementState::Running));
+        let idle = Ok(report(State::Idle, StatementState::Ended));
+        let mut history = busy_session();
+        answer(request(&mut history), &idle);
+        assert_eq!(history.fails(), "truthful_livy_states/state");
+        request(&mut history).moves_job(1, "a", "j", JobState::Finished);
+        answer(&mut history, &busy);
+        answer(request(&mut history), &idle);
+        assert_eq!(history.verdict(), Ok(()));
+        answer(request(&mut history), &busy);
+        assert_eq!(history.fails(), "truthful_livy_states/state");
+    }
+
+    #[test]
+    fn a_statement_ends_as_its_job_does() {
+        use StatementState::{Cancelled, Ended, Running};
+        for (job, right, wrong) in [
+            (JobState::Running, Running, Ended),
+            (JobState::Finished, Ended, Running),
+            (JobState::Finished, Ended, Cancelled),
+            (JobState::Killed, Cancelled, Ended),
+        ] {
+            let mut history = busy_session();
+            history.moves_job(1, "a", "j", job);
+            answer(request(&mut history), &Ok(report(State::Stopping, right)));
+            assert_eq!(history.verdict(), Ok(()));
+            answer(request(&mut history), &Ok(report(State::Stopping, wrong)));
+            assert_eq!(history.fails(), "truthful_livy_states/statement");
+        }
+    }
+
+    #[test]
+    fn an_object_is_found_until_it_is_deleted() {
+        let mut history = busy_session();
+        answer(request(&mut history), &Err(OperationError::NotFound));
+        assert_eq!(history.fails(), "truthful_livy_states/not found");
+        let deletion = transaction().delete_any(layout().livy_object(SESSION));
+        history.writes(&server(1, 1), &deletion);
+        answer(request(&mut history), &Err(OperationError::NotFound));
+        assert_eq!(history.verdict(), Ok(()));
+    }
+
+    #[test]
+    fn a_session_fails_only_without_its_driver() {
+        let mut failed = session();
+        failed.end = serde_json::from_value(json!({"outcome": "failure", "cause": ""})).unwrap();
+        let failure = transaction().put_any(layout().livy_object(SESSION), encode(&failed));
+        let mut history = busy_session();
+        history.writes(&server(1, 1), &failure);
+        assert_eq!(history.fails(), "truthful_livy_states/failure");
+        let loss = history
+            .fenced()
+            .put_any(layout().owner(&failed.context), owner(2, None));
+        history
+            .writes(&server(1, 1), &loss)
+            .writes(&server(1, 1), &failure);
+        assert_eq!(history.verdict(), Ok(()));
+    }
+}

@@ -126,3 +126,95 @@ impl CleanRefusals {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, layout};
+    use crate::trace::seen::NodeId;
+    use doyen_core::jobs::callback::Subject;
+    use doyen_core::records::callback::CallbackRecord;
+    use doyen_core::records::job::JobError;
+    use doyen_core::store::encode;
+
+    const REFUSED: Answer = Answer::JobRefused(JobRefusal::WrongType);
+
+    fn job() -> JobId {
+        JobId::new("j")
+    }
+
+    fn with_callback() -> History {
+        let mut history = History::cluster(CleanRefusals::default(), Vec::new());
+        history.sees_task(&TaskSeen::CallbackRequested { job: &job() });
+        let callback = encode(&CallbackRecord::new("url", "url"));
+        let creation = history
+            .transaction()
+            .create(layout().callback(&job()), callback);
+        history.task_commits(&creation);
+        history
+    }
+
+    fn end(history: &mut History, answer: &Answer) {
+        history.sees_task(&TaskSeen::SubmissionEnded {
+            job: &job(),
+            answer,
+            has_store_errors: false,
+        });
+    }
+
+    #[test]
+    fn a_configuration_stays_only_if_its_job_may_have_been_taken() {
+        let mut history = History::cluster(CleanRefusals::default(), Vec::new());
+        let name = "0-config-j";
+        history.sees_task(&TaskSeen::ObjectStored { name, by: "j" });
+        end(&mut history, &Answer::Unknown);
+        end(&mut history, &Answer::JobWaiting { job: job() });
+        assert_eq!(history.verdict(), Ok(()));
+        for answer in [
+            REFUSED,
+            Answer::JobWaiting {
+                job: JobId::new("other"),
+            },
+        ] {
+            end(&mut history, &answer);
+            assert_eq!(history.fails(), "clean_refusals/left behind");
+        }
+        history.sees_task(&TaskSeen::ObjectDeleted {
+            node: NodeId(1),
+            name,
+        });
+        end(&mut history, &REFUSED);
+        assert_eq!(history.verdict(), Ok(()));
+    }
+
+    #[test]
+    fn the_callback_of_a_refused_job_is_deleted() {
+        let mut history = with_callback();
+        end(&mut history, &REFUSED);
+        assert_eq!(history.fails(), "clean_refusals/left behind");
+        let deletion = history.transaction().delete_any(layout().callback(&job()));
+        history.task_commits(&deletion);
+        end(&mut history, &REFUSED);
+        assert_eq!(history.verdict(), Ok(()));
+    }
+
+    #[test]
+    fn a_failed_validation_is_posted() {
+        let mut history = with_callback();
+        let error = JobError::new("E", "invalid");
+        let subject = &Subject::Refusal(error.clone());
+        end(
+            &mut history,
+            &Answer::JobRefused(JobRefusal::ValidationFailed { error }),
+        );
+        assert!(!history.is_settled());
+        history.sees_task(&TaskSeen::CallbackPosted {
+            node: NodeId(1),
+            job: &job(),
+            subject,
+            is_accepted: true,
+        });
+        assert!(history.is_settled());
+        assert_eq!(history.verdict(), Ok(()));
+    }
+}

@@ -131,3 +131,89 @@ fn hits_limit(change: &Change, name: &str) -> bool {
         call.operation.context_name() == name && matches!(outcome, CallOutcome::TooMany { .. })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, call_record, layout, server};
+    use doyen_core::store::encode;
+
+    const NODE: NodeId = NodeId(2);
+
+    fn configured() -> History {
+        let mut history = History::cluster(ConfiguredContexts::default(), Vec::new());
+        history.sees_task(&TaskSeen::ContextsConfigured {
+            node: NODE,
+            names: &["a".into()],
+        });
+        history
+    }
+
+    fn end<'a>(history: &'a mut History, outcome: &StartOutcome) -> &'a mut History {
+        history.sees_task(&TaskSeen::ConfiguredStartEnded {
+            node: NODE,
+            name: "a",
+            outcome,
+        });
+        history
+    }
+
+    fn refused(outcome: CallOutcome) -> History {
+        let mut history = configured();
+        let call = call_record("a", CallState::Settled { outcome });
+        let refusal = history
+            .fenced()
+            .create(layout().settled(&call.id), encode(&call));
+        history.writes(&server(1, 1), &refusal);
+        history
+    }
+
+    #[test]
+    fn a_start_ends_only_once_its_context_has_existed() {
+        let verdict = |name| {
+            end(
+                configured().creates_context(&server(1, 1), name),
+                &StartOutcome::Started,
+            )
+            .verdict()
+        };
+        assert_eq!(verdict("a"), Ok(()));
+        assert_eq!(
+            verdict("b").unwrap_err().fingerprint,
+            "configured_contexts/not started"
+        );
+    }
+
+    #[test]
+    fn only_a_limit_excuses_a_start_and_is_reported_as_an_error() {
+        let full = || refused(CallOutcome::TooMany { limit: "1".into() });
+        let failed = StartOutcome::Failed("refused".into());
+        assert_eq!(end(&mut full(), &failed).verdict(), Ok(()));
+        for (mut history, outcome) in [
+            (full(), StartOutcome::Exists),
+            (refused(CallOutcome::Expired), failed),
+        ] {
+            assert_eq!(
+                end(&mut history, &outcome).fails(),
+                "configured_contexts/not started"
+            );
+        }
+    }
+
+    #[test]
+    fn a_start_is_due_again_after_a_synchronous_reset_while_its_server_lives() {
+        let mut history = configured();
+        assert!(!history.creates_context(&server(1, 1), "a").is_settled());
+        end(&mut history, &StartOutcome::Started);
+        for (mode, is_settled) in [(ResetMode::Background, true), (ResetMode::Sync, false)] {
+            history.sees_task(&TaskSeen::ResetEnded {
+                node: NODE,
+                id: "r",
+                mode,
+                remaining: &[],
+            });
+            assert_eq!(history.is_settled(), is_settled);
+        }
+        assert!(history.dies(&server(2, 1)).is_settled());
+    }
+}

@@ -107,3 +107,89 @@ impl Oracle for ExactResets {
         Some(format!("the reset {id} has not ended"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::support::history::{History, context_record, layout, server};
+    use doyen_core::jobs::reset::ResetMode;
+    use doyen_core::records::context::ContextState;
+    use doyen_core::store::encode;
+    use serde_json::json;
+
+    /// Ann owns the context `a`, and Bob owns `b`.
+    fn reset_by(user: &str) -> History {
+        let mut history = History::cluster(ExactResets::default(), Vec::new());
+        let contexts = &[("a", "ann"), ("b", "bob")].map(|(id, owner)| {
+            history.creates_context(&server(1, 1), id);
+            (
+                context_record(id, ContextState::Started, None),
+                Grantee::User(owner.into()),
+            )
+        });
+        history.sees_task(&TaskSeen::ResetRequested {
+            node: NodeId(2),
+            id: "r",
+            user,
+            contexts,
+        });
+        history
+    }
+
+    fn stop(mut history: History, id: &str, cause: StopCause) -> History {
+        let mut context = context_record(id, ContextState::Stopping, None);
+        context.rest.insert("stop".into(), json!({"cause": cause}));
+        let stop = history
+            .fenced()
+            .put_any(layout().context(&context.id), encode(&context));
+        history.writes(&server(1, 1), &stop);
+        history
+    }
+
+    fn end(mut history: History, remaining: &[String]) -> History {
+        history.sees_task(&TaskSeen::ResetEnded {
+            node: NodeId(2),
+            id: "r",
+            mode: ResetMode::Sync,
+            remaining,
+        });
+        history
+    }
+
+    #[test]
+    fn only_an_administrator_resets_the_context_of_another_user() {
+        for (user, context, cause) in [
+            ("ann", "a", StopCause::Reset),
+            ("ann", "b", StopCause::Deleted),
+            (ADMINISTRATOR, "b", StopCause::Reset),
+        ] {
+            assert_eq!(stop(reset_by(user), context, cause).verdict(), Ok(()));
+        }
+        assert_eq!(
+            stop(reset_by("ann"), "b", StopCause::Reset).fails(),
+            "exact_resets/foreign"
+        );
+    }
+
+    #[test]
+    fn each_context_of_the_caller_has_ended_or_is_named() {
+        assert_eq!(
+            end(reset_by("ann"), &[]).fails(),
+            "exact_resets/not stopped"
+        );
+        assert_eq!(end(reset_by("ann"), &["a".into()]).verdict(), Ok(()));
+        let mut history = reset_by("ann");
+        let removal = history
+            .fenced()
+            .delete_any(layout().context(&ContextId::new("a")));
+        history.writes(&server(1, 1), &removal);
+        assert_eq!(end(history, &[]).verdict(), Ok(()));
+    }
+
+    #[test]
+    fn a_reset_ends_unless_its_server_does() {
+        assert!(!reset_by("ann").dies(&server(3, 1)).is_settled());
+        assert!(reset_by("ann").dies(&server(2, 1)).is_settled());
+        assert!(end(reset_by("ann"), &["a".into()]).is_settled());
+    }
+}
