@@ -217,4 +217,11 @@ mod tests {
         let objects = state.class_path.iter().filter_map(ClassPathItem::object);
         assert_eq!(objects.collect::<Vec<_>>(), ["1", "2", "3"]);
     }
+
+    #[test]
+    fn a_name_is_reserved_with_all_below_it_but_not_as_a_mere_prefix() {
+        for (suffix, expected) in [("", true), (".0", true), ("s", false)] {
+            assert_eq!(is_reserved(&format!("{CLASS_PATH}{suffix}")), expected);
+        }
+    }
 }

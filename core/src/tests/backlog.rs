@@ -6,6 +6,7 @@ use crate::output::Answer;
 use crate::records::Rest;
 use crate::records::call::{CallOutcome, CallRecord, CallState};
 use crate::store::encode;
+use crate::store::key::Key;
 use crate::store::transaction::{CommitOutcome, Transaction, TransactionId};
 use std::ops::Range;
 
@@ -139,4 +140,66 @@ fn c9_a_refusal_keeps_out_a_late_write_for_15_minutes_and_then_goes_in_a_batch()
     let kept = [1, 3].map(|n| layout().settled(&call_id(n)).to_string());
     assert_eq!(world.keys_with("/settled/"), kept);
     assert!(world.commits.len() < 10, "{}", world.commits.len());
+}
+
+#[test]
+fn c8_pages_grow_back_to_their_full_size() {
+    let mut world = World::holder();
+    for (page_max, expected) in [(40, 31), (usize::MAX, 250)] {
+        world.page_max = page_max;
+        world.pass(secs(12));
+        let mut pages = world
+            .queries
+            .iter()
+            .filter_map(|query| query.pages.get(&layout().contexts()));
+        assert_eq!(
+            pages
+                .rfind(|page| page.records <= page_max)
+                .unwrap()
+                .records,
+            expected
+        );
+    }
+}
+
+fn has_read(world: &World, key: &Key) -> bool {
+    world.queries.iter().any(|query| query.keys.contains(key))
+}
+
+fn leave_stuck_backlog(world: &mut World) {
+    leave(world, 100..1_000, |_| ());
+    (100..1_000).for_each(|n| world.hold(layout().settled(&call_id(n))));
+}
+
+#[test]
+fn c8_the_unknown_creation_of_a_starting_context_is_read_by_name_only_behind_a_backlog() {
+    let mut world = World::holder();
+    world.others_call(1, creation("etl"));
+    let call = layout().call(&call_id(1));
+    world.other(|other| other.delete_any(call.clone()));
+    world.forget();
+    world.pass(secs(2));
+    assert!(!has_read(&world, &call));
+    leave_stuck_backlog(&mut world);
+    world.pass(secs(2));
+    assert!(has_read(&world, &call));
+}
+
+#[test]
+fn c8_a_new_holder_does_not_look_for_the_creation_of_a_running_context() {
+    let mut world = World::member(1, &[1, 2], 1).runs_context();
+    world.takes_office(&s(2));
+    leave_stuck_backlog(&mut world);
+    world.takes_office(&s(1));
+    assert!(world.has_held());
+    assert!(!has_read(&world, &layout().call(&call_id(1))));
+}
+
+#[test]
+fn s10_a_starting_context_is_not_read_by_name_if_one_page_has_all_contexts() {
+    let mut world = World::holder();
+    world.others_call(1, creation("etl"));
+    world.forget();
+    world.pass(secs(4));
+    assert!(!has_read(&world, &layout().context(&context_id(1))));
 }

@@ -503,3 +503,43 @@ fn f1_a_member_that_cannot_write_turns_joiners_away_while_the_holder_is_gone() {
     assert_eq!(world.office().holder, s(2));
     assert!(!is_refused(&mut world));
 }
+
+#[test]
+fn f1_a_member_that_can_write_accepts_joiners_while_the_holder_is_gone() {
+    let mut world = World::member(2, &[1, 2], 1);
+    world.hold(super::world::layout().singleton());
+    world.silence(&s(1));
+    world.pass(secs(6));
+    assert_eq!(world.office().holder, s(1));
+    let seeds = seed_digest(&config().seeds);
+    world.says(&s(3), Message::Contact { seeds });
+    assert!(matches!(
+        world.sent.pop(),
+        Some((_, Message::ContactAck { .. }))
+    ));
+}
+
+#[test]
+fn a_starting_server_says_whether_it_lacks_a_cluster_or_has_not_joined() {
+    for (world, words) in [
+        (World::without_cluster(&s(2)), "no cluster is known"),
+        (World::newcomer(&s(3), &[1, 2], 1), "has not joined"),
+    ] {
+        let reason = world.server.view(world.now).not_ready.unwrap();
+        assert!(reason.contains(words), "{reason}");
+    }
+}
+
+#[test]
+fn the_start_and_the_end_of_each_store_outage_are_logged_once() {
+    let mut world = World::holder();
+    for reachable in [false, true, false, true] {
+        world.forget();
+        world.store_away = !reachable;
+        world.pass(secs(6));
+        world
+            .events
+            .retain(|event| matches!(event, ClusterEvent::StoreReachable { .. }));
+        assert_eq!(world.events, [ClusterEvent::StoreReachable { reachable }]);
+    }
+}

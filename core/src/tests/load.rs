@@ -3,11 +3,13 @@
 use super::fixtures::{call_id, deletion, gateway, job_key, key, new_job};
 use super::jobs::kill;
 use super::world::{Say, World, config, layout, ms, secs};
-use crate::input::{Input, NewJob};
-use crate::load::{is_urgent_commit, is_urgent_read};
+use crate::input::{Command, Input, NewJob, RequestId, Ticket};
+use crate::load::{Access, Admission, Class, Refusal, Window, is_urgent_commit, is_urgent_read};
 use crate::output::Answer;
 use crate::records::job::{JobRefusal, JobState};
+use crate::records::quota::{Account, Quota, Resource};
 use crate::store::transaction::Change;
+use crate::time::Time;
 
 fn is_refused(world: &World, request: u64) -> bool {
     matches!(world.answer_to(request), Some(Answer::TooMany { .. }))
@@ -145,4 +147,84 @@ fn a6_a_store_client_can_tell_heartbeats_from_the_work_of_users() {
         assert!((world.commits.iter()).all(|(commit, _)| is_urgent_commit(commit) == is_idle));
         assert_eq!(world.queries.iter().any(is_urgent_read), is_idle);
     }
+}
+
+#[test]
+fn a6_a_write_that_has_waited_for_four_store_timeouts_is_dropped() {
+    let mut world = gateway();
+    for n in 1..=32 {
+        world.hold(layout().call(&call_id(n)));
+        world.asks(n, deletion("etl"));
+    }
+    world.asks_with(33, deletion("etl"), None, secs(1));
+    world.pass(secs(4));
+    world.let_go(Say::Commit);
+    assert_eq!(world.answer_to(33), Some(&Answer::Unknown));
+    assert_eq!(world.call(33), None);
+}
+
+#[test]
+fn a6_timeouts_shrink_the_window() {
+    let mut window = Window::default();
+    (0..32).for_each(|n| window.sent(Time::ZERO, Ticket(n), Access::Commit));
+    window.ended(Time::from_millis(800), Ticket(0), false, ms(800));
+    assert!(window.has_room());
+    window.ended(Time::from_millis(1_600), Ticket(1), false, ms(800));
+    assert!(!window.has_room());
+}
+
+/// An admission without a free seat, whose store has just been called.
+fn full_admission() -> Admission {
+    let mut admission = Admission::new(&config().times);
+    admission.store_called(Time::ZERO);
+    for user in ["flood", "other"] {
+        for _ in 0..100 {
+            admission.arrive(Time::ZERO, user, Class::Write);
+        }
+    }
+    admission
+}
+
+#[test]
+fn users_without_a_seat_are_admitted_in_the_order_of_their_arrival() {
+    let mut admission = full_admission();
+    let (seated, _) = admission.poll_decision().unwrap();
+    while admission.poll_decision().is_some() {}
+    let [first, _] = ["zoe", "amy"].map(|user| admission.arrive(Time::ZERO, user, Class::Write));
+    assert_eq!(admission.poll_decision(), None);
+    admission.leave(Time::ZERO, seated);
+    assert_eq!(admission.poll_decision(), Some((first, Ok(()))));
+}
+
+#[test]
+fn a_waiting_read_is_refused_as_soon_as_an_outage_begins() {
+    let mut admission = full_admission();
+    while admission.poll_decision().is_some() {}
+    let read = admission.arrive(Time::ZERO, "amy", Class::Read);
+    admission.step(Time::from_millis(1_000));
+    assert_eq!(
+        admission.poll_decision(),
+        Some((read, Err(Refusal::StoreUnavailable)))
+    );
+    assert_eq!(admission.poll_decision(), None, "writes go on waiting");
+}
+
+#[test]
+fn submissions_under_one_quota_take_turns_and_do_not_conflict() {
+    let mut world = World::with_context();
+    let account = Account {
+        user: "u".into(),
+        quotas: vec![Quota::of_user("u", [(Resource::Jobs, 9)].into())],
+    };
+    world.hold(job_key(10));
+    for n in 10..14 {
+        let submit = Command::Submit {
+            request: RequestId(n),
+            job: new_job(n, true).into(),
+        };
+        world.tell(Input::Command(submit.charged(Some(account.clone()))));
+    }
+    world.let_go(Say::Commit);
+    assert!((10..14).all(|n| world.live_job(n).is_some()));
+    assert_eq!(world.commits.len(), 4);
 }

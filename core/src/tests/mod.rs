@@ -2,6 +2,7 @@
 //! and clock.
 
 mod adhoc;
+mod attempts;
 mod backlog;
 mod calls;
 mod cleanup;

@@ -5,7 +5,7 @@ use super::jobs::gateway_with_context;
 use super::world::{Say, World, layout, ms, secs};
 use crate::output::Answer;
 use crate::records::context::{ContextState, LifeRecord};
-use crate::records::job::JobState;
+use crate::records::job::{JobRefusal, JobState};
 use crate::records::restart::{Lease, RestartPolicy, RestartWhen};
 
 /// A gateway, and a context with a restart policy whose driver writes nothing.
@@ -133,4 +133,53 @@ fn withdrawals_without_an_outcome_end_in_an_answer_that_promises_nothing() {
         world.pass(ms(100));
     }
     assert_eq!(world.answer_to(1), Some(&Answer::Unknown));
+}
+
+#[test]
+fn a_refusal_that_overtakes_the_withdrawal_is_the_answer() {
+    let mut world = silent_driver(true);
+    world.submits(1, false);
+    world.hold(job_key(1));
+    world.pass(secs(20));
+    world.job_becomes(
+        1,
+        JobState::Refused {
+            refusal: JobRefusal::WrongType,
+        },
+    );
+    world.let_go(Say::Commit);
+    world.pass(secs(1));
+    assert_eq!(
+        world.answer_to(1),
+        Some(&Answer::JobRefused(JobRefusal::WrongType))
+    );
+}
+
+#[test]
+fn a_withdrawal_whose_response_is_lost_is_confirmed_by_a_read() {
+    for submission in [Say::Commit, Say::Lost] {
+        let mut world = silent_driver(true);
+        world.hold(job_key(1));
+        world.submits(1, false);
+        world.answer_held(submission);
+        world.pass(secs(20));
+        world.let_go(Say::Lost);
+        world.pass(secs(1));
+        assert_eq!(world.answer_to(1), Some(&restarting()));
+    }
+}
+
+#[test]
+fn a_repeat_without_a_write_in_doubt_names_the_waiting_job_of_its_key() {
+    let mut world = gateway_with_context();
+    for number in [1, 2] {
+        let mut job = new_job(number, false);
+        job.key = key("ab1", "body");
+        world.submits_job(number, job);
+    }
+    world.pass(secs(21));
+    assert_eq!(
+        world.answer_to(2),
+        Some(&Answer::JobWaiting { job: job_id(1) })
+    );
 }

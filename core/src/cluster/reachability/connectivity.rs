@@ -220,4 +220,16 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn a_distant_server_that_receives_no_heartbeats_is_not_connected() {
+        let listed: Vec<_> = (1..=12).map(id).collect();
+        let neighbours = Neighbours::new(&id(1), &listed, None, 2);
+        let distant = (2..=12)
+            .find(|port| !neighbours.contains(&id(1), &id(*port)))
+            .unwrap();
+        let connectivity = connectivity(12, |observer, _| observer == distant);
+        let expected: Vec<_> = (1..=12).filter(|port| *port != distant).collect();
+        assert_eq!(ports(connectivity.connected()), expected);
+    }
 }

@@ -176,3 +176,18 @@ fn an_owner_behind_the_first_page_protects_its_application() {
     let kill = Step::Request(ManagerRequest::Kill(old));
     assert_eq!(rounds, [(Step::Done(true), 2), (kill, 2)]);
 }
+
+#[test]
+fn a_check_lists_the_applications_and_ends_with_the_proof_after_its_wait() {
+    let exited = application(tag(1, 7), State::Exited);
+    let mut check = DeathCheck::new(Incarnation(7), false);
+    assert_eq!(
+        check.next(Time::ZERO, Reply::Resumed),
+        Step::Request(ManagerRequest::ListApplications)
+    );
+    check.next(Time::ZERO, listed(std::slice::from_ref(&exited)));
+    assert_eq!(
+        check.next(Time::from_millis(8_000), Reply::Resumed),
+        Step::Done(Some(exited))
+    );
+}

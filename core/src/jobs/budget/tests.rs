@@ -269,3 +269,28 @@ fn o6_an_outdated_size_is_not_published_again() {
     }
     assert_eq!(site.published(), Some(0));
 }
+
+#[test]
+fn o6_a_large_change_is_published_within_seconds_and_a_small_one_is_not() {
+    for (bytes, is_published) in [(10, false), (12_000, true)] {
+        let mut site = Site::new(0);
+        site.run_for(5);
+        site.add_job(bytes);
+        site.run_for(5);
+        assert_eq!(site.published().unwrap() > 0, is_published);
+    }
+}
+
+#[test]
+fn o7_a_backlog_of_results_is_moved_without_pauses() {
+    let mut site = Site::new(0);
+    site.run_for(5);
+    (0..160).for_each(|_| site.add_job(2_000));
+    site.run_for(3);
+    let largest = site
+        .store
+        .records()
+        .map(|(_, stored)| stored.value.len())
+        .max();
+    assert!(largest < Some(2_000), "{largest:?}");
+}

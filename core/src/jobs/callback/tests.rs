@@ -291,3 +291,17 @@ fn reachable_servers_take_distinct_turns_and_each_is_first_for_some_jobs() {
     }
     assert_eq!(firsts.len(), 3);
 }
+
+#[test]
+fn a_delivery_fails_at_once_when_its_job_is_cleaned_up() {
+    let mut world = World::finished();
+    let mut server = world.server("a");
+    world.attempt(&mut server, 503);
+    let done = world.layout.done(&world.job.id);
+    world.commit(&Transaction::new(id()).delete_any(done));
+    let Step::Commit { report, .. } = world.step(&mut server, 0) else {
+        panic!("it is kept");
+    };
+    assert_eq!(report.unwrap().status, CallbackStatus::Failed);
+    assert!(!world.is_pending());
+}

@@ -131,3 +131,31 @@ impl KnownContexts {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::ClusterId;
+
+    #[test]
+    fn a_change_of_an_earlier_context_of_the_name_evicts_nothing() {
+        let layout = Layout::new(&ClusterId::new("one"));
+        let mut cache = KnownContexts::default();
+        for id in ["old", "new"] {
+            let known = KnownContext {
+                context: ContextId::new(id),
+                name: "etl".into(),
+                has_restart_policy: false,
+                version: Version(0),
+                owner: Version(0),
+                life: Version(0),
+                room: 0,
+            };
+            cache.learn(&layout, &Limits::default(), "etl", known);
+        }
+        for (id, stays) in [("old", true), ("new", false)] {
+            cache.changed(&Change::Record(layout.owner(&ContextId::new(id))));
+            assert_eq!(cache.get("etl").is_some(), stays);
+        }
+    }
+}

@@ -17,6 +17,7 @@ use crate::store::model::StoreModel;
 use crate::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId, Version};
 use crate::time::{Stamp, Time};
 use serde_json::json;
+use std::sync::Arc;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -404,4 +405,40 @@ fn a_session_ends_when_its_last_right_to_use_the_context_is_revoked() {
         let job = site.layout.job(&session.context, &session.job.unwrap());
         assert_eq!(site.get::<JobRecord>(&job).unwrap().kill, ends, "{grants}");
     }
+}
+
+#[test]
+fn a_report_has_the_context_of_its_session() {
+    let mut site = Site::new();
+    let id = site.session(Timeouts::default());
+    assert_eq!(
+        site.act(id, Action::Look).unwrap().context.unwrap().name,
+        "etl"
+    );
+}
+
+#[test]
+fn a_job_counts_as_gone_only_when_two_reads_have_missed_that_job() {
+    let mut site = Site::new();
+    let id = site.session(Timeouts::default());
+    site.post(id).unwrap();
+    let mut reader = scene::Reader::new(id, site.object(id));
+    let mut completes_without_job = |site: &Site| {
+        let mut found = site.store.read(&reader.query(&site.layout), Stamp(0));
+        let session = site.object(id).unwrap();
+        let job = site.layout.job(&session.context, &session.job.unwrap());
+        Arc::make_mut(&mut found.records).remove(&job);
+        matches!(
+            reader.see(&site.layout, &found),
+            Ok(scene::Reading::Complete(_))
+        )
+    };
+    assert!(!completes_without_job(&site));
+    site.finish_job(id);
+    site.post(id).unwrap();
+    // The first of these reads only learns the id of the next job.
+    assert_eq!(
+        [(); 3].map(|()| completes_without_job(&site)),
+        [false, false, true]
+    );
 }

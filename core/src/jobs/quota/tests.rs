@@ -6,9 +6,11 @@ use crate::jobs::catalog::{Change, Edit};
 use crate::jobs::task::{Reply, Step, Task};
 use crate::records::cluster::Generation;
 use crate::records::data::DataRecord;
-use crate::records::job::{BinaryType, BinaryVersion, JobRecord};
+use crate::records::job::{
+    BINARY_VERSIONS_MAX, BinaryRecord, BinaryType, BinaryVersion, JobRecord,
+};
 use crate::records::layout::Layout;
-use crate::records::quota::{Account, Quota, Resource};
+use crate::records::quota::{Account, Quota, Relief, Resource};
 use crate::store::encode;
 use crate::store::model::StoreModel;
 use crate::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId};
@@ -306,4 +308,70 @@ fn a_write_of_an_unknown_kind_of_record_is_never_admitted() {
         let found = site.store.read(&admission.query(), site.now);
         assert_eq!(admission.see(&found), Some(Verdict::Conflict(1)));
     }
+}
+
+#[test]
+fn q3_an_upload_frees_the_version_that_it_evicts_and_none_of_another_binary() {
+    let version = |number| BinaryVersion {
+        hash: format!("{number}"),
+        binary_type: BinaryType::Jar,
+        uploaded: Stamp(number),
+        bytes: 1,
+    };
+    let max = BINARY_VERSIONS_MAX as u64;
+    let mut binary = BinaryRecord::default();
+    for number in 0..max {
+        binary.versions.insert(0, version(number));
+        binary.set_uploader("ann");
+    }
+    let mut site = Site::default();
+    site.write(&transaction().create(layout().binary("full"), encode(&binary)));
+    let upload = |name: &str| Edit::upload_binary(name.into(), version(max));
+    assert_eq!(site.apply("ann", own(max), upload("other")), Err(max));
+    assert_eq!(site.apply("ann", own(max), upload("full")), Ok(()));
+}
+
+#[test]
+fn q9_a_refusal_says_whether_a_stopping_context_will_make_room() {
+    let account = Account {
+        user: "ann".into(),
+        quotas: vec![Quota::of_user("ann", [(Resource::Contexts, 1)].into())],
+    };
+    let call = json!({"id": "b", "user": "ann", "route": "", "deadline_ms": 1, "progress": {"state": "open"},
+        "operation": {"operation": "create-context", "name": "b", "settings": "", "adhoc": false}});
+    let creation = transaction().create(layout().call(&CallId::new("b")), encode(&call));
+    for (state, relief) in [("RUNNING", None), ("STOPPING", Some(Relief::ContextsEnd))] {
+        let mut site = Site::default();
+        let context = json!({"id": "a", "name": "a", "settings": "{}", "adhoc": false,
+            "user": "ann", "state": state, "started": 1});
+        site.write(&transaction().create(layout().context(&ContextId::new("a")), encode(&context)));
+        let mut admission = Admission::of(&layout(), &account, site.generation, &creation).unwrap();
+        let verdict =
+            (0..10).find_map(|_| admission.see(&site.store.read(&admission.query(), site.now)));
+        let Some(Verdict::Exceeded(exceeded)) = verdict else {
+            panic!("{verdict:?}");
+        };
+        assert_eq!(exceeded.relief, relief);
+    }
+}
+
+#[test]
+fn q4_the_usage_of_a_role_includes_a_caller_who_is_not_recorded_yet() {
+    let mut site = Site::default();
+    site.upload("ann", None, 5).unwrap();
+    site.upload("bob", None, 2).unwrap();
+    let role = role(&["bob"], None).unwrap();
+    let mut survey = UsageSurvey::new(&layout(), std::slice::from_ref(&role));
+    let mut step = survey.next(Time::ZERO, Reply::Resumed);
+    while let Step::Read(query) = &step {
+        let found = ReadOutcome::Snapshot(site.store.read(query, site.now));
+        step = survey.next(Time::ZERO, Reply::Read(found));
+    }
+    let Step::Done(Ok(usage)) = step else {
+        panic!("{step:?}");
+    };
+    assert_eq!(
+        [None, Some("ann")].map(|caller| usage.of(&role, caller)[&Resource::Bytes]),
+        [2, 7]
+    );
 }

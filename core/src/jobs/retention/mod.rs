@@ -7,6 +7,8 @@
 mod references;
 mod reports;
 mod sweep;
+#[cfg(test)]
+mod tests;
 
 pub use references::class_path_objects;
 pub use reports::ReportCleanup;

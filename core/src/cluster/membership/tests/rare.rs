@@ -99,3 +99,35 @@ fn former_incarnations_of_a_joiner_stay_removed_beyond_the_limit_of_tombstones()
         }
     }
 }
+
+#[test]
+fn a_server_never_reports_itself_unreachable() {
+    let mut cluster = Cluster::of(2);
+    assert!(!cluster.at(&id(1)).observe(&id(1), false));
+    assert!(cluster.at(&id(1)).unreachable().is_empty());
+}
+
+#[test]
+fn a_state_is_dropped_if_the_merge_would_have_too_many_members() {
+    for generation in [5, 6] {
+        let mut cluster = Cluster::of(2);
+        cluster
+            .at(&id(2))
+            .adopt(&roster(generation, &[id(1), id(2)]));
+        for port in 100..140 {
+            cluster.at(&id(1)).add_joining(&id(port), "1");
+            cluster.at(&id(2)).add_joining(&id(port + 100), "1");
+        }
+        cluster.send(&id(2), &id(1));
+        assert_eq!(cluster.at(&id(1)).members().len(), 42);
+    }
+}
+
+#[test]
+fn members_that_differ_only_in_their_version_are_not_equal() {
+    let member =
+        |version: &str| Membership::new(id(1), version.to_owned()).members()[&id(1)].clone();
+    for (left, right) in [("", ""), ("", "1"), ("1", ""), ("1", "1"), ("1", "2")] {
+        assert_eq!(member(left) == member(right), left == right);
+    }
+}

@@ -169,3 +169,35 @@ fn a_deletion_in_doubt_leaves_the_next_upload() {
     .unwrap();
     assert!(store.get(&layout().binary("b")).is_some());
 }
+
+#[test]
+fn a_failed_read_is_repeated_until_the_timeout() {
+    let mut change = Change::new(
+        layout(),
+        upload("a"),
+        TransactionId("t".into()),
+        Duration::from_secs(1),
+    );
+    let mut fail_at = |millis| {
+        let now = Time::from_millis(millis);
+        assert!(matches!(change.next(now, Reply::Resumed), Step::Read(_)));
+        let reason = "down".to_owned();
+        change.next(now, Reply::Read(ReadOutcome::Failed { reason }))
+    };
+    assert!(matches!(fail_at(0), Step::Wait(_)));
+    assert_eq!(
+        fail_at(1_000),
+        Step::Done(Err(ChangeError::Unreadable("down".into())))
+    );
+}
+
+#[test]
+fn only_the_deletion_that_may_have_removed_an_application_file_succeeds() {
+    let mut store = StoreModel::new();
+    let add = Edit::add_application_file("u".into(), "hash".into(), 1);
+    run(&mut store, add, None).unwrap();
+    let delete = || Edit::delete_application_file("u".into(), "hash".into());
+    let committed: Doubt<'_> = &|store, first| drop(store.commit(first, Stamp(1)));
+    run(&mut store, delete(), Some(committed)).unwrap();
+    assert_eq!(run(&mut store, delete(), None), Err(ChangeError::NotFound));
+}

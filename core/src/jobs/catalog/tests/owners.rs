@@ -271,3 +271,40 @@ fn the_owner_of_an_ended_context_is_kept_as_long_as_its_history() {
     assert!(store.get(&layout().context_grants(&old)).is_none());
     assert!(store.get(&layout().context_grants(&second)).is_some());
 }
+
+#[test]
+fn a_damaged_binary_is_deleted_only_by_a_user_who_may_delete_every_binary() {
+    for (user, policy, may) in [
+        ("bob", Shared, true),
+        ("bob", Protected, false),
+        ("admin", Private, true),
+    ] {
+        let mut store = StoreModel::new();
+        let key = layout().binary("b");
+        store.commit(&transaction().create(key.clone(), "{".into()), Stamp(1));
+        let requester = Requester::new(Box::new(User(user)), policy);
+        let outcome = run(
+            &mut store,
+            Edit::delete_binary_as("b".into(), requester),
+            None,
+        );
+        assert_eq!(outcome.is_ok(), may, "{outcome:?}");
+        assert_eq!(store.get(&key).is_none(), may);
+    }
+}
+
+#[test]
+fn a_data_file_is_deleted_only_by_its_owner_or_an_administrator() {
+    for (user, refusal) in [
+        ("u", None),
+        ("admin", None),
+        ("bob", Some(ChangeError::NotOwner)),
+    ] {
+        let mut store = StoreModel::new();
+        run(&mut store, add("own"), None).unwrap();
+        let deletion =
+            Edit::delete_data_files(data_files(&store)).of_own_files(Box::new(User(user)));
+        assert_eq!(run(&mut store, deletion, None).err(), refusal);
+        assert_eq!(data_files(&store).is_empty(), refusal.is_none());
+    }
+}

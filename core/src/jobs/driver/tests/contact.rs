@@ -329,3 +329,17 @@ fn a_refusal_by_a_dialled_server_is_said_once_until_it_changes_or_was_over() {
     let said = said.map(|why| format!("10.0.0.1:1 refused this driver: {why}"));
     assert_eq!(world.warnings(), said);
 }
+
+#[test]
+fn a_driver_of_a_full_cluster_learns_of_a_replaced_member() {
+    let mut config = Config::new(Vec::new());
+    config.limits.members_max = 2;
+    let mut world = World::with(&context(), config);
+    world.run();
+    for port in [1, 2] {
+        world.link(port);
+        world.server_names(port, &[1, 2]);
+    }
+    world.server_names(1, &[1, 3]);
+    assert!(world.dials.last().unwrap().contains(&server(3).address));
+}

@@ -352,3 +352,33 @@ fn a_driver_says_that_it_has_ended_only_after_a_job_that_it_was_not_told_of() {
     world.release();
     assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
 }
+
+#[test]
+fn a_second_report_of_the_engines_exit_does_not_delay_the_end() {
+    let [once, twice] = [1, 2].map(|reports| {
+        let mut world = World::ready(&context());
+        world.slow_reads = true;
+        (0..reports).for_each(|_| world.engine_ended(false));
+        world.release();
+        assert!(world.stop.is_some());
+        (world.listings, world.life())
+    });
+    assert_eq!(once, twice);
+}
+
+#[test]
+fn a_job_whose_engine_dies_during_its_validation_fails_and_is_not_refused() {
+    let mut world = World::ready(&context());
+    world.submit(&job(1));
+    world.engine_ended(false);
+    assert_eq!(world.done(1).unwrap().state, JobState::Error);
+}
+
+#[test]
+fn unreadable_settings_are_logged() {
+    let world = World::ready(&ContextRecord {
+        settings: "{".into(),
+        ..context()
+    });
+    assert!(world.warnings().concat().contains("are not a JSON object"));
+}

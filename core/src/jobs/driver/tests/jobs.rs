@@ -3,9 +3,13 @@
 use super::world::{Answers, World, context, context_id, job, job_id, server};
 use crate::identity::{JobId, hour_of};
 use crate::input::{EffectReport, Input};
+use crate::jobs::driver::Phase;
+use crate::jobs::driver::slots::WAITING_MAX;
 use crate::output::Effect;
 use crate::records::job::{JobContextRecord, JobError, JobRefusal, JobState, Payload};
 use crate::records::long_lived::{LIFE_HOURS, LongLivedRecord};
+use crate::records::spare::Spare;
+use crate::store::transaction::Change;
 use crate::wire::Message;
 use std::time::Duration;
 
@@ -416,4 +420,71 @@ fn b1_a_kill_that_is_taken_for_an_echo_is_a_second_late() {
     world.kill(1);
     world.pass(Duration::from_secs(1));
     assert!(world.effects.contains(&Effect::KillJob { job: job_id(1) }));
+}
+
+#[test]
+fn a_running_job_beyond_the_first_page_is_not_taken_for_missing() {
+    let [one_page, two_pages] = [0, 130].map(|refused| {
+        let mut world = World::ready(&context());
+        world.submit(&job(500));
+        world.running(500);
+        for mut job in (0..refused).map(job) {
+            job.state = JobState::Refused {
+                refusal: JobRefusal::WrongType,
+            };
+            world.submit(&job);
+        }
+        let reads_by_name = world.reads - world.listings;
+        world.tell(Input::StoreChanged(Change::Everything));
+        world.reads - world.listings - reads_by_name
+    });
+    assert_eq!(one_page, two_pages);
+}
+
+#[test]
+fn one_read_adds_no_more_waiting_jobs_than_the_limit() {
+    let mut world = World::launched(&context());
+    world.watched = false;
+    (0..100).for_each(|number| world.submit(&job(number)));
+    world.tell(Input::StoreChanged(Change::Everything));
+    let Phase::Owning(attempt) = &world.driver.phase else {
+        panic!("it has not taken its context");
+    };
+    assert_eq!(attempt.jobs.waiting(), WAITING_MAX);
+}
+
+#[test]
+fn a_long_stack_keeps_its_tail() {
+    let mut world = World::ready(&context());
+    world.submit(&job(1));
+    let mut error = JobError::new("E", "failed");
+    error.stack = "é".repeat(10_000) + "cause";
+    world.report(EffectReport::JobFailed {
+        job: job_id(1),
+        error,
+    });
+    let stack = world.done(1).unwrap().error.unwrap().stack;
+    assert_eq!(stack.len(), 16 * 1024 - 1);
+    assert!(stack.ends_with("cause"));
+}
+
+#[test]
+fn a_spare_gives_its_engine_the_settings_of_its_owner_once() {
+    let mut spare = context();
+    spare.set_spare(&Spare {
+        pool: "p".into(),
+        fit: "f".into(),
+    });
+    let mut world = World::ready(&spare);
+    let mut owned = context();
+    owned.settings = r#"{"a":1}"#.into();
+    world.change_context(|context| context.clone_from(&owned));
+    world.submit(&job(1));
+    assert_eq!(
+        world.count(&Effect::Adopt {
+            context: owned.into()
+        }),
+        1
+    );
+    assert!(!world.life().is_unclaimed());
 }

@@ -1,9 +1,11 @@
 //! A driver under a restart policy (E7, E12, J6).
 
-use super::world::{World, context, job};
+use super::world::{Answers, World, context, job};
+use crate::input::EffectReport;
+use crate::jobs::driver::restart::ENGINE_ENDED;
 use crate::output::{Effect, StopReason};
 use crate::records::context::{ContextRecord, ContextState, DriverPhase};
-use crate::records::job::{JobRecord, JobState};
+use crate::records::job::{JobError, JobRecord, JobState};
 use crate::records::restart::{RestartPolicy, RestartWhen};
 use crate::time::Time;
 use std::time::Duration;
@@ -85,4 +87,36 @@ fn a_job_that_an_older_driver_ran_starts_as_its_second_attempt() {
     assert_eq!(world.open(1).unwrap().attempt(), Some(2));
     assert_eq!(world.started(), [job(1).id]);
     assert_eq!(world.done(2).unwrap().state, JobState::Error);
+}
+
+#[test]
+fn a_job_that_dies_with_its_engine_is_left_to_the_next_attempt_unless_it_is_synchronous() {
+    for sync in [false, true] {
+        let mut world = World::ready(&supervised(ContextState::Running));
+        world.submit(&JobRecord { sync, ..job(1) });
+        world.running(1);
+        world.report(EffectReport::JobFailed {
+            job: job(1).id,
+            error: JobError::new(ENGINE_ENDED, "died"),
+        });
+        assert_eq!(world.done(1).is_some(), sync);
+        world.engine_ended(false);
+        assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
+        assert_eq!(
+            world.done(1).map(|job| job.state),
+            sync.then_some(JobState::Error)
+        );
+    }
+}
+
+#[test]
+fn an_attempt_ends_only_when_its_results_are_known_to_be_stored() {
+    let mut world = World::ready(&supervised(ContextState::Running));
+    world.submit(&job(1));
+    world.answers = Answers::Held;
+    world.finish(1, "42");
+    world.engine_ended(false);
+    assert!(matches!(world.life().phase, DriverPhase::Ready { .. }));
+    world.release();
+    assert!(matches!(world.life().phase, DriverPhase::Ended { .. }));
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::jobs::relay::evidence::OWNERSHIP_HOLDS;
 use crate::records::data::DataRecord;
+use crate::records::grants::{Grantee, Right};
 use crate::records::job::{BinaryType, ClassPathEntry, Payload};
 use crate::records::orphans::settings_object;
 use crate::records::reports::Segment;
@@ -171,4 +172,23 @@ fn a_damaged_record_of_a_file_shows_only_that_it_exists() {
             .contains("data-1")
     );
     assert_eq!(site.allows(Get, &object("data-1")), None);
+}
+
+#[test]
+fn a_private_file_is_open_only_by_a_grant_to_use_it() {
+    for (user, right, gets) in [
+        ("ann", Right::Use, true),
+        ("ann", Right::See, false),
+        ("eve", Right::Use, false),
+    ] {
+        let mut file = DataRecord::new(FILE.into(), object("data-1"), 1, "bob".into());
+        let mut grants = file.grants();
+        grants
+            .set(&Grantee::User(user.into()), Some(right))
+            .unwrap();
+        file.set_grants(&grants);
+        let mut site = Site::new();
+        site.set(layout().data_file(FILE).unwrap(), &file);
+        assert_eq!(site.allows(Get, &file.object).is_some(), gets);
+    }
 }

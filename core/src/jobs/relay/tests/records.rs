@@ -409,3 +409,33 @@ fn an_attempt_sends_only_its_own_heartbeats() {
         assert!(!attempt(OWN).may_send(&message), "{message:?}");
     }
 }
+
+#[test]
+fn the_end_of_a_job_may_drop_its_configuration_but_not_replace_it() {
+    let configured = |record, text: &str| with(record, "config", Payload::Inline(text.into()));
+    let mut site = Site::new();
+    site.store
+        .commit(&transaction().delete_any(job_key(OWN)), STAMP);
+    site.set(job_key(OWN), &configured(json!(job(OWN)), r#"{"a":1}"#));
+    site.denies(
+        put_job(&configured(json!(job(OWN)), "{}"), 0),
+        "was submitted",
+    );
+    site.denies(
+        end_job(&configured(finished(), r#"{"a":2}"#)),
+        "was submitted",
+    );
+    site.commits(end_job(&configured(finished(), "{}")));
+}
+
+#[test]
+fn a_job_does_not_start_in_the_future() {
+    let started_in = |hours| {
+        let mut job = job(OWN);
+        job.set_start(1, STAMP.after(HOUR * hours));
+        put_job(&job, 0)
+    };
+    let mut site = Site::new();
+    site.denies(started_in(25), "future");
+    site.commits(started_in(24));
+}

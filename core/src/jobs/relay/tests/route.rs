@@ -112,3 +112,16 @@ fn a_server_that_reads_but_does_not_commit_is_left() {
         assert_eq!(route.server().is_some(), stays, "{millis}");
     }
 }
+
+#[test]
+fn a_driver_moves_to_a_member_that_confirms_its_heartbeats() {
+    let members = [1, 2, 3, 4].map(server);
+    for driver in (0..10).map(Incarnation) {
+        let mut route = Route::new(driver, &Times::default(), &members, &[], Time::ZERO);
+        let (link, other) = connect(&mut route);
+        route.confirmed(Time::ZERO, &other);
+        route.closed(Time::ZERO, link, "reset");
+        route.step(route.deadline().unwrap());
+        assert_eq!(dialled(&mut route).1, other);
+    }
+}

@@ -1,0 +1,70 @@
+//! The progress of the deleting tasks. The simulator checks what they may delete.
+
+use super::*;
+use crate::identity::ClusterId;
+use crate::jobs::task::{Reply, Step, Task};
+use crate::records::layout::Layout;
+use crate::store::model::StoreModel;
+use crate::store::transaction::{ReadOutcome, Transaction, TransactionId};
+use crate::time::{Stamp, Time};
+
+fn layout() -> Layout {
+    Layout::new(&ClusterId::new("one"))
+}
+
+#[test]
+fn one_cleanup_deletes_all_orphaned_reports_of_its_folder() {
+    let id = TransactionId("t".into());
+    let keys = [layout().log("job-07"), layout().summary("job-07")];
+    let mut store = StoreModel::new();
+    for key in keys {
+        store.commit(
+            &Transaction::new(id.clone()).create(key, "{}".into()),
+            Stamp(1),
+        );
+    }
+    let mut cleanup = ReportCleanup::new(layout(), 7, Duration::ZERO, id);
+    let mut reply = Reply::Resumed;
+    let end = loop {
+        reply = match cleanup.next(Time::ZERO, reply) {
+            Step::Read(query) => Reply::Read(ReadOutcome::Snapshot(store.read(&query, Stamp(2)))),
+            Step::Commit(deletion) => Reply::Committed(store.commit(&deletion, Stamp(2)).0),
+            other => break other,
+        };
+    };
+    assert_eq!(end, Step::Done(Ok(2)));
+    assert_eq!(store.records().count(), 0);
+}
+
+#[test]
+fn a_sweep_continues_after_its_last_round_unless_it_lost_the_singleton() {
+    let policy = SweepPolicy {
+        round_objects: 0,
+        ..SweepPolicy::default()
+    };
+    let begin_round = |sweep: &mut Sweep, is_holder| {
+        assert!(matches!(
+            sweep.next(Time::ZERO, Reply::Resumed),
+            Step::Wait(_)
+        ));
+        sweep.next(Time::ZERO, Reply::Resumed);
+        sweep.next(
+            Time::ZERO,
+            Reply::Response(StorageResponse::IsHolder(is_holder)),
+        )
+    };
+    let list = |cursor| Step::Request(StorageRequest::List(cursor));
+    let mut sweep = Sweep::new(layout(), policy);
+    begin_round(&mut sweep, true);
+    let page = StorageResponse::Page(Vec::new(), Some("m".into()));
+    assert_eq!(
+        sweep.next(Time::ZERO, Reply::Response(page)),
+        Step::Done(Ok(0))
+    );
+    assert_eq!(
+        begin_round(&mut sweep.clone(), true),
+        list(Some("m".into()))
+    );
+    begin_round(&mut sweep, false);
+    assert_eq!(begin_round(&mut sweep, true), list(None));
+}

@@ -1,0 +1,154 @@
+//! How the holder places, checks and ends the attempts of a context (rules E3, E8, E10, E13, P2).
+
+use super::fixtures::{call_id, context_id, creation, deletion, driver, job_key};
+use super::world::{World, layout, ms, s, secs};
+use crate::identity::Identity;
+use crate::input::{Command, Input, NewCall, RequestId, Verdict};
+use crate::output::Effect;
+use crate::records::call::{CallOperation, Origin};
+use crate::records::context::{ContextState, LifeRecord};
+use crate::records::job::JobState;
+use crate::records::restart::{Lease, RestartPolicy, RestartWhen};
+use crate::records::spare::{FIT_SETTING, Spare};
+use crate::wire::{Message, Placement};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+fn creation_with(settings: &Value) -> CallOperation {
+    CallOperation::CreateContext {
+        name: "etl".into(),
+        settings: settings.to_string(),
+        adhoc: false,
+    }
+}
+
+fn change_life(world: &mut World, change: impl FnOnce(&mut LifeRecord)) {
+    let key = layout().life(&context_id(1));
+    let mut life = world.get(&key).unwrap().value;
+    change(&mut life);
+    world.puts(key, &life);
+}
+
+/// The holder of three members, and a context with a restart policy that this server has launched.
+fn launched_by(server: &Identity) -> World {
+    let mut world = World::member(1, &[1, 2, 3], 1).runs_context();
+    let policy = RestartPolicy::new(RestartWhen::OnFailure);
+    let mut context = world.context(1).unwrap();
+    context.settings = json!({ RestartPolicy::SETTING: policy }).to_string();
+    context.set_server(&server.address.to_string());
+    world.puts(layout().context(&context.id), &context);
+    change_life(&mut world, |life| {
+        life.set_lease(&Lease::new(driver().incarnation, &policy));
+    });
+    world
+}
+
+#[test]
+fn m1_a_driver_in_cluster_mode_is_placed_on_no_server() {
+    for (mode, is_placed) in [("client", true), ("cluster", false)] {
+        let mut world = World::holder();
+        let settings = json!({"doyen.placement": "spread", "spark.submit.deployMode": mode});
+        world.asks(1, creation_with(&settings));
+        assert_eq!(world.context(1).unwrap().server().is_some(), is_placed);
+    }
+}
+
+#[test]
+fn e3_a_new_owner_without_a_connection_is_checked_at_once() {
+    let mut world = World::holder();
+    world.asks(1, creation("etl"));
+    world.forget();
+    world.driver_takes(1);
+    assert!(matches!(
+        world.effects[..],
+        [Effect::Verify { owner: Some(_), .. }]
+    ));
+}
+
+#[test]
+fn e10_a_driver_is_checked_through_its_server_or_through_all_if_that_is_gone() {
+    for (server, expected) in [(s(2), vec![s(2)]), (s(9), vec![s(2), s(3)])] {
+        let mut world = launched_by(&server);
+        world.driver_is_gone();
+        world.pass(secs(6));
+        let checks = world
+            .sent
+            .into_iter()
+            .filter(|(_, message)| matches!(message, Message::Placement(_)));
+        let asked: BTreeSet<_> = checks.map(|(to, _)| to).collect();
+        assert_eq!(Vec::from_iter(asked), expected);
+    }
+}
+
+#[test]
+fn e8_a_restart_waits_for_the_kill_of_a_lost_driver_only_if_its_server_is_reachable() {
+    for (server, waits) in [(s(2), true), (s(9), false)] {
+        let mut world = launched_by(&server);
+        world.pass(secs(60) + Lease::MARGIN + secs(2));
+        assert_eq!(world.context(1).unwrap().state, ContextState::Restarting);
+        assert_eq!(world.launches().is_empty(), waits);
+        let dead = Placement::Dead {
+            context: context_id(1),
+            driver: driver().incarnation,
+            last_output: String::new(),
+        };
+        world.says(&s(2), Message::Placement(Box::new(dead)));
+        world.pass(ms(100));
+        assert_eq!(world.launches().len(), 1);
+    }
+}
+
+#[test]
+fn e13_only_a_forced_deletion_ends_a_context_without_its_driver() {
+    for (origin, ends) in [(Origin::Deletion, false), (Origin::ForcedDeletion, true)] {
+        let mut world = World::with_context();
+        let call = NewCall {
+            id: call_id(2),
+            user: "u".into(),
+            route: origin.route().into(),
+            key: None,
+            operation: deletion("etl"),
+            wait: secs(30),
+        };
+        world.tell(Input::Command(Command::Call {
+            request: RequestId(2),
+            call: call.into(),
+        }));
+        assert_eq!(world.ended(1).is_some(), ends);
+    }
+}
+
+#[test]
+fn w6_the_jobs_of_a_dead_driver_end_sixteen_at_a_time() {
+    let mut world = World::with_context();
+    (0..20).for_each(|n| world.puts_job(n, JobState::Running));
+    world.hold(job_key(19));
+    world.driver_is_gone();
+    world.verified(1, Verdict::Dead);
+    assert_eq!((0..20).filter_map(|n| world.done_job(n)).count(), 16);
+}
+
+#[test]
+fn p2_a_ready_spare_is_handed_out_unless_its_end_is_being_written() {
+    for is_dead in [false, true] {
+        let mut world = World::holder();
+        world.asks(1, creation("slot"));
+        let mut spare = world.context(1).unwrap();
+        spare.set_spare(&Spare {
+            pool: "p".into(),
+            fit: "f".into(),
+        });
+        world.puts(layout().context(&spare.id), &spare);
+        world.driver_takes(1);
+        change_life(&mut world, |life| life.set_unclaimed(true));
+        world.driver_is_linked(1);
+        world.driver_is_ready(1);
+        if is_dead {
+            world.hold(layout().owner(&spare.id));
+            world.verified(1, Verdict::Dead);
+        }
+        world.asks(2, creation_with(&json!({FIT_SETTING: "f"})));
+        assert_eq!(world.context(1).unwrap().is_spare(), is_dead);
+        assert_eq!(world.context(2).is_some(), is_dead);
+    }
+}
