@@ -121,6 +121,10 @@ impl<T> StoreQueue<T> {
         let priorities = self.sent.iter().map(|sent| (self.priority_of)(&sent.tag));
         let counted = priorities.filter(|priority| *priority != Priority::Immediate);
         assert_eq!(counted.count(), self.window.in_flight());
+        assert!(
+            !self.waiting.contains_key(&Priority::Immediate),
+            "A6: an immediate operation never waits"
+        );
         let is_empty = self.waiting.values().all(VecDeque::is_empty);
         assert!(
             is_empty || self.window.is_full(),

@@ -62,8 +62,16 @@ impl Ledger {
 
     /// Forgets the records that the scan has not found.
     pub(super) fn end_scan(&mut self) {
+        debug_assert_eq!(self.bytes, self.sum(), "O6: the total follows each change");
         self.entries.retain(|_, entry| entry.scan == self.scan);
-        self.bytes = self.entries.values().map(|one| u64::from(one.bytes)).sum();
+        self.bytes = self.sum();
+    }
+
+    fn sum(&self) -> u64 {
+        self.entries
+            .values()
+            .map(|entry| u64::from(entry.bytes))
+            .sum()
     }
 
     pub(super) const fn bytes(&self) -> u64 {

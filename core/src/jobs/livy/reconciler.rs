@@ -349,7 +349,7 @@ impl Task for Reconciler {
     type Outcome = Infallible;
 
     fn next(&mut self, now: Time, reply: Reply<Notifications>) -> Action {
-        match (reply, replace(&mut self.stage, Stage::Idle)) {
+        let action = match (reply, replace(&mut self.stage, Stage::Idle)) {
             (Reply::Response(notifications), _) => {
                 self.notified(now, notifications);
                 self.begin(now)
@@ -357,6 +357,22 @@ impl Task for Reconciler {
             (Reply::Read(outcome), stage) => self.was_read(now, stage, found(outcome)),
             (Reply::Committed(outcome), Stage::Following(id)) => self.committed(now, id, &outcome),
             (Reply::Resumed | Reply::Committed(_), _) => self.idle(now),
+        };
+        #[cfg(debug_assertions)]
+        self.check_invariants();
+        action
+    }
+}
+
+#[cfg(debug_assertions)]
+impl Reconciler {
+    fn check_invariants(&self) {
+        for (key, objects) in self.watchers.iter().take(crate::invariants::SCANNED_MAX) {
+            assert!(!objects.is_empty(), "a watch ends with its last object");
+            for id in objects.iter().take(crate::invariants::SCANNED_MAX) {
+                let followed = self.followed.get(id);
+                assert!(followed.is_some_and(|object| object.watches.contains(key)));
+            }
         }
     }
 }
