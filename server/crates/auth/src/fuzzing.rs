@@ -37,6 +37,8 @@ pub fn shiro_ini(bytes: &[u8]) {
     }
     assert!(shiro.user_names().count() == entries.len() || !warnings.is_empty());
     let commented = text.replace('\n', "\r\n# [users] \\\r; mallory = pw, *\r\n");
+    // Invalid bytes have become zeros. Without a byte order mark, two of them can look like UTF-16.
+    let commented = format!("\u{feff}{commented}");
     let again = Shiro::parse(&decode(commented.as_bytes()), &grants);
     assert!(again.is_ok_and(|again| again.user_names().eq(shiro.user_names())));
 }
