@@ -31,13 +31,16 @@ pub(super) fn run(options: &Options) -> Outcome {
         });
         let failure = match trial {
             Ok(Ok(Verdict::Pass)) => None,
-            Ok(Ok(Verdict::Violation(violation))) => Some(violation.oracle),
-            Ok(Ok(Verdict::Undecided(_))) => Some("undecided"),
-            Ok(Err(_)) | Err(_) => Some("error"),
+            Ok(Ok(Verdict::Violation(violation))) => Some((violation.oracle, violation.what)),
+            Ok(Ok(Verdict::Undecided(why))) => Some(("undecided", why)),
+            Ok(Err(fault)) => Some(("error", fault.to_string())),
+            Err(panic) => Some(("error", panic.to_string())),
         };
+        let (failure, message) = failure.unzip();
         say_json(&json!({
             "seed": seed,
             "failure": failure,
+            "message": message,
             "trace": tracker.trail().hash(),
             "reached": mutation::take_reached(),
         }));

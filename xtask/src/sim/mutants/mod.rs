@@ -67,10 +67,13 @@ impl fmt::Display for Mutant<'_> {
         let change: &str = self.mutation.change.into();
         write!(f, "{file}:{line}: {change} `{code:.100}`: ")?;
         match &self.fate {
-            Fate::Found { seed, by } => write!(f, "found by {by} at seed {seed}"),
+            Fate::Found { seed, by, .. } => write!(f, "found by {by} at seed {seed}"),
             Fate::Survived { reached: 0, .. } => write!(f, "survived, never reached"),
             Fate::Survived { reached, changed } => {
-                write!(f, "survived, reached in {reached} seeds, changed {changed}")
+                write!(
+                    f,
+                    "survived, reached in {reached} seeds, changed {changed} traces"
+                )
             }
         }
     }
@@ -84,7 +87,11 @@ pub(super) async fn run(options: Options) -> Outcome<Verdict> {
     let possible = candidates.len();
     let count = options.sample.get().min(possible);
     let build = workspace.build(candidates, count);
-    let sample = say::step(format!("compile {count} of {possible} mutants"), build).await?;
+    let sample = say::step(
+        format!("compile {count} of {possible} mutants, for several minutes"),
+        build,
+    )
+    .await?;
     let simulator = &workspace.simulator();
     let baseline = baseline(simulator, options.max_seeds, jobs);
     let baseline = &say::step("run the seeds without a mutant", baseline).await?;
@@ -155,8 +162,9 @@ fn select(mut all: Vec<Mutation>, places: &[String]) -> Outcome<Vec<Mutation>> {
     };
     if let Some(place) = (places.iter()).find(|place| !all.iter().any(|it| is_at(it, place))) {
         return Err(trouble(format!(
-            "--only {place}: nothing there is mutated; name a folder, a file or FILE:LINE that \
-             begins with core/src"
+            "--only {place}: nothing there is mutated; name a folder, a .rs file or FILE:LINE as in \
+             core/src/jobs/quota. LINE is where a condition or statement begins. Tests, recordings, \
+             the wire codec and the store's model have no mutants"
         )));
     }
     all.retain(|it| places.is_empty() || places.iter().any(|place| is_at(it, place)));

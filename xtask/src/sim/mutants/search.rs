@@ -20,6 +20,7 @@ pub(super) struct Run {
     pub(super) seed: u64,
     /// An oracle's name, `undecided`, `error` or `crash`.
     pub(super) failure: Option<String>,
+    message: Option<String>,
     /// The hash of its trace.
     trace: u64,
     /// In a run without a mutant, those that would have had an effect.
@@ -30,7 +31,11 @@ pub(super) struct Run {
 #[serde(untagged)]
 pub(super) enum Fate {
     /// The first seed that failed, and how.
-    Found { seed: u64, by: String },
+    Found {
+        seed: u64,
+        by: String,
+        message: Option<String>,
+    },
     /// The numbers of seeds in which it had an effect, and in which that changed the trace.
     Survived { reached: usize, changed: usize },
 }
@@ -76,7 +81,11 @@ pub(super) async fn search(simulator: &Path, mutant: usize, baseline: &[Run]) ->
         let runs = run(simulator, Some(mutant), &seeds).await?;
         for (run, original) in runs.into_iter().zip(batch) {
             if let Some(by) = run.failure {
-                return Ok(Fate::Found { seed: run.seed, by });
+                return Ok(Fate::Found {
+                    seed: run.seed,
+                    by,
+                    message: run.message,
+                });
             }
             changed += usize::from(run.trace != original.trace);
         }
@@ -99,7 +108,7 @@ case $1 in --on=*) on=${1#--on=}; shift;; esac
 for seed; do
     failure=null trace=7 reached=0,1,2,3
     case $on:$seed in
-        *:0|0:2) failure='"no_lost_job"';;
+        *:0|0:2) failure='"no_lost_job","message":"j1 is gone"';;
         :3) reached=;;
         1:1) trace=8;;
         2:2) kill -XCPU $$;;
@@ -117,14 +126,18 @@ done
         std::fs::set_permissions(&simulator, PermissionsExt::from_mode(0o700)).unwrap();
         let baseline = run(&simulator, None, &[0, 1, 2, 3]).await.unwrap();
         let fate = |mutant| search(&simulator, mutant, &baseline);
-        let found = |by: &str| Fate::Found {
+        let found = |by: &str, message: Option<&str>| Fate::Found {
             seed: 2,
             by: by.to_owned(),
+            message: message.map(str::to_owned),
         };
         let survived = |reached, changed| Fate::Survived { reached, changed };
-        assert_eq!(fate(0).await.unwrap(), found("no_lost_job"));
+        assert_eq!(
+            fate(0).await.unwrap(),
+            found("no_lost_job", Some("j1 is gone"))
+        );
         assert_eq!(fate(1).await.unwrap(), survived(2, 1));
-        assert_eq!(fate(2).await.unwrap(), found("crash"));
+        assert_eq!(fate(2).await.unwrap(), found("crash", None));
         assert!(fate(3).await.unwrap_err().to_string().contains("SIGKILL"));
         assert_eq!(fate(4).await.unwrap(), survived(0, 0));
     }
