@@ -5,7 +5,7 @@
 //! | all answers show the same terminal state, error and result | for error and result, the job has not expired |
 //! | a request after an answer with a terminal state gets no earlier state | nothing |
 //! | a request after an acknowledgement finds the job | the history has not expired |
-//! | a finished job has run, and no job has run more often than its `attempt` says | nothing |
+//! | a finished job has run, and no job has run more often than its `attempt` says | for `attempt`, the job has not expired |
 //! | at most one job runs for an idempotency key | the key has not expired |
 //!
 //! It needs only what clients asked and were told, and the runs of jobs. Rules B2, C5, J2, J6.
@@ -159,7 +159,7 @@ impl ConsistentJobStatus {
             ensure!(
                 NAME,
                 at,
-                runs <= job.attempt().unwrap_or(1),
+                job.is_expired() || runs <= job.attempt().unwrap_or(1),
                 "attempts",
                 "job {id} ran {runs} times, but its client was told of {} attempts",
                 job.attempt().unwrap_or(1)
