@@ -38,12 +38,16 @@ pub(super) fn describe(crates: &Crates, snapshot: &str) -> Vec<String> {
             Some((*id, paths.iter().min_by_key(rank)?.clone()))
         })
         .collect();
+    // A snapshot may have no path for a hidden type. Its signatures then name it like a foreign one.
+    let ends_path = |c: char| !c.is_alphanumeric() && !"_:".contains(c);
+    let mentioned: BTreeSet<&str> = snapshot.split(ends_path).collect();
+    let mut names_in_signatures = names.clone();
+    names_in_signatures.retain(|_, path| snapshot.is_empty() || mentioned.contains(path.as_str()));
     let mut lines = BTreeSet::new();
     for (&item, paths) in &paths {
-        let names = &names;
         let writer = Writer {
             crates,
-            names,
+            names: &names_in_signatures,
             item,
         };
         let own = names

@@ -15,6 +15,8 @@ pub mod jobs {
     pub enum State { Running { since: u64 }, Done, }
     pub trait Store { fn put(&self, job: Job); }
     pub fn start(job: &Job) {}
+    #[doc(hidden)] pub mod quota { pub struct Account; pub struct Role; }
+    pub fn charge(to: quota::Account) {}
 }";
 
 fn documented(source: &str) -> TempDir {
@@ -46,6 +48,7 @@ fn a_change_that_breaks_a_program_is_reported() {
         ("id: u64,", "id: u64, pub user: u8", "{ id: u64, user: u8 }"),
         ("id: u64,", "id: u64, user: u8", "Job struct { .. }"),
         ("since: u64", "since: u64, host: u8", "State::Running"),
+        ("quota::Account", "quota::Role", "charge fn(small::Account)"),
         ("Done,", "", "State::Done variant"),
         ("pub limit", "limit", "Queue field limit: usize"),
         ("Clone, Debug", "Debug", "Job impl Clone"),
