@@ -181,7 +181,6 @@ impl Contact {
         let message = Message::DriverBeat {
             sequence: self.sequence,
             context: env.launch.context.clone(),
-            // The name is only displayed, so a long one may be truncated to fit the message.
             context_name: name_in_heartbeat(env.context_name()).to_owned(),
             intent: env.launch.intent,
             owns,
