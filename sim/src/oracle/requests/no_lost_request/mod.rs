@@ -11,7 +11,8 @@
 //! | a job that ended without running is answered with that end (J2) | nothing |
 //! | under a restart policy an asynchronous submission does not time out (J7) | the store answers |
 //! | a server holds no more requests than its limit (C6) | equal settings |
-//! | no "unknown", "expired" or "not ready" (F8) | a quiet period |
+//! | no "not ready" (F8) | a quiet period |
+//! | no "unknown" or "expired" | the same; with quotas on a slow store, the default timeout or more |
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::report::{ensure, or_none};
@@ -19,6 +20,7 @@ use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::describe;
 use crate::trace::seen::{Ended, NodeId, Seen};
+use doyen_core::config::Times;
 use doyen_core::identity::{CallId, ContextId, Incarnation, JobId};
 use doyen_core::input::{Command, Input, NewCall, RequestId};
 use doyen_core::output::{Answer, Output};
@@ -369,7 +371,8 @@ impl NoLostRequest {
         let listed = facts
             .roster()
             .is_some_and(|roster| roster.listed.iter().any(|one| one.incarnation == held.by));
-        let vague = matches!(answer, Answer::Unknown | Answer::Call(CallOutcome::Expired));
+        let vague = matches!(answer, Answer::Unknown | Answer::Call(CallOutcome::Expired))
+            && !may_time_out_at_quota(facts);
         let refused = matches!(answer, Answer::NotReady { .. });
         ensure!(
             NAME,
@@ -382,6 +385,14 @@ impl NoLostRequest {
         );
         Ok(())
     }
+}
+
+/// Requests under one quota are admitted one at a time, with several store operations each (Q1). On a
+/// store of limited capacity, a few of them can outlast a shortened `operation-timeout`.
+fn may_time_out_at_quota(facts: &Facts) -> bool {
+    facts.load.has_quotas
+        && facts.load.promised_rate > 0
+        && facts.times.gateway_hold < Times::default().gateway_hold
 }
 
 /// An outcome is that of the operation's settled record, or of one with the same idempotency key.

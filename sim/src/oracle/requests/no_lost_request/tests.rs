@@ -165,6 +165,25 @@ fn no_outcome_is_unknown_in_a_quiet_period() {
 }
 
 #[test]
+fn only_a_short_timeout_under_quotas_on_a_slow_store_may_pass_in_a_quiet_period() {
+    for (has_quotas, rate, timeout, is_allowed) in [
+        (true, 20, 3, true),
+        (false, 20, 3, false),
+        (true, 0, 3, false),
+        (true, 20, 30, false),
+    ] {
+        let mut history = cluster();
+        history.facts.load.has_quotas = has_quotas;
+        history.facts.load.promised_rate = rate;
+        history.facts.times.gateway_hold = Duration::from_secs(timeout);
+        history.wait(60_000);
+        asks(&mut history);
+        answers(&mut history, Answer::Unknown);
+        assert_eq!(history.verdict().is_ok(), is_allowed);
+    }
+}
+
+#[test]
 fn a_call_in_progress_has_its_context() {
     for (there, good) in [(true, true), (false, false)] {
         let mut history = cluster();
