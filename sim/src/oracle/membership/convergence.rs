@@ -117,7 +117,7 @@ impl Convergence {
         // The latest request gets as much time as those open when the faults ended.
         let idle = calm.map(|calm| calm.min(at.since(facts.asked)));
         let due = idle.is_some_and(|idle| idle > liveness::records_bound(facts))
-            && at.since(facts.progressed) > PROGRESS;
+            && at.since(facts.progressed) > PROGRESS + restart_delay(facts);
         ensure!(
             NAME,
             at,
@@ -166,6 +166,17 @@ impl Convergence {
         let mut servers = views.iter().filter(of_server);
         servers.find_map(|(_, view)| disagrees(view, roster, office.epoch, facts))
     }
+}
+
+/// The longest backoff of a context that is restarting. Queued jobs can stop their context one after
+/// another, long after they were submitted.
+fn restart_delay(facts: &Facts) -> Duration {
+    let contexts = facts.records.contexts.values().map(|one| &one.value);
+    contexts
+        .filter(|one| one.state == ContextState::Restarting)
+        .filter_map(|one| Some(one.restart_policy()?.backoff(one.restarts().consecutive)))
+        .max()
+        .unwrap_or_default()
 }
 
 /// How a server's view differs from the store.
