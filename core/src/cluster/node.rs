@@ -74,7 +74,10 @@ impl<S: Service> Node<S> {
         if self.stopped {
             return;
         }
-        let late = self.due.map_or(Duration::ZERO, |due| now.since(due));
+        // A deadline may be past when it is planned, as that of a request that waited for the store.
+        // No pause began before the last input.
+        let expected = self.due.map(|due| due.max(self.protocol.state.now));
+        let late = expected.map_or(Duration::ZERO, |expected| now.since(expected));
         if late > LATE {
             self.protocol.restart_timers(now, late);
         }
