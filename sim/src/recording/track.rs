@@ -71,8 +71,14 @@ impl Track {
     }
 
     pub(super) fn advance(&mut self, until: Duration) {
+        let last_input = self
+            .step
+            .as_ref()
+            .map(|step| step.clock)
+            .unwrap_or_default();
         let was_interrupted = self.step.take().is_some_and(|step| step.is_interrupted);
-        let due = self.replay.poll_timeout();
+        // As in rule S5, no pause began before the last input.
+        let due = self.replay.poll_timeout().map(|due| due.max(last_input));
         let result = caught(|| self.replay.next_step());
         self.wall = self.replay.wall().min(until);
         self.end = Some(match result {
