@@ -17,7 +17,7 @@ impl Gateway {
             charge.check_invariants();
         }
         for (request, held) in &self.held {
-            // A busy request has no timer, so only an outcome can move it on.
+            // Only an outcome moves a busy request on.
             assert_eq!(self.operations_of(node, *request), usize::from(held.busy));
             held.check_invariants();
         }

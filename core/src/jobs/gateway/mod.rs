@@ -90,6 +90,8 @@ struct HeldRequest {
     /// The size of the settings of the context that it creates, if any.
     settings_bytes: usize,
     deadline: Time,
+    /// When its client gets `unknown` if a store operation is still outstanding.
+    cutoff: Time,
     /// When it arrived, while it is a job that its driver has neither acknowledged nor refused.
     unacknowledged_since: Option<Time>,
     /// The records that it reads again when they change.
@@ -102,6 +104,13 @@ struct HeldRequest {
     dirty: bool,
     look_at: Time,
     pause: Duration,
+}
+
+impl HeldRequest {
+    /// Its cutoff, while a client waits for its store operation.
+    fn pending_cutoff(&self) -> Option<Time> {
+        (self.busy && !self.abandoned).then_some(self.cutoff)
+    }
 }
 
 /// The requests that this server holds.
@@ -169,6 +178,7 @@ impl Gateway {
             asked,
             settings_bytes,
             deadline: node.now().after(wait),
+            cutoff: cutoff_after(node, node.now().after(wait)),
             watches: Query::default(),
             busy: false,
             wrote: false,
@@ -267,14 +277,31 @@ impl Gateway {
                 self.go_on(node, request);
             }
         }
+        self.cut_off(node);
         self.pass_turns(node);
         #[cfg(debug_assertions)]
         self.check_invariants(node);
     }
 
+    /// C4: answers the requests whose store operations have outlasted their cutoff.
+    fn cut_off(&mut self, node: &mut NodeHandle<'_>) {
+        let now = node.now();
+        let late: Vec<_> = (self.held.iter())
+            .filter(|(_, held)| held.pending_cutoff().is_some_and(|cutoff| now >= cutoff))
+            .map(|(request, _)| *request)
+            .collect();
+        for request in late {
+            answer(node, request, Answer::Unknown);
+            self.abandon(request);
+        }
+    }
+
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let waiting = self.held.values().filter(|held| !held.busy);
-        waiting.map(|held| held.look_at.min(held.deadline)).min()
+        let timer = |held: &HeldRequest| match held.busy {
+            true => held.pending_cutoff(),
+            false => Some(held.look_at.min(held.deadline)),
+        };
+        self.held.values().filter_map(timer).min()
     }
 
     pub(crate) fn committed(
@@ -371,6 +398,10 @@ impl Gateway {
         // The remaining work has a short timeout: enough for one read and one commit.
         let bound = node.times().store_call.saturating_mul(2);
         held.deadline = node.now().after(bound);
+        if node.now() >= held.cutoff {
+            // This process was paused, and the store may well give a definite answer.
+            held.cutoff = cutoff_after(node, node.now());
+        }
         self.carry_out(node, request, held, next);
     }
 
@@ -387,6 +418,7 @@ impl Gateway {
             && let Some(deadline) = job.next_deadline(node.now())
         {
             held.deadline = deadline;
+            held.cutoff = cutoff_after(node, deadline);
         }
         self.note_pickup(node, &mut held, &next);
         let mut reads = false;
@@ -439,6 +471,11 @@ impl Gateway {
             self.read_for(node, request);
         }
     }
+}
+
+/// Settling an overdue request takes four store timeouts at most, unless its operations queue (A6).
+fn cutoff_after(node: &NodeHandle<'_>, deadline: Time) -> Time {
+    deadline.after(node.times().store_call.saturating_mul(5))
 }
 
 fn answer(node: &mut NodeHandle<'_>, request: RequestId, answer: Answer) {
