@@ -286,6 +286,10 @@ impl JobRequest {
     /// Whether a refused job is written again. It is if its context ended, and either that context
     /// or the job belongs to another request.
     fn comes_again(&self, context: &ContextId) -> bool {
+        // J3: that frees the job's id, so a delayed write could recreate it in the old context.
+        if self.in_doubt && self.watched == self.job.id {
+            return false;
+        }
         let ended = [JobRefusal::ContextStopping, JobRefusal::ContextGone];
         let refusal = self.refusal.as_ref();
         let is_others = self.creation.is_some() && self.watched != self.job.id;
