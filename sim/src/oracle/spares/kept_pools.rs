@@ -2,7 +2,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a spare that no pool of the holder wants is stopped within [`STOPPED_WITHIN`] | no fault in that time |
+//! | a spare that no pool of the holder wants is stopped within [`STOPPED_WITHIN`] | a live holder; no fault in that time |
 //! | a spare that fails is not started again in a loop | nothing |
 //! | every pool is full in the end, unless the limit of contexts is reached | the faults end |
 //!
@@ -112,7 +112,10 @@ impl KeptPools {
             .flat_map(|pool| slot_names(&pool.name, pool.size).map(|name| (name, &*pool.fit)))
             .collect();
         let span = STOPPED_WITHIN.saturating_add(liveness::membership_bound(facts));
-        let had_time = at.since(singleton.at) > span && facts.calm_for(span) && !facts.mixed;
+        // The record names a dead holder for as long as no server runs.
+        let holder_lives = facts.life(holder).is_some_and(|life| life.lives());
+        let had_time =
+            holder_lives && at.since(singleton.at) > span && facts.calm_for(span) && !facts.mixed;
         self.awaited = None;
         for (id, stored) in &records.contexts {
             let (context, Some(spare)) = (&stored.value, stored.value.spare()) else {
