@@ -30,7 +30,13 @@ pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Opt
         return None;
     }
     let recent = facts.envelope.troubles().iter();
-    let recent = recent.filter(|trouble| trouble.until.is_none_or(|end| at.since(end) <= span));
+    let recent = recent.filter(|trouble| {
+        // What a slow or lossy link has delayed still blocks its connection after the fault's end.
+        let kind = trouble.index.and_then(|index| facts.faults.get(index));
+        let lingers = matches!(kind, Some(FaultKind::Link { .. }));
+        let within = if lingers { settled } else { span };
+        trouble.until.is_none_or(|end| at.since(end) <= within)
+    });
     let mut total = BACKOFF;
     for trouble in recent {
         let is_hit = |node| trouble.hits.contains(&node);
