@@ -135,7 +135,11 @@ impl View {
         } else {
             version(&self.lives, &context)
         };
-        wrote.is_some_and(|wrote| known.map_or(was_there, |known| known > wrote.version))
+        wrote.is_some_and(|wrote| match known {
+            Some(known) => known > wrote.version,
+            // Only a record that existed can have been updated.
+            None => was_there || wrote.version > Version(0),
+        })
     }
 
     fn index(&mut self, id: ContextId) {
