@@ -292,7 +292,7 @@ impl Gateway {
             .collect();
         for request in late {
             answer(node, request, Answer::Unknown);
-            self.abandon(request);
+            self.held.remove(&request);
         }
     }
 
