@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | an acknowledged job never disappears before it expires; a refused and withdrawn one never returns | nothing |
 //! | a reported result is stored before its driver records its own end | nothing |
-//! | a reported result is stored within [`STORED`] | a quiet period |
+//! | a reported result is stored within [`STORED`] | a quiet period; a server for a relayed driver |
 //! | every acknowledged job ends | the faults end; see [`liveness`] |
 //!
 //! A job that is stored as refused needs no result for a failure that was reported after its
@@ -383,13 +383,14 @@ impl NoLostJob {
             return Ok(());
         }
         for ((id, _), report) in self.reports.iter().filter(|(_, one)| !one.may_resume) {
-            let lives = facts.at_node(report.node).is_some();
+            let can_store =
+                facts.at_node(report.node).is_some() && facts.sound(report.node, STORED);
             let record = facts.records.jobs.get(id);
             let is_open = record.is_some_and(|job| report.is_missing_from(&job.value));
             ensure!(
                 NAME,
                 at,
-                !(lives && is_open) || at.since(report.at) < STORED,
+                !(can_store && is_open) || at.since(report.at) < STORED,
                 "not stored in time",
                 "the result of job {id} was reported {:.3?} ago and is not stored",
                 at.since(report.at)
