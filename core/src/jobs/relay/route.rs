@@ -153,8 +153,10 @@ impl Route {
         };
         // After a pause of this driver, one confirmation must be the first.
         let previous = last.replace(now).unwrap_or_default();
-        if let State::Using { server, since, .. } = &self.state {
-            let own = self.members.get(server).copied().flatten();
+        // Only members get heartbeats, so the silence of any other server proves nothing.
+        if let State::Using { server, since, .. } = &self.state
+            && let Some(own) = self.members.get(server)
+        {
             let silence = previous.since(own.unwrap_or_default().max(*since));
             if silence >= self.silence_max {
                 self.tried.remove(by);
