@@ -84,7 +84,7 @@ impl Oracle for StatusReporting {
                     }
                 }
                 for (node, view) in *views {
-                    ready(at, *node, view, facts)?;
+                    ready(at, *node, view, views, facts)?;
                 }
             }
             _ => {}
@@ -143,7 +143,13 @@ fn in_time(
 }
 
 /// A server without the store must not attract requests while another could serve them.
-fn ready(at: Time, node: NodeId, view: &ClusterView, facts: &Facts) -> Result<(), Violation> {
+fn ready(
+    at: Time,
+    node: NodeId,
+    view: &ClusterView,
+    views: &[(NodeId, ClusterView)],
+    facts: &Facts,
+) -> Result<(), Violation> {
     let bound = facts.times.vacant_after.saturating_mul(3) + SLACK;
     let age = view.store_age_ms.map(Duration::from_millis);
     let (Some(cluster), Some(age)) = (&facts.records.cluster, age.filter(|age| *age > bound))
@@ -160,9 +166,16 @@ fn ready(at: Time, node: NodeId, view: &ClusterView, facts: &Facts) -> Result<()
     if !(view.ready && is_listed && is_known && all_beat && runs) {
         return Ok(());
     }
+    // After an outage, a store of limited capacity first works off the requests that have queued.
+    let still_waits = |life: &Process| {
+        let theirs = views.iter().find(|(node, _)| *node == life.node);
+        let age = theirs.and_then(|(_, view)| view.store_age_ms);
+        facts.load.promised_rate > 0 && age.is_some_and(|age| Duration::from_millis(age) > bound)
+    };
     let has_store = |life: &&Process| {
         let hits = still | envelope::STORE | envelope::DEATH;
         life.node != node
+            && !still_waits(life)
             && roster.lists(&life.identity)
             && at.since(life.began) > bound
             && facts.envelope.spared(at, bound, hits, life.node)
