@@ -85,7 +85,10 @@ impl FullStartTimeout {
         facts: &Facts,
     ) -> Result<(), Violation> {
         let starts = facts.records.contexts.get(id);
-        let starts = starts.is_some_and(|one| one.value.state == ContextState::Started);
+        // A deposed holder may not know that the attempt has ended. The store refuses its write.
+        let starts = starts.is_some_and(|one| {
+            one.value.state == ContextState::Started && one.value.ending.is_none()
+        });
         let (Some(life), Some(owner)) = (facts.at_node(node), facts.records.owners.get(id)) else {
             return Ok(());
         };
