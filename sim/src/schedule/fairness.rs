@@ -79,6 +79,10 @@ pub fn terms(schedule: &Schedule) -> Vec<Term> {
     let lease = policies.flatten().flatten().map(|one| one.lease()).max();
     let lease = lease.map(|lease| ("lease + margin", lease.saturating_add(Lease::MARGIN)));
     let cleanup = cleanup_bound(schedule.faults.iter().map(|fault| &fault.kind));
+    // A shorter jump expires records too, and they wait for the holder's first clean-up.
+    let expires = |kind: &FaultKind| matches!(kind, FaultKind::StampStep { millis } if u128::try_from(*millis).is_ok_and(|jump| jump > t.cleanup_after.as_millis()));
+    let has_expired = schedule.faults.iter().any(|fault| expires(&fault.kind));
+    let cleanup = cleanup.or(has_expired.then_some(FIRST_CLEANUP));
     let cleanup = cleanup.map(|lasts| ("clean-up of the history", lasts));
     let all = all.into_iter().chain(lease).chain(cleanup);
     all.map(|(name, lasts)| Term { name, lasts }).collect()
@@ -172,4 +176,22 @@ fn slowest(schedule: &Schedule) -> Times {
         settings::take_longer(&mut slowest, times);
     }
     slowest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schedule::format::read;
+
+    #[test]
+    fn a_clock_jump_that_expires_records_leaves_time_for_the_first_cleanup() {
+        let end_after = |millis: i64| {
+            let text =
+                include_str!("../../../tests/corpus/found-rows-deleted-with-their-query.toml");
+            let text = text.replace("14400000", &millis.to_string());
+            end(&read("jump", &text).unwrap()).duration()
+        };
+        assert_eq!(end_after(14_400_000), end_after(1_000) + FIRST_CLEANUP);
+        assert_eq!(end_after(-14_400_000), end_after(1_000));
+    }
 }
