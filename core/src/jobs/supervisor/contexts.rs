@@ -383,6 +383,13 @@ impl Supervisor {
                 encode(&context),
                 records.context.version,
             );
+        // C2: after a lost response, the view may show a context before its accepted creation.
+        let creation = context.creation();
+        if records.context.value.state == ContextState::Started
+            && !self.view.calls.is_accepted(&creation)
+        {
+            transaction = transaction.check_absent(layout.call(&creation));
+        }
         for call in self.accepted_calls(id) {
             if matches!(call.value.operation, CallOperation::CreateContext { .. }) {
                 let outcome = CallOutcome::ContextCreated {
