@@ -383,11 +383,9 @@ impl Supervisor {
                 encode(&context),
                 records.context.version,
             );
-        // C2: after a lost response, the view may show a context before its accepted creation.
-        let creation = context.creation();
-        if records.context.value.state == ContextState::Started
-            && !self.view.calls.is_accepted(&creation)
-        {
+        // C2: after a lost response, the view may still show the creation as open.
+        let (creation, calls) = (context.creation(), &self.view.calls);
+        if calls.get(&creation).is_some() && !calls.is_accepted(&creation) {
             transaction = transaction.check_absent(layout.call(&creation));
         }
         for call in self.accepted_calls(id) {
