@@ -167,10 +167,12 @@ fn ready(
         return Ok(());
     }
     // After an outage, a store of limited capacity first works off the requests that have queued.
+    let may_have_backlog =
+        facts.load.promised_rate > 0 && !facts.envelope.free_of(at, age / 2, envelope::STORE);
     let still_waits = |life: &Process| {
         let theirs = views.iter().find(|(node, _)| *node == life.node);
         let age = theirs.and_then(|(_, view)| view.store_age_ms);
-        facts.load.promised_rate > 0 && age.is_some_and(|age| Duration::from_millis(age) > bound)
+        may_have_backlog && age.is_some_and(|age| Duration::from_millis(age) > bound)
     };
     let has_store = |life: &&Process| {
         let hits = still | envelope::STORE | envelope::DEATH;

@@ -382,9 +382,10 @@ impl NoLostJob {
         if self.reports.is_empty() || !facts.calm_for(STORED) {
             return Ok(());
         }
+        let has_server = facts.servers().any(|one| at.since(one.began) >= STORED);
         for ((id, _), report) in self.reports.iter().filter(|(_, one)| !one.may_resume) {
-            let can_store =
-                facts.at_node(report.node).is_some() && facts.sound(report.node, STORED);
+            let can_store = facts.at_node(report.node).is_some()
+                && (has_server || !facts.relayed.contains(&report.node));
             let record = facts.records.jobs.get(id);
             let is_open = record.is_some_and(|job| report.is_missing_from(&job.value));
             ensure!(
