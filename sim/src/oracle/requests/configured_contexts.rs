@@ -13,7 +13,7 @@ use crate::oracle::support::records::Change;
 use crate::oracle::support::report::ensure;
 use crate::oracle::support::{kinds, liveness};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::seen::{NodeId, Phase, Seen, TaskSeen};
 use doyen_core::jobs::configured::StartOutcome;
 use doyen_core::jobs::reset::ResetMode;
 use doyen_core::records::call::{CallOutcome, CallState};
@@ -36,6 +36,8 @@ struct DueStart {
     name: String,
     has_existed: bool,
     has_hit_limit: bool,
+    /// False if it became due during the final reads, with which the run ends.
+    has_time: bool,
 }
 
 impl Oracle for ConfiguredContexts {
@@ -98,11 +100,11 @@ impl Oracle for ConfiguredContexts {
     }
 
     fn is_settled(&self) -> bool {
-        self.due.is_empty()
+        !self.due.iter().any(|start| start.has_time)
     }
 
     fn waits_for(&self) -> Option<String> {
-        let name = &self.due.first()?.name;
+        let name = &self.due.iter().find(|start| start.has_time)?.name;
         Some(format!("a start of the configured context {name} is due"))
     }
 }
@@ -115,6 +117,7 @@ impl ConfiguredContexts {
             name: name.clone(),
             has_existed: facts.records.names.contains_key(name),
             has_hit_limit: false,
+            has_time: facts.phase.0 != Phase::Final,
         }));
     }
 }
