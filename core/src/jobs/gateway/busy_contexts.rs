@@ -5,7 +5,7 @@
 
 use crate::jobs::contacts::name_in_heartbeat;
 use crate::time::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -18,6 +18,10 @@ const LIMIT_MIN: usize = 8;
 /// Each slot may hold a job that is slow to validate, but slots beyond this count do not make a
 /// driver faster.
 const SLOTS_COUNTED_MAX: usize = 16;
+/// The rounds over which an arriving job's backlog is judged.
+const BACKLOG_ROUNDS: u32 = 2;
+/// A driver with this many acknowledgements in those rounds is steady enough for single rounds.
+const RECENT_MAX: usize = 64;
 
 /// The contexts to which this gateway has recently submitted jobs, by name.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +37,8 @@ pub(super) struct Context {
     /// The start of the current measurement, and the jobs that were acknowledged in it.
     round: (Time, usize),
     last_acknowledged: Time,
+    /// The latest acknowledgements without a gap of [`BACKLOG_ROUNDS`], oldest first.
+    recent: VecDeque<Time>,
     /// When the driver last acknowledged a job, or refused one for lack of slots.
     last_answered: Time,
     /// Until when its last heartbeat shows that the driver is alive.
@@ -65,6 +71,10 @@ fn first_limit(slots: usize) -> usize {
     slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX)
 }
 
+fn is_behind(left: usize, acknowledged: usize, slots: usize) -> bool {
+    left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged)
+}
+
 impl Context {
     /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
@@ -82,6 +92,12 @@ impl Context {
         waiting_since: impl Fn(Time) -> usize,
     ) {
         self.last_answered = now;
+        if now.since(self.last_acknowledged) >= round * BACKLOG_ROUNDS {
+            self.recent.clear();
+        } else if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(now);
         // A silent driver had a fault or was idle, which says nothing about its rate.
         if now.since(std::mem::replace(&mut self.last_acknowledged, now)) >= round {
             self.round = (now, 0);
@@ -92,7 +108,7 @@ impl Context {
         }
         let (began, acknowledged) = std::mem::replace(&mut self.round, (now, 0));
         let left = waiting_since(began);
-        if left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged) {
+        if is_behind(left, acknowledged, slots) {
             // A backlog from a fault drains by itself while few jobs arrive. Refusing them would gain little.
             let arrived = waiting_since(now).saturating_sub(left);
             if 2 * arrived > acknowledged || self.limit(now).is_some() {
@@ -104,6 +120,31 @@ impl Context {
                 // A limit that only grew would keep a standing queue.
                 _ => (*limit - *limit / 5).max(first_limit(slots)),
             };
+        }
+    }
+
+    /// Judges the last rounds when a job arrives, by the `arrivals` of its user's unacknowledged jobs.
+    ///
+    /// On a slow store, seats admit a flood in waves, and the driver serves the gateways in turn.
+    /// A single round then often lacks either arrivals or steady acknowledgements.
+    pub(super) fn check_backlog(
+        &mut self,
+        now: Time,
+        round: Duration,
+        slots: usize,
+        arrivals: impl Iterator<Item = Time> + Clone,
+    ) {
+        let is_old = |at: &Time| now.since(*at) >= round * BACKLOG_ROUNDS;
+        let has_worked =
+            self.recent.front().is_some_and(is_old) && !is_old(&self.last_acknowledged);
+        if !has_worked || self.limit(now).is_some() {
+            return;
+        }
+        let acknowledged = self.recent.len() - self.recent.partition_point(is_old);
+        let left = arrivals.clone().filter(is_old).count();
+        let arrived = arrivals.count() - left;
+        if is_behind(left, acknowledged, slots) && 2 * arrived > acknowledged.max(LIMIT_MIN) {
+            self.limit = Some((first_limit(slots), now));
         }
     }
 
@@ -204,6 +245,28 @@ mod tests {
         }
         let alive = ["etl", "etl-2", &long].map(|name| busy.entry(ms(0), name).alive_until);
         assert_eq!(alive, [ms(5), ms(0), ms(5)]);
+    }
+
+    #[test]
+    fn a_wave_behind_a_backlog_limits_a_driver_that_works_with_short_gaps() {
+        let round = Duration::from_millis(800);
+        for (acknowledgements, left, new, limit) in [
+            ([3_000, 4_000], 13, 5, Some(12)),
+            ([3_000, 4_000], 12, 100, None),
+            ([3_000, 4_000], 100, 4, None),
+            // The driver is silent, or is just back from a fault.
+            ([2_400, 3_400], 100, 100, None),
+            ([2_400, 4_000], 100, 100, None),
+        ] {
+            let mut context = Context::default();
+            for at in acknowledgements {
+                context.acknowledged(ms(at), round, 12, |_| left);
+            }
+            let arrivals = [vec![ms(2_000); left], vec![ms(4_900); new]].concat();
+            context.check_backlog(ms(5_000), round, 12, arrivals.into_iter());
+            let refusal = context.refuse(ms(5_000), || left + new);
+            assert_eq!(refusal, limit, "{acknowledgements:?} {left} {new}");
+        }
     }
 
     #[test]

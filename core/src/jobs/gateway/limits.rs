@@ -39,6 +39,10 @@ impl Gateway {
             };
             let count = || self.held.values().filter(competes).count();
             let context = self.busy_contexts.entry(node.now(), name);
+            let waiting = self.held.values().filter(competes);
+            let arrivals = waiting.filter_map(|held| held.unacknowledged_since);
+            let slots = node.limits().jobs_per_context as usize;
+            context.check_backlog(node.now(), node.times().store_call, slots, arrivals);
             let limit = context.refuse(node.now(), count)?;
             return Some(format!(
                 "{limit} of your jobs wait for this context's driver"
