@@ -141,8 +141,10 @@ impl Context {
             return;
         }
         let acknowledged = self.recent.len() - self.recent.partition_point(is_old);
-        let left = arrivals.clone().filter(is_old).count();
-        let arrived = arrivals.count() - left;
+        // Jobs that were merely in flight when a fault silenced the driver are no backlog.
+        let is_left = |at: &Time| is_old(at) && self.last_acknowledged.since(*at) >= round;
+        let left = arrivals.clone().filter(is_left).count();
+        let arrived = arrivals.filter(|at| !is_old(at)).count();
         if is_behind(left, acknowledged, slots) && 2 * arrived > acknowledged.max(LIMIT_MIN) {
             self.limit = Some((first_limit(slots), now));
         }
@@ -255,6 +257,7 @@ mod tests {
             ([3_000, 4_000], 12, 100, None),
             ([3_000, 4_000], 100, 4, None),
             // The driver is silent, or is just back from a fault.
+            ([3_000, 3_700], 100, 100, None),
             ([2_400, 3_400], 100, 100, None),
             ([2_400, 4_000], 100, 100, None),
         ] {
@@ -262,7 +265,7 @@ mod tests {
             for at in acknowledgements {
                 context.acknowledged(ms(at), round, 12, |_| left);
             }
-            let arrivals = [vec![ms(2_000); left], vec![ms(4_900); new]].concat();
+            let arrivals = [vec![ms(3_000); left], vec![ms(4_900); new]].concat();
             context.check_backlog(ms(5_000), round, 12, arrivals.into_iter());
             let refusal = context.refuse(ms(5_000), || left + new);
             assert_eq!(refusal, limit, "{acknowledgements:?} {left} {new}");
