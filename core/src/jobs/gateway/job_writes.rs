@@ -81,6 +81,19 @@ pub(super) fn withdraw(
     }
 }
 
+/// Deletes the `job-context` record that another request's withdrawal of this job has kept.
+pub(super) fn free_id(
+    node: &mut NodeHandle<'_>,
+    layout: &Layout,
+    context: &ContextId,
+    job: &JobId,
+) -> Transaction {
+    node.transaction()
+        .check_absent(layout.job(context, job))
+        .check_absent(layout.done(job))
+        .delete(layout.job_context(job), Version(0))
+}
+
 /// The answer for a job in a terminal state. A job is acknowledged only if its validation has
 /// passed (J2). One that failed or was killed before is answered with its outcome, even to an
 /// asynchronous client.

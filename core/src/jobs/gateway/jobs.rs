@@ -2,7 +2,7 @@
 //! and answers from it (rules J1 to J3, J7).
 
 use super::adhoc::{Creation, CreationStep};
-use super::job_writes::{hint, over, submission, withdraw};
+use super::job_writes::{free_id, hint, over, submission, withdraw};
 use super::known_contexts::{KnownContext, KnownContexts};
 use super::overdue::{self, Settlement};
 use super::{Contacts, KeyAnswer, Next, read_key, watch};
@@ -379,7 +379,11 @@ impl JobRequest {
                 )
                 && self.comes_again(&context)
             {
-                self.spent = Some(context);
+                let is_first = self.spent.replace(context.clone()).as_ref() != Some(&context);
+                let is_refused = matches!(outcome, CommitOutcome::Refused { .. });
+                if is_first && is_refused && self.watched == self.job.id {
+                    return Next::Withdraw(free_id(node, &layout, &context, &self.job.id));
+                }
                 return self.start_over();
             }
             // W4: the refused job was another request's, and its key is free now. Our own write may
@@ -568,7 +572,8 @@ impl JobRequest {
             JobState::Submitted | JobState::Running => Next::Watch(self.records(layout)),
             JobState::Refused { refusal } => {
                 self.refusal = Some(refusal);
-                let again = self.comes_again(context);
+                // Only a job's own request knows whether a write of it is in doubt.
+                let again = self.comes_again(context) && self.watched == self.job.id;
                 let (job, version) = (&live.value, live.version);
                 Next::Withdraw(withdraw(node, layout, job, version, again))
             }
