@@ -12,6 +12,7 @@ use doyen_core::output::{Answer, Effect, Output, StopReason};
 use doyen_core::process::{ClusterView, Process};
 use doyen_core::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_core::time::Time;
+use doyen_core::wire::Message;
 use doyen_runtime::host::{Decider, HostHandle};
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::simulated::Net;
@@ -39,6 +40,24 @@ pub(super) enum Note {
     Answer(RequestId, Option<Box<Answer>>),
     Stopped(StopReason),
     Panicked(String),
+}
+
+impl Note {
+    /// Whether it plans an event of a driver's route. If it were read late, that event would be
+    /// overdue, and all later notes would get its time.
+    fn concerns_route(&self) -> bool {
+        match self {
+            Self::Input(_, input) => matches!(
+                **input,
+                Input::Message {
+                    message: Message::DriverHeard { .. },
+                    ..
+                }
+            ),
+            Self::Output(output) => matches!(**output, Output::Dial { .. }),
+            _ => false,
+        }
+    }
 }
 
 /// The notes that the main task has not read yet.
@@ -107,8 +126,11 @@ impl Port {
         self.mailbox.urgent.notify_one();
     }
 
-    /// Posts a note that can wait until the main task wakes up anyway.
+    /// Posts a note that can wait until the main task wakes up anyway, unless it plans an event.
     fn log(&self, note: Note) {
+        if note.concerns_route() {
+            self.mailbox.urgent.notify_one();
+        }
         lock(&self.mailbox.notes).push((self.mailbox.now(), self.node, note));
     }
 

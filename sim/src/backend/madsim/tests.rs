@@ -175,3 +175,38 @@ fn a_paused_process_forgets_nothing() {
     assert!(idle_until(10, Some(0)).unwrap() > 0);
     assert!(idle_until(10, Some(5)).is_err());
 }
+
+/// By how much the time of each input of the server lags behind its clock.
+struct Lags(Vec<Duration>);
+
+impl Sink for Lags {
+    fn seen(&mut self, at: Time, seen: &Seen<'_>) {
+        if let Seen::Input {
+            node: NODE, clock, ..
+        } = seen
+        {
+            self.0.push(clock.since(at));
+        }
+    }
+
+    fn is_settled(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn inputs_keep_their_time_beside_a_relayed_driver() {
+    let text = r#"
+format = 1
+rules = 1
+seed = 1
+settings.driver-beat = "1.439s"
+servers = [{ name = "s1", driver-access = "servers" }, { name = "s2", start = "97ms" }]
+workload = [{ at = "1s", of = "s1", ask = "create-context", context = "c1" }]
+phases = { heal = "20s", end = "400s" }
+"#;
+    let mut lags = Lags(Vec::new());
+    super::main_task::run(&format::read("test", text).unwrap(), &mut lags, false).unwrap();
+    let longest = lags.0.into_iter().max().unwrap();
+    assert!(longest < Duration::from_millis(2), "{longest:?}");
+}
