@@ -308,7 +308,7 @@ impl Attempt {
         let adhoc = context.adhoc;
         if is_stopping(context) {
             self.stop(Reason::Asked, env);
-        } else if adhoc && self.jobs.settled {
+        } else if adhoc && self.jobs.has_ended_any() {
             self.stop(Reason::AdhocDone, env);
         } else if let Some(at) = self.idle_at(env)
             && env.now >= at
@@ -335,6 +335,7 @@ impl Attempt {
             env.warn(format!(
                 "the engine did not end within {bound} s of being told to: the keeper will end it"
             ));
+            self.jobs.assume_running();
             self.engine_ended(None, env);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::admit::unexpected;
 use super::env::Env;
-use super::slots::{Jobs, Outcome, Stage, cut};
+use super::slots::{Job, Jobs, Outcome, Stage, cut};
 use crate::config::switch;
 use crate::identity::JobId;
 use crate::planted::planted;
@@ -98,6 +98,23 @@ pub(super) fn stops_on_job_error(settings: &str) -> Result<bool, serde_json::Err
 }
 
 impl Jobs {
+    /// An engine that has not exited may still run the jobs that it validates, so they can no
+    /// longer be refused (J3).
+    pub(super) fn assume_running(&mut self) {
+        for job in self.table.values_mut() {
+            if job.stage == Stage::Started {
+                job.stage = Stage::Running;
+            }
+        }
+    }
+
+    /// Whether an ad-hoc context has had its job. A refusal counts before it is stored: it frees an
+    /// idempotency key, so a repeat's job can arrive before the commit's response does (J3).
+    pub(super) fn has_ended_any(&self) -> bool {
+        let is_refused = |job: &Job| matches!(job.stage, Stage::Refusing(_));
+        self.settled || self.table.values().any(is_refused)
+    }
+
     /// The engine has exited, which ends every job that it had.
     pub(super) fn end_all(&mut self, reason: &Reason, env: &Env) {
         let hands_over = reason.is_restartable(env);

@@ -141,6 +141,23 @@ fn an_adhoc_context_stops_after_its_job_was_refused() {
 }
 
 #[test]
+fn an_adhoc_context_starts_no_job_while_it_stores_a_refusal() {
+    let mut world = World::ready(&adhoc());
+    world.submit(&job(1));
+    world.answers = Answers::Held;
+    world.report(EffectReport::JobRefused {
+        job: job_id(1),
+        refusal: JobRefusal::ClassNotFound,
+    });
+    world.submit(&job(2));
+    world.answers = Answers::AtOnce;
+    world.release();
+    assert_eq!(world.started(), [job_id(1)]);
+    let refusal = JobRefusal::ContextStopping;
+    assert_eq!(world.open(2).unwrap().state, JobState::Refused { refusal });
+}
+
+#[test]
 fn an_adhoc_context_that_gets_no_job_stops_after_its_idle_time() {
     let mut world = World::ready(&adhoc());
     world.pass(Duration::from_secs(59));
@@ -320,6 +337,15 @@ fn an_engine_that_does_not_end_does_not_hold_the_context_for_ever() {
     world.pass(Duration::from_secs(61));
     assert_eq!(world.done(1).unwrap().state, JobState::Error);
     assert_eq!(world.stop, Some(StopReason::DriverDone));
+}
+
+#[test]
+fn a_job_in_an_engine_that_ignores_its_stop_fails_and_is_not_refused() {
+    let mut world = World::ready(&context());
+    world.submit(&job(1));
+    world.change_context(|one| one.state = ContextState::Stopping);
+    world.pass(Duration::from_secs(61));
+    assert_eq!(world.done(1).unwrap().state, JobState::Error);
 }
 
 #[test]
