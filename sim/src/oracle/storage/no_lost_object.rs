@@ -20,6 +20,7 @@ use crate::oracle::support::report::{ensure, or_none};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::crash_point::LEAP;
 use crate::trace::seen::{Seen, TaskSeen, Written};
+use doyen_core::identity::ContextId;
 use doyen_core::time::{Stamp, Time};
 use std::collections::BTreeSet;
 
@@ -127,8 +128,12 @@ impl NoLostObject {
             let named = self.inventory.chosen.iter();
             for (object, requests) in named.filter(|(object, _)| needs(key, stored, object, facts))
             {
+                // A context from a spare does not have the id of its request.
+                let context = facts.records.contexts.get(&ContextId::new(key.name()));
+                let creation = context.map(|context| context.value.creation());
                 let is_its = |id: &str| {
                     key.name().starts_with(id)
+                        || creation.as_ref().is_some_and(|call| call.as_str() == id)
                         || stored.written_by.0.starts_with(id)
                         || object.contains(id)
                 };
