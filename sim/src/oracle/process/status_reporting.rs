@@ -167,12 +167,13 @@ fn ready(
         return Ok(());
     }
     // After an outage, a store of limited capacity first works off the requests that have queued.
-    let may_have_backlog =
-        facts.load.promised_rate > 0 && !facts.envelope.free_of(at, age / 2, envelope::STORE);
+    let may_have_backlog = |outage: Duration| {
+        facts.load.promised_rate > 0 && !facts.envelope.free_of(at, outage / 2, envelope::STORE)
+    };
     let still_waits = |life: &Process| {
         let theirs = views.iter().find(|(node, _)| *node == life.node);
-        let age = theirs.and_then(|(_, view)| view.store_age_ms);
-        may_have_backlog && age.is_some_and(|age| Duration::from_millis(age) > bound)
+        let theirs = theirs.and_then(|(_, view)| view.store_age_ms.map(Duration::from_millis));
+        theirs.is_some_and(|theirs| theirs > bound && may_have_backlog(theirs.max(age)))
     };
     let has_store = |life: &&Process| {
         let hits = still | envelope::STORE | envelope::DEATH;
