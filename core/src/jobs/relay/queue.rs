@@ -14,6 +14,9 @@ const URGENT_MAX: usize = 16;
 /// The reads of one driver in flight. The window tolerates a slower store than admission does, so a
 /// driver that filled it with reads would have the server refuse its users.
 const READS_MAX: usize = 4;
+/// After this many failures in a row, a driver has one read in flight. A paused store works off
+/// every read that has timed out before it serves anybody again.
+const OUTAGE_FAILURES: usize = 16;
 
 /// Whose turn an operation waits for.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +38,8 @@ pub(super) struct Queue<T> {
     beyond_window: BTreeSet<Ticket>,
     /// The reads in flight that took a turn, with their drivers. The window bounds their number.
     reads: BTreeMap<Ticket, Incarnation>,
+    /// Operations that have failed since the store's last response.
+    failures: usize,
     waiting: BTreeMap<Ticket, Waiting<T>>,
     deadlines: BTreeSet<(Time, Ticket)>,
     /// These may still name an operation that has expired.
@@ -50,6 +55,7 @@ impl<T> Queue<T> {
             window: Window::default(),
             beyond_window: BTreeSet::new(),
             reads: BTreeMap::new(),
+            failures: 0,
             waiting: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             urgent: VecDeque::new(),
@@ -123,6 +129,11 @@ impl<T> Queue<T> {
     ) {
         self.beyond_window.remove(&ticket);
         self.reads.remove(&ticket);
+        self.failures = if has_responded {
+            0
+        } else {
+            self.failures.saturating_add(1)
+        };
         self.window.ended(now, ticket, has_responded, timeout);
     }
 
@@ -131,6 +142,8 @@ impl<T> Queue<T> {
     }
 
     fn next_in_turn(&mut self) -> Option<Ticket> {
+        let is_outage = self.failures >= OUTAGE_FAILURES;
+        let reads_max = if is_outage { 1 } else { READS_MAX };
         for _ in 0..self.turns.len() {
             let driver = self.turns.pop_front()?;
             let mut flow = self.flows.remove(&driver).unwrap_or_default();
@@ -138,7 +151,7 @@ impl<T> Queue<T> {
             let is_read =
                 (flow.front()).is_some_and(|first| self.waiting[first].access == Access::Read);
             let reads = self.reads.values().filter(|reader| **reader == driver);
-            let must_wait = is_read && reads.count() >= READS_MAX;
+            let must_wait = is_read && reads.count() >= reads_max;
             planted!(RelayWithoutWindow => let must_wait = false);
             let next = flow.pop_front_if(|_| !must_wait);
             if let (Some(ticket), true) = (next, is_read) {
@@ -181,5 +194,28 @@ impl<T> Queue<T> {
         planted!(RelayWithoutWindow => return);
         assert!(self.beyond_window.len() <= URGENT_MAX);
         assert!(self.reads.len() <= self.window.in_flight());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_driver_has_one_read_in_flight_during_an_outage() {
+        let (now, timeout) = (Time::ZERO, Duration::from_secs(1));
+        let mut queue = Queue::new();
+        for number in 0..32 {
+            let turn = Turn::Of(Incarnation(1));
+            queue.push(Ticket(number), turn, Access::Read, now.after(timeout), ());
+        }
+        let rounds = [false, false, false, false, false, true, true].map(|has_responded| {
+            let sent: Vec<_> = std::iter::from_fn(|| queue.pop(now)).collect();
+            for (ticket, ()) in &sent {
+                queue.ended(now, *ticket, has_responded, timeout);
+            }
+            sent.len()
+        });
+        assert_eq!(rounds, [4, 4, 4, 4, 1, 1, 4]);
     }
 }
