@@ -272,8 +272,10 @@ impl JobAdmission {
         let count = jobs.clone().filter(|job| waits(job)).count();
         let is_overtaken = |job: &&JobRecord| waits(job) && self.overtaken.contains(&job.id);
         let overtaken = jobs.clone().filter(is_overtaken).count();
-        let has_slot =
-            |job: &&JobRecord| self.numbered.contains(&job.id) || self.started.contains(&job.id);
+        let has_slot = |job: &&JobRecord| {
+            let got_slot = self.numbered.contains(&job.id) || self.started.contains(&job.id);
+            got_slot && !self.invalid.contains(&job.id)
+        };
         let slots = usize::try_from(facts.limits.jobs_per_context).unwrap_or(usize::MAX);
         let free_slots = slots.saturating_sub(jobs.filter(has_slot).count());
         let most = usize::try_from(facts.limits.queued_per_context).unwrap_or(usize::MAX);
