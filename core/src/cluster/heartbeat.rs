@@ -99,7 +99,8 @@ pub(super) fn others_have_store(state: &State, detector: &Detector) -> bool {
 }
 
 /// Members send to their neighbours. Heartbeats to and from joiners are fast, so that they join soon.
-/// Without the store we do not learn of new neighbours, so members that are ahead of us get them too.
+/// Without the store we do not learn of new neighbours or members, so servers that are ahead of us get
+/// them too.
 fn targets(
     state: &State,
     detector: &Detector,
@@ -114,7 +115,8 @@ fn targets(
         return Arc::new(all.map(|member| (member.address.clone(), fast)).collect());
     }
     let mut targets = topology.targets.clone();
-    let ahead = members.iter().filter(|member| {
+    let maybe_members = topology.hears.iter().filter(|_| !state.has_store());
+    let ahead = members.iter().chain(maybe_members).filter(|member| {
         detector.heard(member).is_some_and(|(at, beat)| {
             is_ahead(state, beat) && state.now.since(at) < state.times().detection
         })
