@@ -213,7 +213,7 @@ impl<S: Sink> Simulation<S> {
         }
         let (one, other) = (&self.nodes[attempt.from.node], &self.nodes[acceptor.node]);
         let proved = match (&one.process.cluster, &other.process.cluster) {
-            _ if !other.runtime.store_id => Err("it has not reached its store yet".to_owned()),
+            _ if !other.runtime.store_id => Err(String::new()),
             (Some(our), Some(their)) if our == their => Ok(true),
             (Some(our), Some(their)) => Err(format!("it is of the cluster {their}, not {our}")),
             (None, None) if attempt.lane == Lane::Main => Ok(false),
