@@ -553,7 +553,7 @@ impl JobRequest {
                 Next::Answer(restarting(context))
             } else if self.overdue != Overdue::No {
                 Next::Answer(Answer::Unknown)
-            } else if self.watched == self.job.id {
+            } else if self.watched == self.job.id || self.is_too_late_to_write(node) {
                 Next::Answer(Answer::JobNotFound)
             } else {
                 self.start_over()
@@ -633,6 +633,13 @@ impl JobRequest {
     /// (W4).
     fn may_still_write(&self) -> bool {
         self.in_doubt && self.watched != self.job.id
+    }
+
+    /// Whether a repeat whose key has become free would reach its deadline while it writes its own
+    /// job. Without that write, its client can be told that nothing is stored.
+    fn is_too_late_to_write(&self, node: &NodeHandle<'_>) -> bool {
+        let left = self.deadline.since(node.now());
+        self.may_await_restart && !self.in_doubt && left < node.times().store_call
     }
 
     fn settle(
