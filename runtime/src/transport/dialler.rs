@@ -194,7 +194,7 @@ pub(crate) async fn keep_dialled(
     let mut pause = Pause::of(&hub.me().identity);
     let mut hint = Hint::default();
     while !token.is_cancelled() && !hub.closing.is_cancelled() {
-        if dial_once(&hub, &address, &token, &mut pause, &mut hint).await {
+        if dial_once(&hub, &address, &token, &wake, &mut pause, &mut hint).await {
             continue;
         }
         tokio::select! {
@@ -212,6 +212,7 @@ async fn dial_once(
     hub: &Hub,
     address: &Address,
     token: &CancellationToken,
+    wake: &Notify,
     pause: &mut Pause,
     hint: &mut Hint,
 ) -> bool {
@@ -227,6 +228,8 @@ async fn dial_once(
         }
         return true;
     }
+    // This attempt serves every wake-up so far.
+    std::pin::pin!(wake.notified()).enable();
     let connection = tokio::select! {
         biased;
         () = token.cancelled() => return true,
@@ -248,7 +251,13 @@ async fn dial_once(
             return pause.after_break(made, Instant::now()) || changed;
         }
         Err(DialError::Refused) => {
-            hub.wait_until_gone(address).await;
+            tokio::select! {
+                biased;
+                // The peer has connected meanwhile: the refusal must not prove its new
+                // incarnation dead (S4).
+                () = wake.notified() => return true,
+                () = hub.wait_until_gone(address) => {}
+            }
             LinkEvent::Refused {
                 address: address.clone(),
             }
@@ -274,6 +283,36 @@ mod tests {
     use super::*;
     use crate::transport::handshake::tests::me;
     use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn a_refusal_is_not_reported_if_the_peer_connects_meanwhile() {
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let mut peer = me(2).identity;
+        peer.address = Address::new("127.0.0.1", closed.local_addr().unwrap().port());
+        let (sender, mut events) = tokio::sync::mpsc::channel(8);
+        let hub = Hub::new(me(1), None, sender);
+        let stale_link = hub.enter(
+            &peer,
+            Direction::Accepted,
+            true,
+            hub.me().edition,
+            &hub.root,
+        );
+        let _stale_link = stale_link.await.unwrap();
+        events.recv().await.unwrap();
+        let (wake, mut pause, mut hint) = (Notify::new(), Pause::of(&peer), Hint::default());
+        for connects in [false, true] {
+            wake.notify_one();
+            let dial = dial_once(&hub, &peer.address, &hub.root, &wake, &mut pause, &mut hint);
+            let connect = async { connects.then(|| wake.notify_one()) };
+            let (dials_again, _) = tokio::join!(biased; dial, connect);
+            assert_eq!(
+                (dials_again, events.try_recv().is_err()),
+                (connects, connects)
+            );
+        }
+    }
 
     /// A server moved, and somebody else took its address.
     #[tokio::test]

@@ -370,6 +370,8 @@ impl<S: Sink> Simulation<S> {
         };
         let is_refusal = matches!(event, LinkEvent::Refused { .. });
         if is_refusal && linked && now < attempt.began.after(ORDER_WAIT) {
+            // If the peer connects meanwhile, a new attempt replaces this one.
+            dialler.state = State::Waiting;
             let at = now.after(Duration::from_millis(1));
             return self
                 .queue
