@@ -15,6 +15,7 @@ use crate::oracle::support::report::{ago, ensure, or_none};
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::trace::seen::{NodeId, Seen};
+use doyen_core::cluster::reachability::detector::FOLLOWED_MAX;
 use doyen_core::identity::{Address, Identity, Incarnation};
 use doyen_core::input::{Input, LinkEvent};
 use doyen_core::output::{ClusterEvent, Output};
@@ -86,7 +87,7 @@ impl Oracle for FailureDetection {
             Seen::Input { node, clock, input } => {
                 let observer = self.of(*node);
                 match input {
-                    Input::Beat(beat) => observer.hears(*clock, beat),
+                    Input::Beat(beat) => observer.hears(*clock, beat, facts),
                     Input::Link(LinkEvent::Refused { address }) => {
                         observer.proof = Some((address.clone(), *clock));
                     }
@@ -131,7 +132,12 @@ impl Observer {
         self.heard.iter().find(|one| one.who == who.incarnation)
     }
 
-    fn hears(&mut self, clock: Time, beat: &Beat) {
+    fn hears(&mut self, clock: Time, beat: &Beat, facts: &Facts) {
+        // A full detector forgets the incarnations that are not members.
+        let may_be_evicted = self.heard.len() + facts.seeds.len() >= FOLLOWED_MAX
+            && facts
+                .roster()
+                .is_none_or(|roster| !roster.lists(&beat.from));
         let mut heard = self.heard.iter_mut();
         let new = Heartbeat {
             who: beat.from.incarnation,
@@ -143,7 +149,7 @@ impl Observer {
         };
         match heard.find(|one| one.who == new.who) {
             Some(last) if last.sequence >= new.sequence => {
-                if last.forgotten {
+                if last.forgotten || may_be_evicted {
                     last.perhaps = clock;
                     last.missed = false;
                 }
