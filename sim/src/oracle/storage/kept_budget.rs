@@ -12,7 +12,7 @@ use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::records::{Kind, kind};
 use crate::oracle::{Oracle, Violation};
-use crate::trace::seen::{NodeId, Seen, TaskSeen};
+use crate::trace::seen::{NodeId, Phase, Seen, TaskSeen};
 use doyen_core::jobs::budget::{Budget, Usage};
 use doyen_core::records::job::{JobRecord, Payload};
 use doyen_core::store::model::StoreModel;
@@ -46,12 +46,14 @@ impl Oracle for KeptBudget {
         Ok(())
     }
 
-    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, _: &Facts) -> Result<(), Violation> {
+    fn task_seen(&mut self, _: Time, seen: &TaskSeen<'_>, facts: &Facts) -> Result<(), Violation> {
+        // The run ends before the next round could show what one in the final phase has published.
         if let TaskSeen::AccountingRound {
             node,
             budget,
             store,
         } = *seen
+            && facts.phase.0 != Phase::Final
         {
             self.wrong = what_is_wrong(budget, store).map(|what| (node, what));
         }
