@@ -306,6 +306,16 @@ async fn what_may_become_of_an_ad_hoc_context_is_told() {
 }
 
 #[tokio::test]
+async fn a_repeat_whose_adhoc_context_has_ended_is_told_to_retry() {
+    let world = world().await;
+    for (line, status) in [("POST /jobs?cp=wordcount&mainClass=M", 503), (SUBMIT, 404)] {
+        world.will_answer(Answer::ContextNotFound);
+        let seen = world.send(line, &["Idempotency-Key: k"], "").await;
+        assert_eq!(seen.status, status, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn a_large_configuration_is_an_object_that_goes_when_the_job_is_not_taken() {
     let world = world().await;
     let body = json!({"text": "x".repeat(40_000)}).to_string();
