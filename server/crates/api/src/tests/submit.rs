@@ -306,12 +306,23 @@ async fn what_may_become_of_an_ad_hoc_context_is_told() {
 }
 
 #[tokio::test]
-async fn a_repeat_whose_adhoc_context_has_ended_is_told_to_retry() {
+async fn a_job_whose_adhoc_context_ends_before_taking_it_is_told_to_retry() {
+    const ADHOC: &str = "POST /jobs?cp=wordcount&mainClass=M";
     let world = world().await;
-    for (line, status) in [("POST /jobs?cp=wordcount&mainClass=M", 503), (SUBMIT, 404)] {
-        world.will_answer(Answer::ContextNotFound);
-        let seen = world.send(line, &["Idempotency-Key: k"], "").await;
-        assert_eq!(seen.status, status, "{line}");
+    for (answer, status_if_named) in [
+        (Answer::ContextNotFound, 404),
+        (Answer::JobRefused(JobRefusal::ContextGone), 404),
+        (Answer::JobRefused(JobRefusal::ContextStopping), 409),
+    ] {
+        for (line, headers, status) in [
+            (ADHOC, &[][..], 503),
+            (ADHOC, &["Idempotency-Key: k"], 503),
+            (SUBMIT, &["Idempotency-Key: k"], status_if_named),
+        ] {
+            world.will_answer(answer.clone());
+            let seen = world.send(line, headers, "").await;
+            assert_eq!(seen.status, status, "{line} {headers:?}: {answer:?}");
+        }
     }
 }
 

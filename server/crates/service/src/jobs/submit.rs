@@ -143,7 +143,6 @@ pub(crate) async fn send(service: &Service, job: Checked<'_>) -> Result<Submitte
         main_class: job.main_class,
         context_name: &context_name,
         adhoc: adhoc.as_ref().map(|adhoc| adhoc.call.clone()),
-        has_key: job.key.is_some(),
         wait,
     };
     let miss = adhoc.as_ref().and_then(|new| fit::miss_of(&new.settings));
@@ -267,7 +266,6 @@ struct Request<'a> {
     context_name: &'a str,
     /// The operation that was to create its context.
     adhoc: Option<CallId>,
-    has_key: bool,
     wait: Duration,
 }
 
@@ -294,11 +292,15 @@ impl Request<'_> {
             }
             (Answer::JobAccepted(job), _) => return Ok(Taken::Accepted(job)),
             (Answer::JobDone(job), _) => return Ok(Taken::Ended(job)),
+            // The client named no context, and a retry gets a new one. The job has not run.
+            (
+                Answer::ContextNotFound
+                | Answer::JobRefused(JobRefusal::ContextStopping | JobRefusal::ContextGone),
+                Some(_),
+            ) => Error::ContextUnavailable(format!(
+                "ad-hoc context {name} did not take the job; submit it again"
+            )),
             (Answer::JobRefused(refusal), _) => self.refused(refusal),
-            // Requests with one key share the context, which ends when either's job is refused.
-            (Answer::ContextNotFound, Some(_)) if self.has_key => Error::ContextUnavailable(
-                format!("ad-hoc context {name} did not take the job; submit it again"),
-            ),
             (Answer::ContextNotFound, _) => Usage::Write.not_found(name),
             (Answer::JobWaiting { job }, _) => Error::TimedOut(format!(
                 "Ask timed out after [{} ms]: job {job} goes on; ask GET /jobs/{job}",
