@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Each of three kinds of calls so often: 60 a second, which a busy machine answers too.
+/// The interval of each of three kinds of requests: 60 a second, so the test runs alone.
 const EVERY: Duration = Duration::from_millis(50);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
