@@ -29,7 +29,7 @@ macro_rules! codes {
 codes! {
     InProgress "in-progress" "a context, batch or session is still starting or stopping",
     OutcomeUnknown "outcome-unknown" "a write was sent, and may have been carried out",
-    ContextUnavailable "context-unavailable" "the context is restarting; no job was stored",
+    ContextUnavailable "context-unavailable" "the context cannot take the job, which does not run",
     Overloaded "overloaded" "a limit is reached, and nothing was written",
     WaitTimeout "wait-timeout" "the wait has ended, and the job or its kill goes on",
     RequestTimeout "request-timeout" "the server's timeout for a request has expired",
