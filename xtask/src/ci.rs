@@ -195,6 +195,8 @@ fn run_quick(steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
     let (computing, waiting) = computing
         .zip(waiting)
         .ok_or_else(|| trouble("no test is selected"))?;
+    // More at once would starve each other on a slow machine. Idle time goes to the work beside them.
+    let waiting = runner::with_threads(waiting, 1)?;
     let computing = ("tests that compute".to_owned(), computing);
     let computing = Beside::begin(vec![released_items(), computing, documents()])?;
     steps.step("tests", || waiting.run())?;

@@ -81,9 +81,8 @@ impl Runner {
         }
         steps.selected += selected.len();
         let mut call = filtered("run").envs(provided.environment.clone());
-        if profile == "waiting" && std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
-            let threads = 2 * std::thread::available_parallelism()?.get() + 1;
-            call = call.env("NEXTEST_TEST_THREADS", threads.to_string());
+        if profile == "waiting" {
+            call = with_threads(call, 2)?;
         }
         if self.arguments.is_empty() {
             // The programs were built with their tests; without this they would build another one.
@@ -108,6 +107,20 @@ impl Runner {
         let arguments = self.arguments.iter().filter(is_valid);
         arguments.fold(call, |call, argument| call.argument(argument))
     }
+}
+
+/// Gives a call of the profile `waiting` so many of nextest's threads for each processor, and one for
+/// the group `sleeping`, unless the user has set their number.
+///
+/// # Errors
+/// The number of processors is unknown.
+pub(super) fn with_threads(call: Call, per_processor: usize) -> Outcome<Call> {
+    const VARIABLE: &str = "NEXTEST_TEST_THREADS";
+    if std::env::var_os(VARIABLE).is_some() {
+        return Ok(call);
+    }
+    let threads = per_processor * std::thread::available_parallelism()?.get() + 1;
+    Ok(call.env(VARIABLE, threads.to_string()))
 }
 
 /// One `-E` for each program that has a selected test. It names the selected tests or the others,
