@@ -155,6 +155,11 @@ impl NoLostJob {
             return Ok(());
         };
         self.acknowledged.insert(job.id.clone());
+        // C5: a repeat gets the state of a job that has expired before its idempotency key.
+        // `consistent_job_status` checks that state.
+        if job.is_expired() && facts.expired.contains(&job.id) {
+            return Ok(());
+        }
         let done = facts.records.done.get(&job.id);
         let live = facts.records.jobs.get(&job.id);
         ensure!(
