@@ -156,8 +156,8 @@ impl NoLostJob {
         };
         self.acknowledged.insert(job.id.clone());
         // C5: a repeat gets the state of a job that has expired before its idempotency key.
-        // `consistent_job_status` checks that state.
-        if job.is_expired() && facts.expired.contains(&job.id) {
+        // `consistent_job_status` compares it with any final state that a client has seen.
+        if job.is_expired() && job.state.is_final() && facts.expired.contains(&job.id) {
             return Ok(());
         }
         let done = facts.records.done.get(&job.id);
