@@ -298,7 +298,7 @@ impl JustifiedExit {
         // long before if the network delayed either.
         let bound = percent(facts.times.driver_lost_after, 72);
         let span = bound.saturating_add(ANSWERS_LATE);
-        let soon = (facts.envelope).spared(at, span, envelope::NET, life.node);
+        let soon = facts.envelope.links_spared(at, span, life.node);
         let alone = alone.saturating_add(if soon { Duration::ZERO } else { ANSWERS_LATE });
         // After a host suspend the last acknowledgement is long past.
         let classes = envelope::CLOCK | envelope::STOPPED;

@@ -60,6 +60,8 @@ struct Kind {
     stays: bool,
     /// It changes connectivity repeatedly.
     repeats: bool,
+    /// It degrades a link of every process, though its hits are only the named ends.
+    reaches_all: bool,
 }
 
 /// The disruptions of a run.
@@ -87,6 +89,10 @@ impl Envelope {
                             | FaultKind::Swizzle { .. }
                             | FaultKind::CrashLoop { .. }
                     ),
+                    reaches_all: matches!(
+                        &fault.kind,
+                        FaultKind::Link { from, to, .. } if from.is_empty() || to.is_empty()
+                    ),
                 })
                 .collect(),
             troubles: Vec::new(),
@@ -107,6 +113,7 @@ impl Envelope {
             roams: true,
             stays: false,
             repeats: true,
+            reaches_all: true,
         };
         let kind = self.kinds.get(index).copied().unwrap_or(unknown);
         if begins {
@@ -163,6 +170,15 @@ impl Envelope {
         !self.any(at, span, classes, |one| {
             one.hits.is_empty() || one.hits.contains(&node)
         })
+    }
+
+    /// Whether no network fault hit `node` or degraded one of its links within `span` before `at`.
+    pub(crate) fn links_spared(&self, at: Time, span: Duration, node: NodeId) -> bool {
+        let reaches_all = |one: &Disruption| {
+            let kind = one.index.and_then(|index| self.kinds.get(index));
+            kind.is_some_and(|kind| kind.reaches_all)
+        };
+        self.spared(at, span, NET, node) && !self.any(at, span, NET, reaches_all)
     }
 
     /// Whether nothing changed within `span`: only lasting partitions and deaths are active, and
@@ -404,6 +420,34 @@ mod tests {
         envelope.fault(at(3), 0, false, &[]);
         assert!(!envelope.free_of(at(4), second, ANY));
         assert!(envelope.free_of(at(5), second, ANY));
+    }
+
+    #[test]
+    fn a_link_fault_with_an_unnamed_end_degrades_a_link_of_every_node() {
+        let named = || vec![Target::Oldest];
+        for (from, to, spared) in [
+            (named(), named(), true),
+            (named(), vec![], false),
+            (vec![], named(), false),
+        ] {
+            let link = FaultKind::Link {
+                from,
+                to,
+                latency: At::from_secs(1),
+                jitter: At::default(),
+                loss: 0,
+                burst: 0,
+                duplicate: 0,
+                reorder: 0,
+            };
+            let mut envelope = Envelope::new(&[fault(link, Some(3))]);
+            envelope.fault(at(1), 0, true, &[NodeId(1)]);
+            let second = Duration::from_secs(1);
+            assert!(!envelope.links_spared(at(2), second, NodeId(1)));
+            assert_eq!(envelope.links_spared(at(2), second, NodeId(2)), spared);
+            envelope.fault(at(3), 0, false, &[]);
+            assert!(envelope.links_spared(at(5), second, NodeId(2)));
+        }
     }
 
     #[test]
