@@ -55,6 +55,18 @@ impl Client {
         })
     }
 
+    /// A client for a request that runs beside this one's, and fails over by itself.
+    pub(crate) fn sibling(&self) -> Self {
+        Self {
+            http: self.http.clone(),
+            servers: self.servers.clone(),
+            current: self.current.clone(),
+            authorization: self.authorization.clone(),
+            retry_for: self.retry_for,
+            progress: Progress::default(),
+        }
+    }
+
     /// Sends a request until a server gives a final response, which may be a refusal.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
         let mut retries = Retries::new(self);

@@ -181,7 +181,7 @@ async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
     assert!(std::net::TcpListener::bind(format!("127.0.0.2:{port}")).is_ok());
 
     let said = running.stderr();
-    let job = said.split_whitespace().last().unwrap();
+    let job = &said.split_once("submitted job ").unwrap().1[..36];
     let shown = wait::until("the UI's address", SOON, async || {
         let report = site.api.job(job).await.map_err(|e| e.to_string())?;
         let is_shown = report["application"]["url"] == format!("http://127.0.0.1:{port}");

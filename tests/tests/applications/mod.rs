@@ -1,6 +1,7 @@
 //! Applications in client mode, on real Spark, and `doyen run`.
 
 mod command;
+pub(crate) mod output;
 mod refusals;
 
 use doyen_tests::api::Api;
@@ -229,6 +230,7 @@ async fn applications_run_alone_and_in_a_shared_context() {
         "{output}"
     );
     in_a_shared_context(&site).await;
+    output::streams_stay_apart(&site).await;
     site.stop(&["shared"]).await;
 }
 

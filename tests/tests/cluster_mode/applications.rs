@@ -1,6 +1,7 @@
 //! Applications in the JVM that a worker has started.
 
 use super::support::{SOON, Site};
+use crate::applications::output::Shell;
 use doyen_tests::applications::{check_class, check_script, end, run, submit, upload, upload_jar};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
@@ -56,4 +57,15 @@ async fn an_application_starts_spark_on_a_worker_and_its_exit_code_decides() {
 async fn an_application_starts_spark_4_on_a_worker() {
     needs!(Spark4);
     applications_run(&Need::Spark4.python()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn standard_output_is_exact_on_a_worker() {
+    needs!(Heavy, Spark);
+    let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
+    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let shell = Shell::of(&site.cluster, &[site.server]);
+    shell.exports_are_exact(&job_api, "", 120_000).await;
+    site.no_driver_is_left().await;
+    site.stop().await;
 }

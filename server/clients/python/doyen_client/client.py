@@ -396,6 +396,17 @@ class Client(Sharing):
         """Yields the lines of a job's log; with `follow`, until the job has ended."""
         return logs.lines(logs.chunks(self._transport, ["jobs", self._id(job_id), "log"], follow))
 
+    def job_output(
+        self, job_id: str, stream: Literal["stdout", "stderr"] = "stdout", *, follow: bool = False
+    ) -> Iterator[bytes]:
+        """Yields one stream of an application, byte for byte; with `follow`, until it has ended.
+
+        If standard output lacks a part, `IncompleteOutputError` is raised after the rest. Where the
+        streams were not kept apart, as by earlier releases, `stdout` is the log, with a warning.
+        """
+        segments = ["jobs", self._id(job_id), "log"]
+        return logs.chunks(self._transport, segments, follow, stream=stream)
+
     def context_log(self, name: str, *, follow: bool = False) -> Iterator[str]:
         """Yields the lines of a context's log; with `follow`, until the context has ended."""
         return logs.lines(logs.chunks(self._transport, ["contexts", name, "log"], follow))

@@ -61,6 +61,10 @@ class AmbiguousIdError(DoyenError):
         return f"the ids of several jobs begin with {self.prefix}; give more of one, as in:{jobs}"
 
 
+class IncompleteOutputError(DoyenError):
+    """A part of an application's standard output is missing."""
+
+
 class JobFailedError(DoyenError):
     """The `job` failed or was killed."""
 

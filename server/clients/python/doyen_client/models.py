@@ -154,6 +154,11 @@ class Job:
         return code
 
     @property
+    def warnings(self) -> list[str]:
+        """Doyen's warnings about an application. Lists of jobs leave them out."""
+        return list(self.raw.get("application", {}).get("warnings", []))
+
+    @property
     def killed_by(self) -> str | None:
         """The user who killed it, or deleted its context."""
         user: str | None = self.raw.get("killedBy")

@@ -15,6 +15,7 @@ use super::job::{self, JobControl, JobEnd, JobFiles, raised, unless_over};
 use super::keeper_client::Keeper;
 pub use super::keeper_client::KeeperCommand;
 use super::managers::executors::Succession;
+use super::output::Capture;
 use super::paths::DriverFolder;
 use super::result::keep_result;
 use super::settings::Settings;
@@ -383,7 +384,11 @@ impl Shared {
         let made = unless_over(&control, async {
             let made = JobFiles::make(&base.folder, job, &*base.setup.binaries).await;
             let failed = |e| JobEnd::io("the job cannot be prepared", &e);
-            let files = made.map_err(failed)?;
+            let mut files = made.map_err(failed)?;
+            if job.kind().is_application() && !matches!(engine.runner, Runner::Process) {
+                let capture = Capture::open(&files.log, self.view.output_of(&job.id));
+                files.capture = Some(Arc::new(capture.map_err(failed)?));
+            }
             if let Some(defaults) = self.job_defaults.get() {
                 let merged = job_defaults::apply(Arc::clone(defaults), files.config.clone());
                 merged.await.map_err(failed)?;

@@ -1,8 +1,10 @@
 //! What all engines share about jobs: their files, and their child under control.
 
 use super::driver_setup::{BinaryFetcher, NotFetched};
+use super::keeper::log::BoundedLog;
 use super::keeper::protocol::{Exit, Rung};
 use super::keeper_client::{ChildEvent, ChildHandle};
+use super::output::{Capture, JobLog};
 use super::paths::{DriverFolder, make_private, plain_name};
 use doyen_auth::engine_user;
 use doyen_auth::engine_user::{Access, share};
@@ -11,6 +13,7 @@ use doyen_support::errors::named;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -85,7 +88,7 @@ impl From<NotFetched> for JobEnd {
 }
 
 /// Where a job's files lie.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct JobFiles {
     /// Its configuration.
     pub(super) config: PathBuf,
@@ -93,6 +96,8 @@ pub(super) struct JobFiles {
     pub(super) result: PathBuf,
     /// Its output.
     pub(super) log: PathBuf,
+    /// What writes `log`, if the job is an application.
+    pub(super) capture: Option<Arc<Capture>>,
 }
 
 impl JobFiles {
@@ -102,6 +107,7 @@ impl JobFiles {
             config: jobs.join(format!("{name}.config")),
             result: jobs.join(format!("{name}.result")),
             log: jobs.join(format!("{name}.log")),
+            capture: None,
         })
     }
 
@@ -126,9 +132,19 @@ impl JobFiles {
         Ok(files)
     }
 
+    pub(super) fn open_log(&self) -> io::Result<JobLog> {
+        match &self.capture {
+            Some(capture) => Ok(JobLog::Application(Arc::clone(capture))),
+            None => BoundedLog::create(&self.log).map(JobLog::File),
+        }
+    }
+
     /// Adds a line to the job's stored log, unless another replaces it within a second. The log's
     /// own file belongs to another writer.
     pub(super) fn note(&self, text: &str) {
+        if let Some(capture) = &self.capture {
+            return capture.note(&doyen_stores::logs::log::note(text));
+        }
         let partial = self.log.with_extension("partial");
         let written = write_private(&partial, &doyen_stores::logs::log::note(text));
         if written

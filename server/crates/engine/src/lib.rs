@@ -37,6 +37,7 @@ pub mod leftovers;
 pub mod lock;
 pub mod managers;
 pub mod observed;
+mod output;
 pub mod paths;
 mod process_engine;
 pub mod process_table;

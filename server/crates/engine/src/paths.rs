@@ -1,10 +1,12 @@
 //! Where a driver's files lie under the data directory.
 
 pub use doyen_auth::engine_user::make_private;
+use doyen_auth::engine_user::{Access, share};
 use doyen_core::identity::ContextId;
 use doyen_jobs::warehouse::WAREHOUSES;
 #[doc(hidden)]
 pub use doyen_support::errors::named;
+use rustix::fs::{CWD, Mode, mkfifoat};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -117,6 +119,13 @@ pub fn plain_name(text: &str) -> io::Result<&str> {
             format!("`{text}` is not an id: expected letters, digits, `-`, `_` and `.`"),
         ))
     }
+}
+
+/// Makes a named pipe that the engine's account may use.
+pub(crate) fn make_fifo(folder: &Path, name: &str) -> io::Result<PathBuf> {
+    let path = folder.join(name);
+    mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR)?;
+    share(&path, Access::Use).map(|()| path)
 }
 
 /// The last `bytes_max` bytes of a file as text; empty when it cannot be read.

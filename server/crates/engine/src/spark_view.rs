@@ -1,13 +1,14 @@
-//! What a context's Spark shows of itself: its UI, and the summaries of jobs. The engine fills this
-//! in, and the driver publishes it.
+//! What a context's Spark shows of itself: its UI, the summaries of jobs, and the output of
+//! applications. The engine fills this in, and the driver publishes it.
 
 use crate::held;
+use crate::output::OutputQueue;
 use doyen_config::features::spark_ui::SparkUiSettings;
 use doyen_core::identity::{JobId, hour_of};
 use doyen_stores::logs::summary::Summary;
 use doyen_support::net::tunnel::NoUi;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use url::Url;
 
 /// Summaries that wait for the store. Past it, those of the oldest jobs are dropped.
@@ -19,6 +20,7 @@ pub(crate) struct SparkView {
     /// `None` while no Spark runs.
     ui_port: Mutex<Option<Result<u16, NoUi>>>,
     summaries: Mutex<BTreeMap<JobId, Summary>>,
+    outputs: Mutex<BTreeMap<JobId, Weak<OutputQueue>>>,
 }
 
 impl SparkView {
@@ -64,6 +66,19 @@ impl SparkView {
         {
             tracing::warn!(%job, "the summary of a job is dropped: the store does not keep up");
         }
+    }
+
+    /// A new queue for an application that is about to start.
+    pub(crate) fn expect_output(&self, job: &JobId) -> Arc<OutputQueue> {
+        let (mut outputs, queue) = (held(&self.outputs), Arc::default());
+        outputs.retain(|_, queue| queue.strong_count() > 0);
+        outputs.insert(job.clone(), Arc::downgrade(&queue));
+        queue
+    }
+
+    pub(crate) fn output_of(&self, job: &JobId) -> Arc<OutputQueue> {
+        let queue = held(&self.outputs).get(job).and_then(Weak::upgrade);
+        queue.unwrap_or_default()
     }
 
     pub(crate) fn waiting(&self) -> BTreeMap<JobId, Summary> {

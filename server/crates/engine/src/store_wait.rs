@@ -97,6 +97,7 @@ mod tests {
             config,
             result,
             log,
+            capture: None,
         };
         let mut wait = StoreWait::new(Output::Result, &files);
         let mut fails_after = async |seconds, kind| {

@@ -14,7 +14,8 @@ import org.apache.spark.sql.doyen.{Internals, SubmitInternals}
 object Agent {
   def premain(options: String): Unit = for (file <- sys.props.remove("doyen.agent")) {
     val task = new Message(new ObjectMapper().readTree(new File(file)))
-    task.texts("warnings").foreach(warning => System.err.println(s"doyen: $warning"))
+    val output = new RunOutput(task.text("report"))
+    task.texts("warnings").foreach(output.warn)
     sys.props ++= task.map("settings")
     // The application's builder may turn the UI on, so it cannot be turned off instead.
     SparkSettings.confineUi(
@@ -24,23 +25,32 @@ object Agent {
         System.err.println(s"Error: $why")
         sys.exit(1)
       })
-    SparkWatch.start(new File(task.text("report")))
+    SparkWatch.start(new File(task.text("report")), output)
     val left = new LeftFiles(
       "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours")
     sys.addShutdownHook {
       ScriptOutput.await()
-      left.report()
+      left.report(output.warn(_))
     }
   }
 }
 
 /** `PythonRunner` returns when the script has ended, and not when its output is copied. */
 private[doyen] object ScriptOutput {
+  val ThreadName = "redirect output"
+
+  /** A child of the script may keep the pipe open. */
   private val EndsWithinMs = 5000L
+
+  /** The driver holds a writer back for half as long at a time. */
+  private val WritesWithinMs = 60000L
 
   def await(): Unit = {
     val threads = Thread.getAllStackTraces.keySet.asScala
-    threads.filter(_.getName == "redirect output").foreach(_.join(EndsWithinMs))
+    for (thread <- threads if thread.getName == ThreadName) {
+      thread.join(EndsWithinMs)
+      if (thread.getStackTrace.exists(_.getMethodName == "write")) thread.join(WritesWithinMs)
+    }
   }
 }
 
@@ -48,7 +58,7 @@ private[doyen] object ScriptOutput {
 private[doyen] object SparkWatch {
   private val LookEveryMs = 20L
 
-  def start(report: File): Unit = Jobs.background("watch-spark") {
+  def start(report: File, output: RunOutput): Unit = Jobs.background("watch-spark") {
     var found = SubmitInternals.activeContext
     while (found.isEmpty) {
       Thread.sleep(LookEveryMs)
@@ -57,7 +67,7 @@ private[doyen] object SparkWatch {
     for (context <- found) {
       val status = Try(new ApplicationStatus(context, new File(s"$report.status")))
       val login = new HadoopLogin(context)
-      login.describeExpiry.foreach(expiry => System.err.println(s"doyen: $expiry"))
+      login.describeExpiry.foreach(output.warn)
       val fields = Map[String, AnyRef](
         "applicationId" -> context.applicationId,
         "url" -> context.uiWebUrl.orNull,

@@ -155,13 +155,13 @@ private final class Staging(val url: String, secret: String) {
 private object EngineLog {
 
   /** Gets the output too. It is set once the JVM runs an application. */
-  @volatile var copy: (Array[Byte], Int, Int) => Unit = (_, _, _) => ()
+  @volatile var run = Option.empty[RunOutput]
 }
 
 /** Copies what this JVM prints or logs to the sidecar, and so to the driver's `engine.log`. */
 private final class EngineLog(sidecar: OutputStream) {
-  System.setOut(copying(System.out))
-  System.setErr(copying(System.err))
+  System.setOut(copying(System.out, StandardStream.Out))
+  System.setErr(copying(System.err, StandardStream.Err))
   // Log4j's console appender keeps the stream that it started with.
   LogManager.getRootLogger match {
     case root: Logger =>
@@ -174,19 +174,19 @@ private final class EngineLog(sidecar: OutputStream) {
   /** Tells the sidecar that Spark has stopped. */
   def close(): Unit = Try(sidecar.close())
 
-  private def send(bytes: Array[Byte], offset: Int, length: Int): Unit = Try {
-    EngineLog.copy(bytes, offset, length)
+  private def send(to: StandardStream, bytes: Array[Byte], offset: Int, length: Int): Unit = Try {
+    EngineLog.run.foreach(_.write(to, bytes, offset, length))
     sidecar.write(bytes, offset, length)
     sidecar.flush()
   }
 
-  private def copying(original: PrintStream): PrintStream = {
+  private def copying(original: PrintStream, stream: StandardStream): PrintStream = {
     val both = new OutputStream {
       override def write(byte: Int): Unit = write(Array(byte.toByte), 0, 1)
 
       override def write(bytes: Array[Byte], offset: Int, length: Int): Unit = {
         original.write(bytes, offset, length)
-        send(bytes, offset, length)
+        send(stream, bytes, offset, length)
       }
     }
     new PrintStream(both, true, "UTF-8")
@@ -199,7 +199,7 @@ private final class EngineLog(sidecar: OutputStream) {
 
     override def append(event: LogEvent): Unit = {
       val line = layout.toSerializable(event).getBytes(UTF_8)
-      send(line, 0, line.length)
+      send(StandardStream.Err, line, 0, line.length)
     }
   }
 }

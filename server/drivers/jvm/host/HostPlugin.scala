@@ -47,10 +47,12 @@ final class HostPlugin extends SparkPlugin {
       }
     }
 
-    override def onTaskStart(): Unit =
+    override def onTaskStart(): Unit = {
+      JobOutput.onTaskStart()
       for (jars <- HostPlugin.jars; slots <- ClassPaths.ofThread(Ownership.current)) {
         jars.classPaths.enter(slots, Thread.currentThread.getContextClassLoader)
       }
+    }
 
     override def onTaskSucceeded(): Unit =
       Try(Internals.stopIdlePythonDaemons(HostPlugin.PythonDaemonsKept))

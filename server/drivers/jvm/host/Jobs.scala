@@ -33,6 +33,9 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
   /** Writes a line to its log, from any thread. */
   @volatile var report: String => Unit = (_: String) => ()
 
+  /** The same, and adds the text to the warnings in an application's report. */
+  @volatile var warn: String => Unit = (text: String) => report(text)
+
   /** The resources of which its log says that their reader's job is in doubt. */
   val doubts: java.util.Set[String] = ConcurrentHashMap.newKeySet[String]
 

@@ -112,6 +112,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     }
 
     private def prepareApplication(): () => Any = {
+      output.separate(job, request.text("result"))
       val main = new SharedMain(shared, job, request)
       () => main.run()
     }

@@ -21,13 +21,13 @@ private[doyen] final class LeftFiles(fate: String) {
   private val folder = new File("").getAbsoluteFile
   private val before = names
 
-  def report(): Unit = {
+  def report(warn: String => Unit): Unit = {
     val (shown, more) = (names -- before -- Ignored).toList.sorted.filter(hasFile).splitAt(ShownMax)
     if (shown.nonEmpty) {
       val rest = if (more.isEmpty) "" else s" and ${more.size} more"
       val host = Try(Files.readAllLines(Paths.get("/proc/sys/kernel/hostname")).get(0))
-      System.err.println(
-        s"doyen: the application left ${shown.mkString(", ")}$rest in $folder on " +
+      warn(
+        s"the application left ${shown.mkString(", ")}$rest in $folder on " +
           s"${host.getOrElse("its driver's host")}. $fate: to keep output, write it to an " +
           "absolute path or a URI")
     }

@@ -1,7 +1,6 @@
 package doyen.host
 
 import java.io.File
-import java.nio.charset.StandardCharsets.ISO_8859_1
 import java.nio.file.{Files, Paths}
 import java.util.concurrent.CompletableFuture
 
@@ -20,7 +19,6 @@ import org.apache.spark.util.MutableURLClassLoader
  * end with it. So the application's exits are redirected.
  */
 private[doyen] final class PlacedMain(channel: Channel, start: Message) {
-  private val ChunkBytes = 32 * 1024
   private val SparkStopsWithinMs = 7000L
   private val Killed = Ending(143)
 
@@ -54,12 +52,9 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
 
   private def run(task: Message): Unit = {
     val job = "job" -> task.text("job")
-    EngineLog.copy = (bytes, offset, length) =>
-      for (from <- 0 until length by ChunkBytes) {
-        val text = new String(bytes, offset + from, ChunkBytes.min(length - from), ISO_8859_1)
-        channel.send("output", job, "bytes" -> text)
-      }
-    for (warning <- task.texts("warnings") ++ warnings) System.err.println(s"doyen: $warning")
+    val output = new RunOutput(task.text("result"))
+    EngineLog.run = Some(output)
+    for (warning <- task.texts("warnings") ++ warnings) output.warn(warning)
     Redirects.onExit = { code =>
       ending.complete(Ending(code))
       while (true) Try(Thread.sleep(Long.MaxValue))
@@ -69,14 +64,14 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
         "outside the application's jars; its exit code is not known"
       if (!ending.isDone) channel.send("ended", "error" -> Errors.plain("doyen.EngineEnded", text))
     }
-    SparkWatch.start(new File(task.text("report")))
+    SparkWatch.start(new File(task.text("report")), output)
     channel.send("running", job)
     val left = new LeftFiles("The cluster manager deletes that folder, at once or after its own time")
     Jobs.background("main")(ending.complete(outcome(task)))
     val end = ending.get
     val stopping = Jobs.background("stop-spark")(SubmitInternals.activeContext.foreach(_.stop()))
     stopping.join(SparkStopsWithinMs)
-    left.report()
+    left.report(output.warn(_))
     if (end eq Killed) channel.send("killed", job, "interrupted" -> true)
     else {
       new ObjectMapper().writeValue(new File(task.text("result")), end.toJava)
@@ -131,7 +126,9 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     // A container of YARN has no Spark installed.
     val pyspark = Option(new File(task.text("pyspark")).listFiles).toList.flatMap(_.toList)
     val path = packages ++ pyspark.map(_.getPath).filter(_.endsWith(".zip"))
-    try PythonRunner.main((script.getPath :: path.mkString(",") :: task.texts("args")).toArray)
+    def run(site: String): Unit = PythonRunner.main(
+      (script.getPath :: (site :: path).mkString(",") :: task.texts("args")).toArray)
+    try EngineLog.run.get.withScriptErrors(run)
     finally ScriptOutput.await()
   }
 

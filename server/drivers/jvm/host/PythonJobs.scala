@@ -38,7 +38,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
 
   def open(process: Long): Unit = {
     val secret = random.alphanumeric.take(48).mkString
-    val entry = new PythonEntry(shared)
+    val entry = new PythonEntry(shared, output)
     val builder = new ClientServer.ClientServerBuilder(entry)
     val server =
       builder.authToken(secret).javaPort(0).javaAddress(InetAddress.getLoopbackAddress).build()
@@ -115,7 +115,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
 }
 
 /** What the package `sparkjobserver` calls through its gateway. */
-final class PythonEntry private[host] (shared: Shared) {
+final class PythonEntry private[host] (shared: Shared, output: JobOutput) {
   @volatile private[host] var job = Option.empty[Job]
   @volatile private[host] var folder = Option.empty[File]
   @volatile private var guest = Option.empty[Guest]
@@ -152,6 +152,9 @@ final class PythonEntry private[host] (shared: Shared) {
     guest = Some(Guest.of(shared, task))
     guest.get
   }
+
+  /** Gives an application the output of its threads in the JVM. Returns the folder of its pipes. */
+  def separateOutput(result: String): String = output.separate(job.get, result).folder.getPath
 
   /** Ships a package to the executors. */
   def addPackage(path: String): Unit = {

@@ -16,7 +16,7 @@ from collections import abc
 from contextlib import suppress
 from functools import partial
 
-from sparkjobserver import errors, packages, wheels
+from sparkjobserver import errors, packages, script_site, wheels
 from sparkjobserver.api import JobEnvironment, ValidationProblem
 from sparkjobserver.config import ConfigTree
 from sparkjobserver.events import Events
@@ -76,6 +76,8 @@ def _run(task, request, attachment, events):
     entry, session = attachment.entry, attachment.session
     entry.join(task["job"])
     let_threads_join(attachment.gateway._gateway_client, lambda: entry.join(task["job"]))
+    if task.get("application"):
+        script_site.use_pipes(entry.separateOutput(task["result"]))
     if task["jars"]:
         jars = task["jars"]
         why = entry.useJars([jar["name"] for jar in jars], [jar["path"] for jar in jars])

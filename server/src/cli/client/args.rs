@@ -572,6 +572,9 @@ pub(crate) struct LogsArgs {
     /// Print the log of this context instead
     #[arg(long, value_name = "NAME", value_parser = name, conflicts_with = "job")]
     pub(super) context: Option<String>,
+    /// Print only an application's standard output, and fail if a part is missing
+    #[arg(long, conflicts_with = "context")]
+    pub(super) stdout: bool,
     /// Keep printing until the job or context has ended
     #[arg(long, short)]
     pub(super) follow: bool,

@@ -223,6 +223,8 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         format!("{} (sha256 {sha256})", cell(&binary["name"]))
     };
     let versions: Vec<String> = binaries(&fields).map(version).collect();
+    let warnings = fields["application"]["warnings"].as_array();
+    let warnings: Vec<String> = warnings.into_iter().flatten().map(cell).collect();
     output::fields(&[
         ("job", job.id.clone()),
         ("status", job.status.clone()),
@@ -239,6 +241,7 @@ async fn show(client: &Client, id: &str, json: bool) -> Result<(), Error> {
         ("started", time(&fields["startTime"])),
         ("duration", duration(&fields)),
         ("callback", callback(&fields["callback"])),
+        ("warnings", warnings.join("\n")),
         outcome,
     ]);
     Ok(())

@@ -13,6 +13,7 @@ mod logs;
 pub(super) mod output;
 mod quotas;
 mod run;
+mod run_output;
 mod settings;
 mod sql;
 mod submit;

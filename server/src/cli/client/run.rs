@@ -3,7 +3,7 @@
 use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::Job;
-use super::{logs, output};
+use super::run_output;
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::http::Client;
@@ -125,19 +125,25 @@ fn ambiguous_options(grammar: &Command) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Prints the job's log to its end, and returns the application's exit code.
+/// Prints the application's output, and returns its exit code; never 0 if standard output is missing.
 async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
-    logs::accompany(client, id, &output::bytes).await?;
+    let shown = run_output::show(client, id).await?;
     loop {
         let response = client.call(&Request::get(&["jobs", id])).await?;
         let job: Job = response.json()?;
         if job.has_ended() {
             let report: Value = response.json()?;
+            let mut success = exit::STOPPED;
+            if let Some(why) = shown.missing(&report) {
+                let note = format!("the standard output of job {id} is incomplete: {why}");
+                client.progress.note(&note);
+                success = exit::FAILED;
+            }
             let Some(code) = report["application"]["exitCode"]
                 .as_i64()
                 .filter(|c| *c != 0)
             else {
-                return job.check().map(|()| exit::STOPPED);
+                return job.check().map(|()| success);
             };
             // The log has shown its trace.
             let message = report["result"]["message"].as_str().unwrap_or_default();

@@ -12,7 +12,7 @@ use doyen_core::records::job_kind::JobKind;
 use doyen_service::binaries::{self, Version};
 use doyen_service::jobs::{self, rerun};
 use doyen_service::owners::{is_site, owner_name};
-use doyen_service::{Error, contexts};
+use doyen_service::{Error, contexts, logs};
 use doyen_stores::records::{error_of, how_killed};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -51,6 +51,7 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
     let stages = super::stages::card(app, caller, &job).await?;
     let run_again = run_again(app, caller, &job).await;
     let kill = kill(app, caller, &job).await;
+    let warnings = warnings(app, &job).await?;
     let path = url("/jobs/", id);
     Ok(html! {
         div id="job" data-live {
@@ -64,6 +65,7 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         }
         div id="outcome" data-live {
             @if let Some(error) = shown_error(&job) { (widgets::error("Error", &error)) }
+            (warnings)
             @if let Some(result) = &job.result {
                 @if job.kind() == JobKind::Query && caller.has(Permission::JobsStart) {
                     (card("Result", &html! { p { a href=(url("/console/sql?job=", id)) { "Show the rows" } } }))
@@ -78,6 +80,12 @@ pub(super) async fn page(app: &App, caller: &Caller, id: &str) -> Result<Markup,
         // As in the API, the configuration of a synchronous job is not shown.
         @if !job.sync { (card("Configuration", &json(&job.config, &format!("{path}/config")))) }
     })
+}
+
+async fn warnings(app: &App, job: &JobRecord) -> Result<Markup, Error> {
+    let warnings = logs::output_report(&app.service, job).await?.warnings;
+    let list = html! { @for warning in &warnings { p { (warning) } } };
+    Ok(html! { @if !warnings.is_empty() { (card("Warnings", &list)) } })
 }
 
 /// An entry's name and version.

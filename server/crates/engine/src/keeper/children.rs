@@ -1,6 +1,6 @@
 //! The children of a keeper, from their start to the report of their end.
 
-use super::log::BoundedLog;
+use super::log::{BoundedLog, pipes_beside};
 use super::protocol::{
     ANSWER_FD, AnswerChannel, ChildInput, ChildOutput, ChildSpec, Command, Exit, LOCK_FD, Report,
     Rung,
@@ -11,6 +11,7 @@ use crate::environment::CHILD;
 use crate::process_table::{own_descendants, variable_of};
 use anyhow::{Context, anyhow};
 use command_fds::{CommandFdExt, FdMapping};
+use doyen_stores::logs::streams::Stream;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,6 +21,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
+use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -139,8 +141,6 @@ impl Children {
     }
 
     fn spawn(&self, spec: ChildSpec) -> anyhow::Result<(i32, Child)> {
-        let log = BoundedLog::create(&spec.log)?;
-        let (output, output_end) = io::pipe().context("no pipe for the output")?;
         let mut command = std::process::Command::new(&spec.program);
         command
             .args(&spec.arguments)
@@ -150,11 +150,7 @@ impl Children {
             .current_dir(&spec.directory)
             .process_group(0);
         doyen_auth::engine_user::switch(&mut command)?;
-        command.stdout(match spec.output {
-            ChildOutput::Both => Stdio::from(output_end.try_clone().context("no pipe")?),
-            ChildOutput::ErrorOnly => Stdio::null(),
-        });
-        command.stderr(output_end);
+        let output = attach_output(&mut command, &spec)?;
         let feeding = attach_input(&mut command, spec.input)?;
         let mut mappings = Vec::new();
         let answers = attach_answers(&spec.answer, &mut mappings)?;
@@ -186,7 +182,10 @@ impl Children {
         let child = Child {
             name: spec.child.clone(),
             input,
-            log: tokio::spawn(streams::keep_log(output.into(), log, stopped)),
+            log: match output {
+                Some((pipe, log)) => tokio::spawn(streams::keep_log(pipe.into(), log, stopped)),
+                None => tokio::spawn(async { String::new() }),
+            },
             stop_log,
             answer: self.keep_answers(spec.child, answers),
         };
@@ -272,6 +271,33 @@ fn attach_answers(
         }
         AnswerChannel::None | AnswerChannel::Lines => Ok(Answers::Lines(read)),
     }
+}
+
+/// Returns the pipe to copy into the log, if the keeper writes that.
+fn attach_output(
+    command: &mut std::process::Command,
+    spec: &ChildSpec,
+) -> anyhow::Result<Option<(PipeReader, BoundedLog)>> {
+    if spec.output == ChildOutput::Pipes {
+        let open = |stream: Stream| {
+            let path = pipes_beside(&spec.log).join(stream.name());
+            let pipe = pipe::OpenOptions::new().open_sender(&path);
+            pipe.and_then(pipe::Sender::into_blocking_fd)
+                .with_context(|| format!("cannot open {}", path.display()))
+        };
+        command
+            .stdout(open(Stream::Stdout)?)
+            .stderr(open(Stream::Stderr)?);
+        return Ok(None);
+    }
+    let log = BoundedLog::create(&spec.log)?;
+    let (output, output_end) = io::pipe().context("no pipe for the output")?;
+    command.stdout(match spec.output {
+        ChildOutput::Both => Stdio::from(output_end.try_clone().context("no pipe")?),
+        _ => Stdio::null(),
+    });
+    command.stderr(output_end);
+    Ok(Some((output, log)))
 }
 
 fn attach_input(

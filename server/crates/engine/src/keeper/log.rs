@@ -235,6 +235,11 @@ pub(crate) fn newest_of(path: &Path) -> PathBuf {
         .unwrap_or_else(|| path.to_owned())
 }
 
+/// The folder with the named pipes of the application that has this log.
+pub(crate) fn pipes_beside(log: &Path) -> PathBuf {
+    log.with_extension("output")
+}
+
 fn path_of(path: &Path, part: Part) -> PathBuf {
     let end = match part {
         Part::Head => "",

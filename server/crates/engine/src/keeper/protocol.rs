@@ -99,6 +99,8 @@ pub enum ChildOutput {
     Both,
     /// Standard error only.
     ErrorOnly,
+    /// None: each goes to its named pipe beside the log, which the driver writes.
+    Pipes,
 }
 
 /// What a child's descriptor 3 is.

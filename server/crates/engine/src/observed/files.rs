@@ -7,7 +7,7 @@ use doyen_stores::logs::log::{SEGMENT_BYTES, note};
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A longer line of one file may be split by the lines of another.
 const LINE_BYTES_MAX: usize = 16 * 1024;
@@ -39,10 +39,7 @@ impl ChildOutput {
 
     /// What follows the last byte on the disk.
     fn end(&mut self, is_over: bool) -> Vec<u8> {
-        let note = note_beside(&self.path);
-        if let Ok(text) = fs::read(&note)
-            && fs::remove_file(&note).is_ok()
-        {
+        if let Some(text) = take_note(&self.path) {
             return text;
         }
         if !is_over || std::mem::replace(&mut self.is_done, true) {
@@ -141,6 +138,14 @@ impl Source for ContextOutput {
         }
         output
     }
+}
+
+/// The note that waits beside this log.
+pub(super) fn take_note(log: &Path) -> Option<Vec<u8>> {
+    let note = note_beside(log);
+    fs::read(&note)
+        .ok()
+        .filter(|_| fs::remove_file(&note).is_ok())
 }
 
 fn read_some(file: impl Read) -> Vec<u8> {

@@ -4,6 +4,7 @@
 //! sees the end finds both. A slow store delays the report by `HOLD_MAX` at most, and that of an
 //! application by `OUTPUT_HOLD_MAX` more.
 
+mod application;
 mod files;
 mod publisher;
 pub mod relay;
@@ -13,22 +14,25 @@ mod summaries;
 use super::driver_launcher::DriverLauncher;
 use super::held;
 use super::paths::{DriverFolder, plain_name};
+use application::ApplicationOutput;
 use async_trait::async_trait;
 use doyen_config::features::spark_ui::SparkUiSettings;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::input::EffectReport;
 use doyen_core::output::Effect;
 use doyen_core::records::context::{ContextRecord, IntentNumber};
+use doyen_core::records::job::{JobRecord, Payload};
 use doyen_jobs::connect::{has_spark, unsuitable};
 use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
 use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::log_writer::LogWriter;
+use doyen_stores::logs::streams::RESULT_BEFORE_LOG;
 use files::{ChildOutput, ContextOutput, Source};
 use publisher::Publisher;
 use relay::Relay;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -64,6 +68,8 @@ struct Shared {
     launcher: Arc<DriverLauncher>,
     publication: Publication,
     publisher: Publisher,
+    /// Without Spark, an executable's argument may look like an application's class.
+    has_spark: OnceLock<bool>,
     /// Until the engine starts: only the driver that owns the context writes its log.
     context_output: Mutex<Option<ContextOutput>>,
     context_log: Mutex<Option<Shipping>>,
@@ -90,6 +96,7 @@ impl ObservedLauncher {
             publisher: Publisher::new(Arc::clone(&launcher), stores, context, publication.attempt),
             context_output: Mutex::new(Some(ContextOutput::new(&publication.folder))),
             context_log: Mutex::default(),
+            has_spark: OnceLock::new(),
             jobs: watch::Sender::default(),
             unhurried: watch::Sender::default(),
             shippers: watch::Sender::default(),
@@ -123,7 +130,7 @@ impl Launcher for ObservedLauncher {
                 self.0.start_relay(context, reports.clone());
                 self.0.observe_engine(context, reports)
             }
-            Effect::StartJob { job } => self.0.observe_job(job.id.clone(), reports),
+            Effect::StartJob { job } => self.0.observe_job(job, reports),
             // The answer to a late kill must not overtake the end that is held back.
             Effect::KillJob { job } => self.0.jobs.borrow().get(job).cloned().unwrap_or(reports),
             _ => reports,
@@ -156,7 +163,8 @@ impl Shared {
     }
 
     fn observe_engine(self: &Arc<Self>, record: &ContextRecord, reports: Reports) -> Reports {
-        let mut summaries = has_spark(record).then(|| self.ship_summaries());
+        let has_spark = self.has_spark.get_or_init(|| has_spark(record));
+        let mut summaries = has_spark.then(|| self.ship_summaries());
         let Publication {
             folder, context, ..
         } = &self.publication;
@@ -196,20 +204,33 @@ impl Shared {
         sender
     }
 
-    fn observe_job(self: &Arc<Self>, job: JobId, reports: Reports) -> Reports {
+    fn observe_job(self: &Arc<Self>, job: &JobRecord, reports: Reports) -> Reports {
+        let is_application = job.kind().is_application() && self.has_spark.get() == Some(&true);
+        let job = job.id.clone();
         let mut log = plain_name(job.as_str()).ok().and_then(|name| {
             let path = self.publication.folder.jobs().join(format!("{name}.log"));
-            self.ship(name, ChildOutput::new(path))
+            if !is_application {
+                return self.ship(name, ChildOutput::new(path));
+            }
+            let queue = self.launcher.view().expect_output(&job);
+            let output = ApplicationOutput::new(queue, path, self.publication.log_bytes_max);
+            Some(self.spawn_shipper(name, |writer, over| output.ship(writer, over)))
         });
         let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
         (self.jobs).send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
         tokio::spawn(async move {
             let mut has_ended = false;
-            while let Some(report) = received.recv().await {
+            while let Some(mut report) = received.recv().await {
                 let is_end = !has_ended && !matches!(report, EffectReport::JobRunning { .. });
                 if is_end {
                     let objects = timeout(HOLD_MAX, this.publisher.after_job());
-                    let _ = tokio::join!(this.hold_for_log(&job, log.take()), objects);
+                    let (is_stored, _) = tokio::join!(this.hold_for_log(&job, log.take()), objects);
+                    if is_application
+                        && !is_stored
+                        && let EffectReport::JobFinished { result, .. } = &mut report
+                    {
+                        *result = Payload::Inline(RESULT_BEFORE_LOG.into());
+                    }
                 }
                 let _ = reports.send(report).await;
                 if is_end {
@@ -221,39 +242,47 @@ impl Shared {
         sender
     }
 
-    /// Returns when the log is stored, or the report of the job's end can wait no longer.
-    async fn hold_for_log(&self, job: &JobId, log: Option<Shipping>) {
+    /// Returns true when the log is stored, or false when the report of the job's end can wait no longer.
+    async fn hold_for_log(&self, job: &JobId, log: Option<Shipping>) -> bool {
         let mut unhurried = self.unhurried.subscribe();
         let waited = async {
             sleep(HOLD_MAX).await;
             let urgent = async { drop(unhurried.wait_for(|jobs| !jobs.contains(job)).await) };
             let _ = timeout(OUTPUT_HOLD_MAX, urgent).await;
         };
-        tokio::select! {
+        let is_stored = tokio::select! {
             biased;
-            () = close(log) => {}
-            () = waited => {}
-        }
+            () = close(log) => true,
+            () = waited => false,
+        };
         self.unhurried.send_if_modified(|jobs| jobs.remove(job));
+        is_stored
     }
 
     fn ship(&self, owner: &str, source: impl Source) -> Option<Shipping> {
+        let ship = |writer, over| shipper::ship(writer, source, over);
+        (self.publication.log_bytes_max > 0).then(|| self.spawn_shipper(owner, ship))
+    }
+
+    fn spawn_shipper<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        owner: &str,
+        ship: impl FnOnce(LogWriter, oneshot::Receiver<()>) -> F,
+    ) -> Shipping {
         let Publication {
             stores,
             attempt,
             log_bytes_max,
             ..
         } = &self.publication;
-        if *log_bytes_max == 0 {
-            return None;
-        }
         let writer = LogWriter::new(stores.clone(), owner.to_owned(), *attempt, *log_bytes_max);
         let ((over, is_over), running) = (oneshot::channel(), self.shippers.subscribe());
+        let shipping = ship(writer, is_over);
         let task = tokio::spawn(async move {
-            shipper::ship(writer, source, is_over).await;
+            shipping.await;
             drop(running);
         });
-        Some(Shipping { over, task })
+        Shipping { over, task }
     }
 }
 

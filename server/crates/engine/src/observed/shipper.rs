@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 /// How often new output is stored.
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the end of a log waits for a store that is unavailable.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -31,16 +31,20 @@ pub(super) async fn ship(
         outcome = writer.ship(|| source.read(is_over), is_over).await;
         match &outcome {
             Ok(true) if is_over => return,
-            Err(reason) if ended.is_some_and(|ended| ended.elapsed() > CLOSE_TIMEOUT) => {
-                return tracing::warn!(
-                    reason = reason.to_string(),
-                    "the end of a log could not be stored"
-                );
-            }
-            Err(reason) if !was_failing => {
-                tracing::warn!(reason = reason.to_string(), "cannot store a log yet");
-            }
+            Err(reason) if gives_up(reason, ended, was_failing) => return,
             _ => {}
         }
     }
+}
+
+/// Logs a failure to store, and returns whether the log has waited too long since it `ended`.
+pub(super) fn gives_up(reason: &anyhow::Error, ended: Option<Instant>, was_failing: bool) -> bool {
+    let is_late = ended.is_some_and(|ended| ended.elapsed() > CLOSE_TIMEOUT);
+    let reason = reason.to_string();
+    if is_late {
+        tracing::warn!(reason, "the end of a log could not be stored");
+    } else if !was_failing {
+        tracing::warn!(reason, "cannot store a log yet");
+    }
+    is_late
 }

@@ -3,7 +3,6 @@
 use super::command::Command;
 use super::host::{Host, JobEvent};
 use crate::job::{JobControl, JobEnd, JobFiles, raised, why_gone};
-use crate::keeper::log::BoundedLog;
 use doyen_core::identity::JobId;
 
 /// Returns when the job's thread has ended, or its JVM. A thread cannot be forced to end, so after
@@ -16,7 +15,7 @@ pub(super) async fn run(
     mut control: JobControl,
     running: impl AsyncFnOnce(),
 ) -> JobEnd {
-    let mut log = match BoundedLog::create(&files.log) {
+    let mut log = match files.open_log() {
         Ok(log) => log,
         Err(error) => return JobEnd::io("the job cannot be prepared", &error),
     };

@@ -92,6 +92,7 @@ const SOURCES: &[Source] = sources![
     "host/References.scala",
     "host/Registries.scala",
     "host/Results.scala",
+    "host/RunOutput.scala",
     "host/ScalaInterpreter.scala",
     "host/Services.scala",
     "host/SessionInternals.scala",

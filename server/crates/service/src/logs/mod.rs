@@ -3,10 +3,13 @@
 //! With `from`, the content is exactly the log's bytes, so that a client can count them and resume at
 //! any server. Without it the reader is a person, and notes in the text say what is missing.
 //! Content that cannot be continued ends with an error: if it ends normally, it is whole.
+//! One stream of an application never has notes: without `from`, incomplete standard output is an error.
 
 pub(crate) mod lines;
+mod report;
 mod view;
 
+pub use report::{OutputReport, output_report};
 pub(super) use view::LogCache;
 pub use view::{LogState, Owner};
 
@@ -19,6 +22,7 @@ use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::records::grants::Right;
 use doyen_stores::logs::log::note;
+use doyen_stores::logs::streams::{Loss, Stream};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
@@ -36,6 +40,8 @@ pub struct Range {
     pub from: Option<i64>,
     pub size: Option<u64>,
     pub follow: bool,
+    /// `None` for the merged log. A stream has offsets of its own.
+    pub stream: Option<Stream>,
 }
 
 /// A part of a log. All but its content is as of the time when it was opened.
@@ -45,6 +51,11 @@ pub struct Log {
     /// The length of the whole log.
     pub end: u64,
     pub state: LogState,
+    pub stream: Option<Stream>,
+    /// Standard output has all output of a driver that does not separate it.
+    pub is_mixed: bool,
+    /// Of standard output.
+    pub loss: Option<Loss>,
     pub content: BoxStream<'static, Result<Bytes, Error>>,
 }
 
@@ -109,13 +120,17 @@ async fn open(
     let view = service
         .patiently(service.settings.short_timeout, view)
         .await?;
-    let (start, end) = (view.record.start(), view.record.end());
+    let std::ops::Range { start, end } = view.kept(range.stream);
     let offset = match range.from.unwrap_or(0) {
         from if from < 0 => end.saturating_add_signed(from),
         from => from.unsigned_abs(),
     };
+    let must_be_whole = range.from.is_none() && range.stream == Some(Stream::Stdout);
+    if must_be_whole {
+        require_whole(&view, offset)?;
+    }
     let offset = offset.max(start);
-    let state = view.state;
+    let (state, is_mixed, loss) = (view.state, view.streams.is_mixed(), view.streams.loss);
     let mut reader = Reader {
         service: Arc::clone(service),
         owner,
@@ -123,7 +138,9 @@ async fn open(
         offset,
         left: range.size.unwrap_or(u64::MAX),
         stop_at: if range.follow { u64::MAX } else { end },
-        adds_notes: range.from.is_none(),
+        adds_notes: range.from.is_none() && range.stream.is_none(),
+        stream: range.stream,
+        must_be_whole,
         following,
     };
     let dropped = (reader.adds_notes && start > 0).then(|| dropped(start).slice(1..));
@@ -140,16 +157,32 @@ async fn open(
         offset,
         end,
         state,
+        stream: range.stream,
+        is_mixed,
+        loss,
         content: content.chain(rest).boxed(),
     })
 }
 
+const ONLY_THE_END: &str = "only the end of a log is kept (doyen.max-log-size)";
 pub(crate) const TRUNCATED: &str =
     "the driver ended before it had stored the end of this log, or a store did not take it";
 
+/// Fails if a reader of standard output that has come to this offset cannot get all of it.
+fn require_whole(view: &LogView, offset: u64) -> Result<(), Error> {
+    let why = match view.streams.loss {
+        Some(loss) => loss.to_string(),
+        None if view.state == LogState::Truncated => TRUNCATED.to_owned(),
+        None if offset < view.streams.kept(Stream::Stdout).start => ONLY_THE_END.to_owned(),
+        None => return Ok(()),
+    };
+    Err(Error::not_found(format!(
+        "the standard output is incomplete: {why}. Add from=0 to get what is kept"
+    )))
+}
+
 fn dropped(bytes: u64) -> Bytes {
-    let why = "only the end of a log is kept (doyen.max-log-size)";
-    note(&format!("{bytes} bytes were dropped here: {why}")).into()
+    note(&format!("{bytes} bytes were dropped here: {ONLY_THE_END}")).into()
 }
 
 /// It holds one segment at most, however long the log and however slow the client.
@@ -161,13 +194,18 @@ struct Reader {
     left: u64,
     stop_at: u64,
     adds_notes: bool,
+    stream: Option<Stream>,
+    must_be_whole: bool,
     following: Option<(Follower, Arc<SharedView>)>,
 }
 
 impl Reader {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         while self.left > 0 {
-            let (start, end) = (self.view.record.start(), self.view.record.end());
+            if self.must_be_whole {
+                require_whole(&self.view, self.offset)?;
+            }
+            let std::ops::Range { start, end } = self.view.kept(self.stream);
             if self.offset < start.min(self.stop_at) {
                 return self.skip_to(start).map(Some);
             }
@@ -199,8 +237,13 @@ impl Reader {
     /// `None` if the view was out of date, and has been replaced.
     async fn read(&mut self) -> Result<Option<Bytes>, Error> {
         let (service, owner) = (&self.service, &self.owner);
-        let Some(mut bytes) =
-            view::bytes_at(service, owner, &self.view.record, self.offset).await?
+        let span = match self.stream {
+            Some(stream) => self.view.streams.locate(stream, self.offset),
+            None => Some(self.offset..u64::MAX),
+        };
+        let span = span.filter(|span| span.start < self.view.record.end());
+        let span = span.ok_or_else(|| view::damaged("the index of its streams does not fit it"))?;
+        let Some(mut bytes) = view::bytes_at(service, owner, &self.view.record, span.start).await?
         else {
             let view = || view::view(service, owner);
             let view = service
@@ -210,13 +253,14 @@ impl Reader {
                 return Err(Error::unavailable("the log was deleted just now"));
             }
             if view.record == self.view.record {
-                let why = format!("the binary store lacks the part at offset {}", self.offset);
+                let why = format!("the binary store lacks the part at offset {}", span.start);
                 return Err(view::damaged(&why));
             }
             self.view = view;
             return Ok(None);
         };
         let wanted = self.left.min(self.stop_at - self.offset);
+        let wanted = wanted.min(span.end - span.start);
         bytes.truncate(usize::try_from(wanted).unwrap_or(usize::MAX));
         self.offset += bytes.len() as u64;
         self.left -= bytes.len() as u64;

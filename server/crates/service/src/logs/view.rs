@@ -4,18 +4,20 @@ use crate::{Error, Service, jobs};
 use bytes::Bytes;
 use doyen_core::identity::{ContextId, JobId};
 use doyen_core::records::context::{ContextRecord, ContextState};
-use doyen_core::records::job::{JobRecord, JobRefusal, JobState};
+use doyen_core::records::job::{JobRecord, JobRefusal, JobState, Payload};
 use doyen_core::records::reports::Segment;
 use doyen_core::store::decode;
 use doyen_core::store::transaction::Query;
 use doyen_core::time::Stamp;
 use doyen_runtime::store::BinaryError;
 use doyen_stores::logs::log::{LogRecord, SEGMENT_BYTES};
+use doyen_stores::logs::streams::{RESULT_BEFORE_LOG, Stream, StreamIndex};
 use doyen_stores::records::record;
 use doyen_support::lock::lock;
 use futures_util::TryStreamExt;
 use hashlink::LruCache;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{OnceCell, Semaphore};
@@ -58,6 +60,15 @@ pub enum LogState {
 pub(super) struct LogView {
     pub(super) record: LogRecord,
     pub(super) state: LogState,
+    pub(super) streams: StreamIndex,
+}
+
+impl LogView {
+    /// The offsets of what is kept of a stream, or of the merged log.
+    pub(super) fn kept(&self, stream: Option<Stream>) -> Range<u64> {
+        let merged = self.record.start()..self.record.end();
+        stream.map_or(merged, |stream| self.streams.kept(stream))
+    }
 }
 
 /// How a job or context ended.
@@ -150,15 +161,21 @@ pub(super) async fn view(service: &Service, owner: &Owner) -> Result<Arc<LogView
         (Some(_), Some(_)) => LogState::Truncated,
     };
     let record = log.map(|log| log.value).unwrap_or_default();
-    Ok(Arc::new(LogView { record, state }))
+    let streams = record.stream_index();
+    Ok(Arc::new(LogView {
+        record,
+        state,
+        streams,
+    }))
 }
 
 fn end_of_job(job: &JobRecord, stored: Stamp) -> Option<End> {
     let lost = || job.refused(&JobRefusal::ContextGone).message;
     let was_lost = || (job.error.as_ref()).is_some_and(|error| error.message == lost());
+    let was_early = matches!(&job.result, Some(Payload::Inline(text)) if text == RESULT_BEFORE_LOG);
     job.state.is_final().then(|| End {
         at: stored.max(job.ended.unwrap_or_default()),
-        was_abrupt: job.state == JobState::Error && !job.never_ran && was_lost(),
+        was_abrupt: was_early || (job.state == JobState::Error && !job.never_ran && was_lost()),
     })
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A log is one sequence of bytes over all attempts, and an offset always means the same byte.
 
+use super::streams::StreamIndex;
+use super::warnings::Warnings;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use doyen_core::records::Rest;
@@ -26,6 +28,11 @@ pub struct LogRecord {
     pub closed: bool,
     #[serde(default, skip_serializing_if = "LineIndex::is_empty")]
     pub lines: LineIndex,
+    /// Only of an application. Readers use [`Self::stream_index`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub streams: Option<StreamIndex>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
     #[serde(flatten)]
     pub rest: Rest,
 }
@@ -65,6 +72,12 @@ impl LogRecord {
         starts.extend(offsets.zip(index.segments.into_iter().rev()));
         starts.reverse();
         starts
+    }
+
+    /// The streams of all that is kept, whichever drivers wrote it.
+    pub fn stream_index(&self) -> StreamIndex {
+        let stored = self.streams.clone().unwrap_or_default();
+        stored.fitted(self.start()..self.end())
     }
 
     /// The line feeds of the whole log.

@@ -6,6 +6,8 @@
 
 use super::SharedStores;
 use super::log::{LineIndex, LogRecord, SEGMENT_BYTES, count_line_feeds, note};
+use super::streams::{Loss, Stream, StreamIndex};
+use super::warnings::Warnings;
 use anyhow::bail;
 use bytes::Bytes;
 use doyen_core::records::context::IntentNumber;
@@ -25,7 +27,7 @@ const SEGMENTS_MAX: usize = 2_000;
 const READS_PER_ROUND_MAX: usize = 48;
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The writer of one log, for one attempt. It touches no store until there is output.
+/// The writer of one log, for one attempt. It touches no store until there is output, or a batch.
 pub struct LogWriter {
     stores: SharedStores,
     owner: String,
@@ -47,6 +49,18 @@ pub struct LogWriter {
     open_stored: usize,
     /// Segments to delete once the record no longer names them.
     obsolete: Vec<Segment>,
+    /// Of an application, up to the end of `open`.
+    streams: Option<StreamIndex>,
+    warnings: Warnings,
+}
+
+/// The next output of an application, with its loss and its warnings so far.
+#[derive(Default)]
+pub struct Batch {
+    pub chunks: Vec<(Stream, Vec<u8>)>,
+    pub loss: Option<Loss>,
+    pub warnings: Warnings,
+    pub is_last: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +89,8 @@ impl LogWriter {
             open_start: 0,
             open_stored: 0,
             obsolete: Vec::new(),
+            streams: None,
+            warnings: Warnings::default(),
         }
     }
 
@@ -103,6 +119,27 @@ impl LogWriter {
         dry
     }
 
+    /// Stores a batch, and takes its chunks out. After an error, call it again with the same batch.
+    pub async fn ship_batch(&mut self, batch: &mut Batch) -> anyhow::Result<()> {
+        self.streams.get_or_insert_default();
+        if self.state == State::New {
+            self.read_record().await?;
+        }
+        let chunks = std::mem::take(&mut batch.chunks);
+        if let (State::Writing, Some(streams)) = (self.state, &mut self.streams) {
+            streams.trim(self.stored.start());
+            streams.loss = streams.loss.or(batch.loss);
+            for (stream, bytes) in chunks {
+                streams.push(stream, bytes.len() as u64);
+                self.open.extend(bytes);
+            }
+        }
+        for text in batch.warnings.texts() {
+            self.warnings.add(text);
+        }
+        self.ship(Vec::new, batch.is_last).await.map(drop)
+    }
+
     fn key(&self) -> Key {
         self.stores.layout.log(&self.owner)
     }
@@ -129,6 +166,14 @@ impl LogWriter {
             true => "a new attempt begins",
             false => "a new attempt begins; the last output of the previous one may be lost",
         });
+        if let Some(streams) = &mut self.streams {
+            *streams = earlier.stream_index();
+            streams.push(Stream::Stderr, note.len() as u64);
+            if !earlier.closed {
+                streams.loss.get_or_insert(Loss::EarlierAttempt);
+            }
+        }
+        self.warnings.clone_from(&earlier.warnings);
         self.open = [&earlier.tail[..], &note, &self.open].concat();
         self.open_start = earlier.tail_start;
         self.segments.clone_from(&earlier.segments);
@@ -216,7 +261,7 @@ impl LogWriter {
     async fn write_record(&mut self, closed: bool) -> anyhow::Result<()> {
         let (stored, tail) = self.open.split_at(self.open_stored);
         let tail_start = self.open_start + self.open_stored as u64;
-        let record = LogRecord {
+        let mut record = LogRecord {
             attempt: self.attempt,
             segments: self.segments.clone(),
             tail_start,
@@ -227,8 +272,12 @@ impl LogWriter {
             },
             tail: tail[..tail.len().min(OPEN_TAIL_BYTES_MAX)].to_vec(),
             closed,
+            streams: None,
+            warnings: self.warnings.clone(),
             rest: self.stored.rest.clone(),
         };
+        let kept = record.start()..record.end();
+        record.streams = self.streams.clone().map(|streams| streams.fitted(kept));
         if record != self.stored {
             let read = self.version.take().flatten();
             self.version = Some(self.stores.write(&self.key(), read, Some(&record)).await?);

@@ -19,9 +19,11 @@ pub mod endpoint;
 pub mod log;
 pub mod log_writer;
 pub mod status;
+pub mod streams;
 pub mod summary;
 #[cfg(test)]
 mod tests;
+pub mod warnings;
 
 use anyhow::anyhow;
 use doyen_core::records::layout::Layout;

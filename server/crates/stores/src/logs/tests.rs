@@ -2,7 +2,8 @@
 
 use super::cleanup::clean_shard;
 use super::log::{LogRecord, SEGMENT_BYTES};
-use super::log_writer::LogWriter;
+use super::log_writer::{Batch, LogWriter};
+use super::streams::{Loss, Stream};
 use super::*;
 use doyen_core::identity::{ClusterId, JobId};
 use doyen_core::records::context::IntentNumber;
@@ -149,4 +150,37 @@ async fn a_log_is_deleted_after_its_job_and_not_before() {
     assert!(stores.binaries.list().await.unwrap().is_empty());
     let key = stores.layout.log(JOB);
     assert_eq!(stores.read::<LogRecord>(&key).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn attempts_continue_streams_and_warnings_and_an_unclosed_one_is_a_loss() {
+    let (stores, _) = stores();
+    for (attempt, is_last, loss) in [
+        (1, true, None),
+        (2, false, None),
+        (3, true, Some(Loss::EarlierAttempt)),
+    ] {
+        let mut batch = Batch {
+            chunks: vec![
+                (Stream::Stderr, b"log".to_vec()),
+                (Stream::Stdout, b"row".to_vec()),
+            ],
+            is_last,
+            ..Batch::default()
+        };
+        batch.warnings.add(&attempt.to_string());
+        writer(&stores, attempt)
+            .ship_batch(&mut batch)
+            .await
+            .unwrap();
+        let (log, _) = stored(&stores).await;
+        let index = log.stream_index();
+        assert_eq!(
+            (index.kept(Stream::Stdout), index.loss),
+            (0..3 * attempt, loss)
+        );
+        let last = index.locate(Stream::Stdout, 3 * attempt - 3);
+        assert_eq!(last, Some(log.end() - 3..log.end()));
+        assert_eq!(log.warnings.texts().len() as u64, attempt);
+    }
 }

@@ -17,6 +17,7 @@ use doyen_core::records::job::JobState;
 use doyen_service::Error;
 use doyen_service::jobs::application::spark_application;
 use doyen_service::jobs::{self, JobConfig, Killed};
+use doyen_service::logs::output_report;
 use doyen_support::gather::{Gathered, gather};
 use report::{JobReport, with_result};
 use serde::ser::Error as _;
@@ -54,10 +55,13 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         ),
         false => None,
     };
-    Ok(match result {
-        Ok(result) => with_result(&JobReport::in_full(&job, progress, spark), result),
+    let output = output_report(&app.service, &job.record).await;
+    Ok(match (result, output) {
+        (Ok(result), Ok(output)) => {
+            with_result(&JobReport::in_full(&job, progress, spark, output), result)
+        }
         // A stale response would show the job as running.
-        Err(error) => reply::of_error(error),
+        (Err(error), _) | (_, Err(error)) => reply::of_error(error),
     })
 }
 

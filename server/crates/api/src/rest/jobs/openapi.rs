@@ -126,7 +126,33 @@ pub(crate) fn config() -> Description {
 }
 
 pub(crate) fn log() -> Description {
-    of_existing("Read or follow a job's log").log()
+    let stream = json!({"type": "string", "enum": ["stdout", "stderr"]});
+    of_existing("Read or follow a job's log")
+        .log()
+        .query(
+            "stream",
+            &stream,
+            "Only this stream of an application, with offsets of its own.",
+        )
+        .header(
+            200,
+            "Doyen-Log-Stream",
+            &stream,
+            "Repeats `stream`. Earlier releases ignore that.",
+        )
+        .header(
+            200,
+            "Doyen-Log-Mixed",
+            &string(),
+            "`true` if `stdout` has output that was not separated.",
+        )
+        .header(
+            200,
+            "Doyen-Log-Loss",
+            &string(),
+            "Why a part of `stdout` has never reached the log.",
+        )
+        .error(404, "`stream=stdout` is incomplete, and `from` is absent.")
 }
 
 pub(crate) fn query() -> Description {

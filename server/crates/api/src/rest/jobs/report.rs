@@ -10,6 +10,7 @@ use doyen_core::records::job::{JobRecord, JobState};
 use doyen_core::records::job_kind;
 use doyen_service::jobs::application::SparkApplication;
 use doyen_service::jobs::{Job, JobResult, name, shown_kind, title};
+use doyen_service::logs::OutputReport;
 use doyen_stores::logs::status::Progress;
 use doyen_stores::records::error_of;
 use doyen_support::time::{duration, instant};
@@ -96,6 +97,13 @@ struct ApplicationState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     exit_code: Option<i32>,
+    /// The length of its standard output, once it has ended and all of that has reached the log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    stdout_bytes: Option<u64>,
+    /// Doyen's first warnings about it, over all attempts. Absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl<'a> JobReport<'a> {
@@ -143,6 +151,7 @@ impl<'a> JobReport<'a> {
         job: &'a Job,
         progress: Option<Progress>,
         spark: Option<SparkApplication>,
+        output: OutputReport,
     ) -> Self {
         let exit_code = job.record.exit_code();
         Self {
@@ -150,6 +159,8 @@ impl<'a> JobReport<'a> {
                 application_id: spark.application_id,
                 url: spark.url,
                 exit_code,
+                stdout_bytes: output.stdout_bytes,
+                warnings: output.warnings,
             }),
             callback: job.callback.clone().map(CallbackState::from),
             progress,

@@ -9,7 +9,7 @@ use crate::base::EngineBase;
 use crate::environment::UI_ADDRESS;
 use crate::java_options::{java_property, kerberos_option, quoted};
 use crate::job::{JobChild, JobControl, JobEnd, JobFiles};
-use crate::keeper::protocol::ChildSpec;
+use crate::keeper::protocol::{ChildOutput, ChildSpec};
 use crate::managers::spark_submit::{is_padded, properties_text};
 use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
@@ -117,7 +117,7 @@ impl Submitter {
                 handle: base.keeper.child(spec).await,
                 control: control.clone(),
             };
-            let end_of = |exit| outcome::of_exit(exit, files);
+            let end_of = |exit| outcome::of_exit(&exit, files);
             child.run_to_exit(running, end_of).await
         };
         self.own.run(base, job, files, &control, submit).await
@@ -169,9 +169,16 @@ impl Submitter {
             self.agent(&folder, launch.report, &hidden)?,
         ];
         environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
+        if let Some(capture) = files.capture.as_ref().filter(|_| launch.spec.is_python()) {
+            let site = text_of(&std::path::absolute(capture.site_archive())?);
+            let path = environment.entry("PYTHONPATH".into());
+            path.and_modify(|path| *path = format!("{site}:{path}"))
+                .or_insert(site);
+        }
         let program = self.own.spark.home.join("bin/spark-submit");
         Ok(ChildSpec {
             environment,
+            output: ChildOutput::Pipes,
             log: files.log.clone(),
             ..engine_child(base, program, arguments)
         })

@@ -1,7 +1,7 @@
 //! From an application's exit code to the end of its job, with the cause of a failure.
 
 use crate::job::{JobEnd, JobFiles};
-use crate::keeper::log::{LAST_BYTES, newest_of};
+use crate::keeper::log::newest_of;
 use crate::keeper::protocol::Exit;
 use crate::paths::tail_of;
 use doyen_core::records::job::JobError;
@@ -29,7 +29,7 @@ struct Outcome {
 }
 
 /// Of `spark-submit`.
-pub(super) fn of_exit(exit: Exit, files: &JobFiles) -> JobEnd {
+pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
     match exit.code {
         Some(code) => of_code(code, files),
         // As a shell has it.
@@ -38,7 +38,7 @@ pub(super) fn of_exit(exit: Exit, files: &JobFiles) -> JobEnd {
                 128 + exit.signal.unwrap_or(0),
                 format!("it {}", exit.in_words()),
             );
-            failure(code, Some(&cause), exit.last_output)
+            failure(code, Some(&cause), last_output(files))
         }
     }
 }
@@ -75,6 +75,7 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
             Err(error) => JobEnd::io("the application has succeeded, but has no result", &error),
         };
     }
+    let last = last_output(files);
     let log = newest_of(&files.log);
     let output = tail_of(&log, SEARCHED_BYTES);
     match cause(code, &output) {
@@ -82,8 +83,14 @@ fn of_code(code: i32, files: &JobFiles) -> JobEnd {
             let cause = cut(&cause, CAUSE_CHARACTERS_MAX);
             failure(code, Some(&cause), cut(stack, STACK_CHARACTERS_MAX))
         }
-        None => failure(code, None, tail_of(&log, LAST_BYTES as u64)),
+        None => failure(code, None, last),
     }
+}
+
+/// Also completes the log's file.
+fn last_output(files: &JobFiles) -> String {
+    let capture = files.capture.as_ref();
+    capture.map(|capture| capture.flush()).unwrap_or_default()
 }
 
 fn failure(code: i32, cause: Option<&str>, stack: String) -> JobEnd {

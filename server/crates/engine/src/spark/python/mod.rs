@@ -85,7 +85,7 @@ impl PythonJobs {
     ) -> JobEnd {
         let started = async {
             let mut process = self.take().await?;
-            let begun = process.begin(job, task, &files.log).await;
+            let begun = process.begin(job, task, files).await;
             begun.map_err(|error| JobEnd::io("the job cannot be prepared", &error))?;
             Ok(process)
         };

@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = files![
     "job.py",
     "named.py",
     "packages.py",
+    "script_site.py",
     "session.py",
     "wheels.py",
     "worker_site.py",

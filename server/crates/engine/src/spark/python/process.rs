@@ -2,16 +2,16 @@
 
 use super::fork_server::{ForkServer, Forked, Launch};
 use crate::environment::CHILD;
-use crate::job::JobProcess;
-use crate::keeper::log::BoundedLog;
+use crate::job::{JobFiles, JobProcess};
 use crate::keeper::protocol::{ANSWER_LINE_BYTES_MAX, Exit, Rung};
 use crate::keeper_client::ChildEvent;
+use crate::output::JobLog;
+use crate::paths::make_fifo;
 use crate::spark::command::{Command, Fork, line};
 use crate::spark::host::Host;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobError;
-use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::io;
 use std::path::Path;
@@ -30,7 +30,7 @@ pub(super) struct PythonProcess {
     forked: Forked,
     has_exited: bool,
     pipes: Pipes,
-    job: Option<(JobId, BoundedLog)>,
+    job: Option<(JobId, JobLog)>,
     gateway: OpenGateway,
 }
 
@@ -102,9 +102,9 @@ impl PythonProcess {
         &mut self,
         job: &JobId,
         task: &Command<'_>,
-        log: &Path,
+        files: &JobFiles,
     ) -> io::Result<()> {
-        self.job = Some((job.clone(), BoundedLog::create(log)?));
+        self.job = Some((job.clone(), files.open_log()?));
         self.pipes.input.write_all(line(task).as_bytes()).await
     }
 
@@ -200,11 +200,7 @@ impl Pipes {
             .prefix("pipes-")
             .tempdir_in(parent)?;
         share(folder.path(), Access::Traverse)?;
-        let fifo = |name: &str| {
-            let path = folder.path().join(name);
-            mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR)?;
-            share(&path, Access::Use).map(|()| path)
-        };
+        let fifo = |name: &str| make_fifo(folder.path(), name);
         let mut options = OpenOptions::new();
         options.read_write(true);
         let codec = LinesCodec::new_with_max_length(ANSWER_LINE_BYTES_MAX);

@@ -68,7 +68,7 @@ impl PythonSession {
         drop(self.wake);
         let process = self.idle.await.map_err(|error| lost(error.to_string()))?;
         let mut process = process.map_err(ended)?;
-        let begun = timeout(READ_WITHIN, process.begin(job, task, &files.log)).await;
+        let begun = timeout(READ_WITHIN, process.begin(job, task, files)).await;
         let begun = begun.map_err(|_| lost("its Python process reads no statement".to_owned()))?;
         begun.map_err(|error| lost(format!("a statement could not be prepared: {error}")))?;
         let overdue = async {

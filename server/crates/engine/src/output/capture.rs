@@ -1,0 +1,212 @@
+//! The named pipes of an application, in the folder `<job>.output`. All its processes and attempts
+//! write to the same ones, so its JVM's and its Python's output keep their order.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `stdout`, `stderr` | the bytes of that stream |
+//! | `events` | a JSON line for each [`Event`], from `doyen.host.RunOutput` |
+//! | `site.zip`, `script-stderr` | for `sparkjobserver.script_site` |
+
+use super::OutputQueue;
+use crate::held;
+use crate::job::write_private;
+use crate::keeper::log::{BoundedLog, pipes_beside};
+use crate::paths::{make_fifo, make_private};
+use doyen_auth::engine_user::{Access, share};
+use doyen_stores::logs::streams::{Loss, Stream};
+use serde::Deserialize;
+use std::io::{self, Cursor, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::net::unix::pipe::{OpenOptions, Receiver};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use zip::write::SimpleFileOptions;
+use zip::{CompressionMethod, ZipWriter};
+
+const SCRIPT_SITE: &str = include_str!("../../../../drivers/python/sparkjobserver/script_site.py");
+const SITE_ARCHIVE: &str = "site.zip";
+/// An unfinished line waits within these limits, so that the other stream does not split it.
+const LINE_TIMEOUT: Duration = Duration::from_millis(200);
+const LINE_BYTES_MAX: usize = 64 * 1024;
+
+/// Reads the pipes until it is dropped, and then what is left in them.
+pub(crate) struct Capture {
+    folder: PathBuf,
+    sink: Arc<Sink>,
+    pipes: Vec<Arc<Pipe>>,
+    readers: JoinSet<()>,
+}
+
+struct Sink {
+    log: Mutex<BoundedLog>,
+    queue: Arc<OutputQueue>,
+}
+
+struct Pipe {
+    /// `None` for events.
+    stream: Option<Stream>,
+    receiver: Receiver,
+    /// The beginning of a line, and since when it waits. A reader holds this lock.
+    unfinished: Mutex<(Vec<u8>, Instant)>,
+    sink: Arc<Sink>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Event {
+    Note(String),
+    Warning(String),
+    Loss(Loss),
+}
+
+impl Capture {
+    pub(crate) fn open(log: &Path, queue: Arc<OutputQueue>) -> io::Result<Self> {
+        let folder = pipes_beside(log);
+        if folder.exists() {
+            // An earlier driver has died.
+            std::fs::remove_dir_all(&folder)?;
+        }
+        let log = Mutex::new(BoundedLog::create(log)?);
+        make_private(&folder)?;
+        let mut capture = Self {
+            folder,
+            sink: Arc::new(Sink { log, queue }),
+            pipes: Vec::new(),
+            readers: JoinSet::new(),
+        };
+        share(&capture.folder, Access::Traverse)?;
+        make_fifo(&capture.folder, "script-stderr")?;
+        write_site_archive(&capture.site_archive())?;
+        for stream in [Some(Stream::Stdout), Some(Stream::Stderr), None] {
+            let path = make_fifo(&capture.folder, stream.map_or("events", Stream::name))?;
+            let pipe = Arc::new(Pipe {
+                stream,
+                receiver: OpenOptions::new().read_write(true).open_receiver(path)?,
+                unfinished: Mutex::new((Vec::new(), Instant::now())),
+                sink: Arc::clone(&capture.sink),
+            });
+            capture.pipes.push(Arc::clone(&pipe));
+            capture.readers.spawn(async move {
+                let Err(error) = pipe.follow().await;
+                pipe.sink.fail(&error);
+            });
+        }
+        Ok(capture)
+    }
+
+    /// For the `PYTHONPATH` of `spark-submit`.
+    pub(crate) fn site_archive(&self) -> PathBuf {
+        self.folder.join(SITE_ARCHIVE)
+    }
+
+    /// Writes to standard error, after all that the application has written.
+    pub(crate) fn note(&self, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.flush();
+            self.sink.write(Stream::Stderr, bytes);
+        }
+    }
+
+    /// Logs what is in the pipes now. Returns the end of the output as text.
+    pub(crate) fn flush(&self) -> String {
+        for pipe in &self.pipes {
+            if let Err(error) = pipe.read(Duration::ZERO) {
+                self.sink.fail(&error);
+            }
+        }
+        held(&self.sink.log).last()
+    }
+}
+
+impl Drop for Capture {
+    fn drop(&mut self) {
+        // First, since opening a pipe without a reader would block.
+        if let Err(error) = std::fs::remove_dir_all(&self.folder) {
+            tracing::warn!(%error, "cannot remove {}", self.folder.display());
+        }
+        self.flush();
+    }
+}
+
+impl Pipe {
+    async fn follow(&self) -> io::Result<std::convert::Infallible> {
+        loop {
+            if held(&self.unfinished).0.is_empty() {
+                self.receiver.readable().await?;
+            } else if let Ok(ready) = timeout(LINE_TIMEOUT, self.receiver.readable()).await {
+                ready?;
+            }
+            if self.stream.is_some() {
+                self.sink.queue.room().await;
+            }
+            // This clears the readiness: the read takes all, and any later write sets it again.
+            let _ = (self.receiver).try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            self.read(LINE_TIMEOUT)?;
+        }
+    }
+
+    /// Takes all that the pipe holds. An unfinished line stays until it has waited for `patience`.
+    fn read(&self, patience: Duration) -> io::Result<()> {
+        let (bytes, since) = &mut *held(&self.unfinished);
+        let before = bytes.len();
+        let available = rustix::io::ioctl_fionread(&self.receiver)?;
+        let mut more = vec![0; usize::try_from(available).map_err(io::Error::other)?];
+        let count = rustix::io::read(&self.receiver, &mut more[..])?;
+        bytes.extend_from_slice(&more[..count]);
+        let line_end = more.iter().rposition(|byte| *byte == b'\n');
+        let mut whole = line_end.map_or(0, |end| before + end + 1);
+        if before == 0 || whole > 0 {
+            *since = Instant::now();
+        }
+        let is_due = self.stream.is_some() && since.elapsed() >= patience;
+        if is_due || bytes.len() - whole > LINE_BYTES_MAX {
+            whole = bytes.len();
+        }
+        let lines = bytes.drain(..whole);
+        match (self.stream, lines.as_slice()) {
+            (_, []) => {}
+            (Some(stream), lines) => self.sink.write(stream, lines),
+            (None, lines) => self.sink.handle_events(lines),
+        }
+        Ok(())
+    }
+}
+
+impl Sink {
+    fn write(&self, stream: Stream, bytes: &[u8]) {
+        held(&self.log).write(bytes);
+        self.queue.push(stream, bytes);
+    }
+
+    fn handle_events(&self, lines: &[u8]) {
+        let note = |text: &str| self.write(Stream::Stderr, format!("doyen: {text}\n").as_bytes());
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            match serde_json::from_slice(line) {
+                Ok(Event::Note(text)) => note(&text),
+                Ok(Event::Warning(text)) => {
+                    self.queue.warn(&text);
+                    note(&text);
+                }
+                Ok(Event::Loss(loss)) => self.queue.lose(loss),
+                Err(_) => note("a warning of the application's JVM cannot be read"),
+            }
+        }
+    }
+
+    fn fail(&self, error: &io::Error) {
+        tracing::error!(%error, "cannot read the output of an application");
+        self.queue.lose(Loss::Other);
+    }
+}
+
+/// An archive, since the engine's account may not list the folder.
+fn write_site_archive(path: &Path) -> io::Result<()> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    let stored = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
+    archive.start_file("sitecustomize.py", stored)?;
+    archive.write_all(SCRIPT_SITE.as_bytes())?;
+    write_private(path, &archive.finish()?.into_inner())?;
+    share(path, Access::Use)
+}

@@ -1,0 +1,36 @@
+//! What the record of an application's log adds to the job's report.
+
+use crate::{Error, Service};
+use doyen_core::records::job::JobRecord;
+use doyen_core::store::transaction::Query;
+use doyen_stores::logs::log::LogRecord;
+use doyen_stores::logs::streams::Stream;
+use doyen_stores::records::record;
+
+#[derive(Default)]
+pub struct OutputReport {
+    pub warnings: Vec<String>,
+    /// The length of its standard output, once that is known.
+    pub stdout_bytes: Option<u64>,
+}
+
+/// Empty, without a read, for a job that is no application.
+pub async fn output_report(service: &Service, job: &JobRecord) -> Result<OutputReport, Error> {
+    if !job.kind().is_application() {
+        return Ok(OutputReport::default());
+    }
+    let key = service.layout()?.log(job.id.as_str());
+    let read = || service.read(Query::keys([key.clone()]));
+    let found = service
+        .patiently(service.settings.short_timeout, read)
+        .await?;
+    let log = record::<LogRecord>(&found, &key, "a log");
+    let log = log.map(|log| log.value).unwrap_or_default();
+    let streams = log.stream_index();
+    let is_known =
+        job.state.is_final() && log.closed && !streams.is_mixed() && streams.loss.is_none();
+    Ok(OutputReport {
+        warnings: log.warnings.texts().to_vec(),
+        stdout_bytes: is_known.then(|| streams.kept(Stream::Stdout).end),
+    })
+}
