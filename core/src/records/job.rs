@@ -23,6 +23,15 @@ pub struct JobError {
 }
 
 impl JobError {
+    /// The error of a killed job; `rung` is the step of the escalation that ended it.
+    pub(crate) fn of_kill(id: &JobId, rung: &str) -> Self {
+        Self {
+            message: format!("Job {id} killed"),
+            error_class: "spark.jobserver.JobManagerActor$JobKilledException".to_owned(),
+            stack: format!("rung: {rung}"),
+        }
+    }
+
     /// An error with a class and no stack.
     #[must_use]
     pub fn new(error_class: impl Into<String>, message: impl Into<String>) -> Self {

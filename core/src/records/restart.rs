@@ -7,7 +7,7 @@ use crate::identity::Incarnation;
 use crate::records::Rest;
 use crate::records::context::{ContextRecord, LifeRecord};
 use crate::records::extension::Extension;
-use crate::records::job::JobRecord;
+use crate::records::job::{JobRecord, Payload};
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -84,6 +84,18 @@ impl RestartPolicy {
         Duration::from_millis(self.lease_ms).clamp(Self::LEASE_MIN, Self::LEASE_MAX)
     }
 
+    /// Whether no restart may follow so many in a row.
+    pub(crate) fn is_spent(&self, consecutive: u32) -> bool {
+        self.max_restarts.is_some_and(|max| consecutive >= max)
+    }
+
+    /// The restarts of a context that count against the limit if its attempt ends now.
+    pub(crate) fn counted(&self, past: &Restarts, now: Stamp) -> u32 {
+        let reset_after = Duration::from_millis(self.reset_after_ms);
+        let was_stable = past.ready.is_some_and(|at| now >= at.after(reset_after));
+        if was_stable { 0 } else { past.consecutive }
+    }
+
     /// The delay before the `consecutive`-th restart in a row. The first one has none.
     #[must_use]
     pub fn backoff(&self, consecutive: u32) -> Duration {
@@ -154,6 +166,18 @@ impl ContextRecord {
         RestartPolicy::of(&self.settings)
     }
 
+    /// Whether it was made for one application, which is supervised. A server decides from this,
+    /// because its recordings have no job's configuration.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_supervised_application(&self) -> bool {
+        let names_engine = |settings: serde_json::Value| {
+            settings["doyen"]["engine"] == "application"
+                || settings["doyen.engine"] == "application"
+        };
+        self.restart_policy().is_some() && self.settings.parse().is_ok_and(names_engine)
+    }
+
     /// Its restarts so far.
     #[must_use]
     pub fn restarts(&self) -> Restarts {
@@ -187,10 +211,24 @@ impl LifeRecord {
 
 impl JobRecord {
     /// The number of its current or last attempt, from 1. `None` before its first start, and in a
-    /// context without a restart policy.
+    /// context without a restart policy unless the job is supervised.
     #[must_use]
     pub fn attempt(&self) -> Option<u32> {
         ATTEMPT.get(&self.rest)
+    }
+
+    /// The policy of a supervised application (J8). It is a part of what the engine is told to run,
+    /// so the engine of an older release refuses the job.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supervision(&self) -> Option<RestartPolicy> {
+        match &self.config {
+            Payload::Inline(config) if self.kind().is_application() && !self.sync => {
+                let config: serde_json::Value = serde_json::from_str(config).ok()?;
+                RestartPolicy::deserialize(config.pointer("/sparkSubmit/supervise")?).ok()
+            }
+            Payload::Inline(_) | Payload::Object(_) => None,
+        }
     }
 
     pub(crate) fn set_attempt(&mut self, attempt: u32) {

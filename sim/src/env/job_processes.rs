@@ -7,9 +7,11 @@ use super::executor::Executor;
 use super::hosts::{AttemptId, EngineChild, RunningJob};
 use crate::trace::seen::{Deed, NodeId, Sink};
 use doyen_core::identity::JobId;
-use doyen_core::input::EffectReport;
+use doyen_core::input::{EffectReport, NewJob};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
+use doyen_core::records::job_kind::JobKind;
+use doyen_core::records::restart::RestartPolicy;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -33,6 +35,13 @@ fn refused(job: JobId) -> EffectReport {
 pub fn main_class(lasts: Duration, fails: bool) -> String {
     let what = if fails { "fail" } else { "sleep" };
     format!("{what}-{}us", lasts.as_micros())
+}
+
+/// Makes a job a supervised application.
+pub(super) fn supervise(job: &mut NewJob, policy: &RestartPolicy) {
+    job.main_class = JobKind::Application(&job.main_class).encode();
+    let config = serde_json::json!({"sparkSubmit": {"supervise": policy}});
+    job.config = Payload::Inline(config.to_string());
 }
 
 /// How long a job of this main class runs, in microseconds, and whether it fails.
@@ -136,7 +145,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let query = self.queries.get(&job.id);
         let class = query.map_or(&job.main_class, |query| &query.main_class);
-        let (lasts, fails) = told(class);
+        let (lasts, fails) = told(JobKind::decode(class).title());
         let running = RunningJob {
             runs: false,
             dies: false,

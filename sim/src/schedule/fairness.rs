@@ -130,7 +130,15 @@ fn jobs(schedule: &Schedule) -> Duration {
         .workload
         .iter()
         .filter_map(|ask| match &ask.what {
-            Request::Submit { lasts, .. } => Some(lasts.duration()),
+            Request::Submit { lasts, .. } => Some(match ask.supervision() {
+                Ok(Some(policy)) => {
+                    let restarts = policy.max_restarts.unwrap_or_default();
+                    // The longest back-off has room for the launch of a driver.
+                    let round = lasts.duration().saturating_add(policy.backoff(u32::MAX));
+                    round.saturating_mul(restarts.saturating_add(1))
+                }
+                Ok(None) | Err(_) => lasts.duration(),
+            }),
             _ => None,
         })
         .collect();

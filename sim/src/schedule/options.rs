@@ -15,6 +15,7 @@ pub(crate) const SETTINGS: &str = "settings";
 pub(crate) const RESTART: &str = "restart";
 pub(crate) const LEASE: &str = "lease";
 pub(crate) const MAX_RESTARTS: &str = "max-restarts";
+pub(crate) const SUPERVISE: &str = "supervise";
 pub(crate) const FORCE: &str = "force";
 pub(crate) const PINNED: &str = "pinned";
 pub(crate) const CALLBACK: &str = "callback";
@@ -263,13 +264,14 @@ impl Ask {
                 LEASE,
                 MAX_RESTARTS,
                 CALLBACK,
+                SUPERVISE,
                 ROWS,
                 BINARY,
                 USER,
                 FIT,
             ],
             Request::DeleteContext { .. } => &[FORCE, PINNED],
-            Request::Submit { .. } => &[PINNED, CALLBACK, ROWS, BINARY, USER],
+            Request::Submit { .. } => &[PINNED, CALLBACK, ROWS, BINARY, USER, SUPERVISE],
             Request::UploadBinary { .. }
             | Request::DeleteBinary { .. }
             | Request::DeleteDataFile { .. }
@@ -289,7 +291,7 @@ impl Ask {
         let (lease, max) = (self.option::<At>(LEASE)?, self.option(MAX_RESTARTS)?);
         let Some(when) = self.option::<RestartWhen>(RESTART)? else {
             return match (lease, max) {
-                (None, None) => Ok(None),
+                (None, None) => self.supervision(),
                 (Some(_), _) => Err((LEASE, "needs `restart`".to_owned())),
                 (None, Some(_)) => Err((MAX_RESTARTS, "needs `restart`".to_owned())),
             };
@@ -305,11 +307,39 @@ impl Ask {
         Ok(Some(policy))
     }
 
+    /// If its job is a supervised application: its policy.
+    pub(crate) fn supervision(&self) -> Result<Option<RestartPolicy>, InvalidOption> {
+        let Some(max) = self.option(SUPERVISE)? else {
+            return Ok(None);
+        };
+        if [RESTART, ROWS, BINARY]
+            .iter()
+            .any(|name| self.rest.contains_key(*name))
+            || !matches!(
+                self.what,
+                Request::Submit {
+                    sync: false,
+                    invalid: false,
+                    ..
+                }
+            )
+        {
+            let others = "excludes `restart`, `rows`, `binary`, `sync` and `invalid`";
+            return Err((SUPERVISE, others.to_owned()));
+        }
+        let mut policy = RestartPolicy::new(RestartWhen::OnFailure);
+        policy.max_restarts = Some(max);
+        Ok(Some(policy))
+    }
+
     /// The settings of the context that it creates, as a server hands them to core.
     pub(crate) fn context_settings(&self) -> Result<String, InvalidOption> {
         let mut settings: Map<String, Value> = self.option(SETTINGS)?.unwrap_or_default();
         if let Some(policy) = self.restart_policy()? {
             settings.insert(RestartPolicy::SETTING.to_owned(), serde_json::json!(policy));
+        }
+        if self.supervision()?.is_some() {
+            settings.insert("doyen.engine".to_owned(), "application".into());
         }
         if let Some(fit) = self.option::<String>(FIT)? {
             settings.insert(FIT_SETTING.to_owned(), fit_digest(&fit).into());

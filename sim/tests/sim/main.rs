@@ -14,4 +14,5 @@ mod golden;
 mod lab;
 mod ready;
 mod stories;
+mod supervision;
 mod sweep;

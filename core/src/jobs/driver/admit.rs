@@ -197,6 +197,7 @@ impl Jobs {
         let queued = self.table.values().filter(stays);
         queued.for_each(|job| queue.add(&job.record));
         let hands_over = reason.is_some_and(|reason| reason.is_restartable(env));
+        self.backoff_end = None;
         for (id, job) in &mut self.table {
             let is_killed = job.record.kill;
             planted!(KillForgotten => let is_killed = false);
@@ -208,6 +209,10 @@ impl Jobs {
                 Stage::Waiting | Stage::Numbering if reason.is_some() => {
                     let refusal = reason.filter(|_| !hands_over).map(Reason::refusal);
                     job.stage = refusal.map_or(Stage::Waiting, Stage::Refusing);
+                }
+                Stage::Numbering if env.now < job.restarts.not_before => {
+                    let end = job.restarts.not_before;
+                    self.backoff_end = Some(self.backoff_end.map_or(end, |other| other.min(end)));
                 }
                 Stage::Numbering if job.is_numbered() && !blocked => job.start(env),
                 Stage::Waiting => {
@@ -247,7 +252,7 @@ impl Job {
     /// attempts have the same one (J6).
     fn take_slot(&mut self, env: &mut Env) {
         self.slot_taken = Some(env.stamp());
-        let is_numbered_first = env.policy.is_some();
+        let is_numbered_first = env.policy.is_some() || self.record.supervision().is_some();
         planted!(StartsUnnumbered => let is_numbered_first = false);
         if is_numbered_first {
             self.stage = Stage::Numbering;

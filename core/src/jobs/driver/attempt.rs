@@ -269,7 +269,9 @@ impl Attempt {
         self.check_stop_reasons(env);
         self.time_out_restart(env);
         // Thousands of jobs may wait, and each new one causes several events.
-        let is_settled = is_quiet && before == self.engine;
+        let is_settled = is_quiet
+            && before == self.engine
+            && self.jobs.backoff_end.is_none_or(|end| env.now < end);
         if !is_settled {
             self.jobs.decide(self.engine, self.reason.as_ref(), env);
         }

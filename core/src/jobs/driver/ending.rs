@@ -24,6 +24,8 @@ pub(super) enum Reason {
     Terminated(JobError),
     /// The engine exited unexpectedly.
     EngineDied(JobError),
+    /// Ad-hoc: its supervised application has failed, and has a restart left.
+    ApplicationFailed(JobError),
 }
 
 impl Reason {
@@ -31,9 +33,10 @@ impl Reason {
     pub(super) fn phase(&self) -> DriverPhase {
         let error = match self {
             Self::Asked | Self::AdhocDone | Self::Expired => None,
-            Self::JobFailed(error) | Self::Terminated(error) | Self::EngineDied(error) => {
-                Some(cut(error.clone()))
-            }
+            Self::JobFailed(error)
+            | Self::Terminated(error)
+            | Self::EngineDied(error)
+            | Self::ApplicationFailed(error) => Some(cut(error.clone())),
         };
         planted!(ExpiryIsFailure if *self == Self::Expired =>
             let error = Some(JobError::new("", "Context expired")));
@@ -60,7 +63,9 @@ impl Reason {
                 let name = env.context_name();
                 JobError::new("", format!("Context ({name}) for this job was terminated"))
             }
-            Self::Terminated(error) | Self::EngineDied(error) => unexpected(env, Some(error)),
+            Self::Terminated(error) | Self::EngineDied(error) | Self::ApplicationFailed(error) => {
+                unexpected(env, Some(error))
+            }
         }
     }
 
@@ -68,7 +73,7 @@ impl Reason {
     pub(super) const fn is_meant(&self) -> bool {
         match self {
             Self::Asked | Self::AdhocDone | Self::Expired | Self::JobFailed(_) => true,
-            Self::Terminated(_) | Self::EngineDied(_) => false,
+            Self::Terminated(_) | Self::EngineDied(_) | Self::ApplicationFailed(_) => false,
         }
     }
 }

@@ -27,6 +27,7 @@ mod reads;
 mod report;
 mod restart;
 mod slots;
+mod supervision;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -155,8 +156,12 @@ impl DriverProcess {
         let heard = self.contact.confirmed();
         let common = [self.env.store.retry_at(), self.contact.due()];
         let restart = match &self.phase {
-            Phase::Owning(attempt) => [attempt.life.expiry(), attempt.restart_deadline(&self.env)],
-            Phase::Taking(_) | Phase::Fenced { .. } | Phase::Stopped => [None; 2],
+            Phase::Owning(attempt) => [
+                attempt.life.expiry(),
+                attempt.restart_deadline(&self.env),
+                attempt.jobs.backoff_end,
+            ],
+            Phase::Taking(_) | Phase::Fenced { .. } | Phase::Stopped => [None; 3],
         };
         let own: [Option<Time>; 5] = match &self.phase {
             Phase::Stopped => return None,

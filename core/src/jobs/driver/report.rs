@@ -101,7 +101,7 @@ impl Attempt {
             // An engine reports the jobs that died with it before it reports its own exit.
             self.stop(Reason::EngineDied(error.clone()), env);
         }
-        if self.interrupt(id, env) {
+        if self.interrupt(id, env) || self.supervise(id, &error, env) {
             return;
         }
         let stopping = matches!(self.engine, Engine::Stopping { .. });

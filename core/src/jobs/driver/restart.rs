@@ -24,7 +24,7 @@ impl Reason {
             return false;
         };
         match self {
-            Self::Terminated(_) | Self::EngineDied(_) => true,
+            Self::Terminated(_) | Self::EngineDied(_) | Self::ApplicationFailed(_) => true,
             // An ad-hoc context has had its one job.
             Self::JobFailed(_) => {
                 policy.when == RestartWhen::Always && env.context().is_some_and(|one| !one.adhoc)

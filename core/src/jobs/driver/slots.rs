@@ -3,7 +3,7 @@
 //! | stage | the engine | the record should become |
 //! | --- | --- | --- |
 //! | `Waiting` | does not know it | as it is, or `queued` |
-//! | `Numbering` | does not know it, but it has a slot | numbered with its attempt (J6) |
+//! | `Numbering` | does not know it, but it has a slot, also during a back-off (J8) | numbered with its attempt (J6) |
 //! | `Started` | loads and validates it | – |
 //! | `Running` | runs it | `Running` |
 //! | `Refusing` | is done with it, or never had it | `Refused`, in place (J3) |
@@ -13,6 +13,7 @@
 use super::echoes::Echoes;
 use super::queue::{Queue, QueueCredits};
 use super::restart::attempts_of;
+use super::supervision::JobRestarts;
 use super::turns::Turns;
 use crate::identity::JobId;
 use crate::input::Ticket;
@@ -69,11 +70,7 @@ impl Outcome {
 
     /// The job was killed; `rung` is the step of the escalation that ended it.
     pub(super) fn killed(id: &JobId, rung: &str, ended: Stamp) -> Self {
-        let error = JobError {
-            message: format!("Job {id} killed"),
-            error_class: "spark.jobserver.JobManagerActor$JobKilledException".to_owned(),
-            stack: format!("rung: {rung}"),
-        };
+        let error = JobError::of_kill(id, rung);
         Self {
             state: JobState::Killed,
             ..Self::failed(error, ended)
@@ -141,6 +138,7 @@ pub(super) struct Job {
     pub(super) attempt: u32,
     /// When that attempt got its slot.
     pub(super) slot_taken: Option<Stamp>,
+    pub(super) restarts: JobRestarts,
     pub(super) kill_sent: bool,
     /// It was accepted into the queue.
     pub(super) queues: bool,
@@ -167,6 +165,7 @@ impl Job {
             version,
             stage,
             slot_taken: None,
+            restarts: JobRestarts::default(),
             kill_sent: false,
             queues: false,
             write: None,
@@ -226,6 +225,8 @@ pub(super) struct Jobs {
     /// The order in which users get slots.
     pub(super) turns: Turns,
     pub(super) echoes: Echoes,
+    /// When the next back-off of a job ends (J8).
+    pub(super) backoff_end: Option<Time>,
     /// Whether this driver has seen any job.
     pub(super) seen: bool,
     /// Whether any job was stored as refused or in a terminal state.

@@ -372,6 +372,12 @@ fn ended(node: &NodeHandle<'_>, records: &ContextRecords, job: &JobRecord) -> Jo
     let cause = context.error.as_ref();
     record.never_ran = record.state == JobState::Submitted;
     planted!(RunningJobNeverRan => record.never_ran = true);
+    // J8: between two drivers, a kill is carried out by deleting the application's context.
+    if record.kill && context.is_of_supervised_application() {
+        record.state = JobState::Killed;
+        record.error = Some(JobError::of_kill(&record.id, "context ended"));
+        return record;
+    }
     record.state = JobState::Error;
     record.error = Some(JobError {
         stack: cause.map(|cause| cause.stack.clone()).unwrap_or_default(),

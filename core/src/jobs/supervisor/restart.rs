@@ -98,10 +98,8 @@ fn applicable_policy(records: &ContextRecords, end: ContextState) -> Option<Rest
 }
 
 fn sequel(policy: &RestartPolicy, past: &Restarts, why: &str, now: Stamp) -> Sequel {
-    let reset_after = Duration::from_millis(policy.reset_after_ms);
-    let was_stable = past.ready.is_some_and(|at| now >= at.after(reset_after));
-    let consecutive = if was_stable { 0 } else { past.consecutive };
-    let is_spent = policy.max_restarts.is_some_and(|max| consecutive >= max);
+    let consecutive = policy.counted(past, now);
+    let is_spent = policy.is_spent(consecutive);
     planted!(RestartsForEver => let is_spent = false);
     if is_spent {
         return Sequel::GiveUp(consecutive);

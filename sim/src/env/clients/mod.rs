@@ -6,7 +6,7 @@ mod reads;
 use super::Env;
 use super::events::{Event, Life};
 use super::executor::Executor;
-use super::job_processes::{INVALID, main_class};
+use super::job_processes::{INVALID, main_class, supervise};
 use super::random::Random;
 use super::store::EPOCH_MS;
 use super::tasks::TaskEvent;
@@ -282,6 +282,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         if let (Some(Command::Submit { job, .. }), Ok(Some(pieces))) = (&mut command, ask.rows()) {
             self.plan_query(job, pieces.into());
+        }
+        if let (Some(Command::Submit { job, .. }), Ok(Some(policy))) =
+            (&mut command, ask.supervision())
+        {
+            supervise(job, &policy);
         }
         let creates = !matches!(ask.what, Request::DeleteContext { .. });
         let account = self.schedule.account(&ask.user()).filter(|_| creates);

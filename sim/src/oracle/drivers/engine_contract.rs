@@ -141,7 +141,9 @@ impl Engine {
                     ensure!(
                         NAME,
                         at,
-                        self.failed.as_ref() != Some(job) || self.state != State::Ready,
+                        self.failed.as_ref() != Some(job)
+                            || self.state != State::Ready
+                            || step.was().is_some_and(|job| job.supervision().is_some()),
                         "not stopped",
                         "job {job} failed, and `stop-context-on-job-error` did not stop its engine"
                     );

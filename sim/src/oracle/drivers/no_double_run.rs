@@ -4,8 +4,9 @@
 //! A job that ran is never recorded by its driver as not run, since its client would submit it
 //! again. A job that did not start is never recorded as run, unless an attempt of it was numbered.
 //!
-//! With a policy, an asynchronous job may run again, each time under another number, but not after it
-//! has finished. Two engines of one context never run at once, nor do the executors of two attempts,
+//! With a policy or supervision, an asynchronous job may run again, each time under another number,
+//! but not after it has finished.
+//! Two engines of one context never run at once, nor do the executors of two attempts,
 //! unless the later attempt warns of it.
 //!
 //! The last three checks assume accurate clocks, and excuse a machine while it is suspended. The others
@@ -133,7 +134,8 @@ impl NoDoubleRun {
                 self.restartable.insert(context.id.clone());
             }
             (Effect::StartJob { job }, Some(life))
-                if !job.sync && self.restartable.contains(&job.context) =>
+                if (!job.sync && self.restartable.contains(&job.context))
+                    || job.supervision().is_some() =>
             {
                 let run = (job.id.clone(), life.identity.incarnation);
                 self.attempts.insert(run, job.attempt());

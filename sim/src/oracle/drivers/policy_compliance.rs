@@ -8,9 +8,11 @@
 //! | a launch waits for the back-off | accurate clocks |
 //! | a context that has run does not fail while it has restarts left | nothing |
 //! | no driver fails an asynchronous job for the end of an attempt that another may follow | nothing |
+//! | a driver restarts a failed application only after the back-off, and within its limit | accurate clocks |
+//! | a supervised application does not end with its own error while it has restarts left | nothing |
 //! | an accepted forced deletion ends with its context | nothing |
 //!
-//! Rules E12, E13, J6.
+//! Rules E12, E13, J6, J8.
 
 use crate::oracle::support::facts::{Facts, percent};
 use crate::oracle::support::records::{Change, StoredRecord};
@@ -18,8 +20,10 @@ use crate::oracle::support::report::ensure;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{Oracle, Violation};
 use crate::schedule::model::{Accident, FaultKind};
-use crate::trace::seen::Seen;
-use doyen_core::identity::{ContextId, Role};
+use crate::trace::seen::{NodeId, Seen};
+use doyen_core::identity::{ContextId, JobId, Role};
+use doyen_core::input::{EffectReport, Input};
+use doyen_core::output::{Effect, Output};
 use doyen_core::records::call::{CallOutcome, CallRecord, CallState};
 use doyen_core::records::context::{ContextRecord, ContextState, IntentKind};
 use doyen_core::records::job::JobRecord;
@@ -35,6 +39,8 @@ const NAME: &str = "policy_compliance";
 pub(crate) struct PolicyCompliance {
     /// How often each context was restarted.
     restarts: BTreeMap<ContextId, u32>,
+    /// How often each job has failed under each driver, and when last.
+    failures: BTreeMap<(JobId, NodeId), (u32, Time)>,
 }
 
 impl Oracle for PolicyCompliance {
@@ -43,12 +49,26 @@ impl Oracle for PolicyCompliance {
     }
 
     fn listens(&self) -> u32 {
-        kinds::STORE
+        kinds::STORE | kinds::EFFECT | kinds::REPORT
     }
 
     fn seen(&mut self, at: Time, seen: &Seen<'_>, facts: &Facts) -> Result<(), Violation> {
-        let Seen::Store(written) = seen else {
-            return Ok(());
+        let written = match seen {
+            Seen::Store(written) => written,
+            Seen::Input {
+                node,
+                input: Input::EffectReport(EffectReport::JobFailed { job, .. }),
+                ..
+            } => {
+                let failures = self.failures.entry((job.clone(), *node)).or_default();
+                *failures = (failures.0 + 1, at);
+                return Ok(());
+            }
+            Seen::Output {
+                node,
+                output: Output::Effect(Effect::StartJob { job }),
+            } => return self.job_starts(at, *node, job, facts),
+            _ => return Ok(()),
         };
         for change in &facts.changes {
             match change {
@@ -77,6 +97,31 @@ impl Oracle for PolicyCompliance {
 }
 
 impl PolicyCompliance {
+    fn job_starts(
+        &self,
+        at: Time,
+        node: NodeId,
+        job: &JobRecord,
+        facts: &Facts,
+    ) -> Result<(), Violation> {
+        let failures = self.failures.get(&(job.id.clone(), node));
+        let (Some(policy), Some(&(count, last))) = (job.supervision(), failures) else {
+            return Ok(());
+        };
+        let waited = at.since(last);
+        let complies = policy.max_restarts.is_none_or(|max| count <= max)
+            && waited >= percent(policy.backoff(count), 95);
+        ensure!(
+            NAME,
+            at,
+            complies || !facts.true_times() || may_reset(&policy, facts),
+            "application restart",
+            "job {} started {waited:.3?} after its failure {count}, which its policy does not allow",
+            job.id
+        );
+        Ok(())
+    }
+
     fn context(
         &mut self,
         at: Time,
@@ -151,6 +196,7 @@ impl PolicyCompliance {
             at,
             !facts.envelope.free_of(at, at.since(Time::ZERO), faults)
                 || facts.faults.iter().any(leaves)
+                || context.is_of_supervised_application()
                 || stops_on_error,
             "in calm",
             "context {id} was restarted without any fault: {}",
@@ -187,6 +233,23 @@ fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> Result<(), Violation> 
         !is_interrupted || job.sync || facts.restart_policy(&job.context).is_none(),
         "job not resumed",
         "job {} failed with the attempt of its context, which has a restart policy",
+        job.id
+    );
+    let Some(policy) = job.supervision() else {
+        return Ok(());
+    };
+    let is_own =
+        (job.error.as_ref()).is_some_and(|error| error.error_class == "java.lang.RuntimeException");
+    let context = facts.records.contexts.get(&job.context);
+    let attempt = job
+        .attempt()
+        .max(context.map(|context| context.value.attempt()));
+    ensure!(
+        NAME,
+        at,
+        !is_own || is_interrupted || job.kill || attempt > policy.max_restarts,
+        "application not restarted",
+        "job {} failed for good, though its policy allows more restarts",
         job.id
     );
     Ok(())

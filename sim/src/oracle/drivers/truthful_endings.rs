@@ -121,8 +121,11 @@ impl TruthfulEndings {
             NAME,
             at,
             engine != Some(&Engine::Stopped)
-                || context
-                    .is_none_or(|context| context.value.settings.contains("stop-context-on-job")),
+                || context.is_none_or(|context| context
+                    .value
+                    .settings
+                    .contains("stop-context-on-job")
+                    || context.value.is_of_supervised_application()),
             "false failure",
             "{} stopped the healthy engine of context {id} by itself, and reported a failure",
             facts.name(by)

@@ -62,6 +62,10 @@ impl Oracle for LowLatency {
             }
             Seen::Deed { deed, .. } => match deed {
                 Deed::JobStarted { job, .. } => _ = self.returned.remove(job),
+                // The end of an attempt need not be that of a supervised application (J8).
+                Deed::JobEnded { job, .. }
+                    if (facts.records.jobs.get(job))
+                        .is_some_and(|job| job.value.supervision().is_some()) => {}
                 Deed::JobEnded { job, .. } => _ = self.returned.insert(job.clone(), at),
                 _ => {}
             },

@@ -291,6 +291,12 @@ impl NoLostJob {
             other => matches!(other, EffectReport::JobKilled { .. }),
         };
         let record = facts.records.jobs.get(job).map(|job| &job.value);
+        // `policy_compliance` judges what follows the failure of a supervised application.
+        if matches!(report, EffectReport::JobFailed { .. })
+            && record.is_some_and(|job| job.supervision().is_some())
+        {
+            return;
+        }
         let resumes =
             record.is_some_and(|job| !job.sync && facts.restart_policy(&job.context).is_some());
         self.reports.entry((job.clone(), node)).or_insert(Report {

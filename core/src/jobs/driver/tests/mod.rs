@@ -7,5 +7,6 @@ mod laws;
 mod queue;
 mod restart;
 mod store;
+mod supervision;
 mod take;
 mod world;
