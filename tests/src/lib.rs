@@ -2,6 +2,7 @@
 //! clusters of real `doyen` processes on loopback, calls over HTTP, faults, and what is left over.
 
 pub mod api;
+pub mod application_control;
 pub mod applications;
 pub mod browser;
 pub mod built;

@@ -39,7 +39,7 @@ impl User {
         std::fs::write(self.folder.path().join(name), text).unwrap();
     }
 
-    fn start(&self, arguments: &[&str]) -> Running {
+    pub(super) fn start(&self, arguments: &[&str]) -> Running {
         let mut command = Command::new(find_doyen());
         command.env_clear().env("DOYEN_URL", &self.urls);
         command.current_dir(self.folder.path());
@@ -77,7 +77,7 @@ async fn number_before(running: &Running, text: &str) -> u32 {
     number.await.unwrap()
 }
 
-async fn end(mut running: Running) -> (i32, String) {
+pub(super) async fn end(mut running: Running) -> (i32, String) {
     let status = running.wait(SOON).await.unwrap();
     (status.code().unwrap(), running.stdout() + &running.stderr())
 }

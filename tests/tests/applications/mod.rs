@@ -3,6 +3,8 @@
 mod command;
 pub(crate) mod output;
 mod refusals;
+mod stops;
+mod supervised;
 
 use doyen_tests::api::Api;
 use doyen_tests::applications::{SOON, check_class, check_script, end, run, submit};

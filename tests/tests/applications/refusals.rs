@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 #[rustfmt::skip]
 fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)> {
     let conf = |key: &str, value: &str| json!({"file": script, "conf": {key: value}});
+    let env = |name: &str, value: &str| json!({"file": script, "env": {name: value}});
     vec![
         (json!({"file": script, "className": "C"}), 400, "unknown field `className`"),
         (json!({}), 400, "missing field `file`"),
@@ -24,7 +25,18 @@ fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)
         (json!({"file": script, "jars": ["file:///x.jar#y"]}), 400, "has a #alias"),
         (json!({"file": script, "args": ["\0"]}), 400, "NUL"),
         (json!({"file": script, "args": ["x".repeat(200_000)]}), 413, "pass data in a file"),
-        (conf("spark.driver.supervise", "true"), 400, "never runs twice"),
+        (conf("doyen.restart.max-restarts", "many"), 400, "or unlimited"),
+        (json!({"file": script, "supervise": true, "args": ["x".repeat(20_000)]}), 400, "pass data in a file"),
+        (json!({"file": script, "gracePeriod": "30"}), 400, "with its unit"),
+        (json!({"file": script, "gracePeriod": "2h", "context": "plain"}), 400, "from 0s to 1h"),
+        (env("A B", ""), 400, "cannot be the name"),
+        (env("A", "\0"), 400, "NUL"),
+        (env("DOYEN_ATTEMPT", ""), 400, "is reserved"),
+        (env("LD_PRELOAD", ""), 400, "is reserved"),
+        (env("BASH_ENV", ""), 400, "is reserved"),
+        (env("JAVA_TOOL_OPTIONS", ""), 400, "is reserved"),
+        (env("SPARK_SUBMIT_OPTS", ""), 400, "is reserved"),
+        (env("HADOOP_PROXY_USER", ""), 400, "is reserved"),
         (conf("doyen.engine", "process"), 400, "leave out the setting doyen.engine"),
         (json!({"file": script, "context": "none"}), 404, "context none not found"),
         (json!({"file": script, "context": "plain"}), 400, "needs Spark"),
@@ -60,6 +72,8 @@ async fn a_bad_application_is_refused_with_a_remedy_and_leaves_nothing() {
         ("a.py --files .", 2, "expected a regular file"),
         ("a.py --conf nothing", 2, "expected KEY=VALUE"),
         ("a.py --deploy-mode local", 2, "client, cluster"),
+        ("a.py --env UNSET", 2, "is not set"),
+        ("a.py --env DOYEN_URL", 1, "is reserved"),
         ("a.py --input x", 2, "-- --input"),
         ("a.py --class C", 1, "has no class"),
     ] {

@@ -2,12 +2,16 @@
 
 use super::support::{SOON, Site};
 use crate::applications::output::Shell;
+use doyen_tests::application_control::{
+    check_class_stop, check_script_stop, check_supervision, logged,
+};
 use doyen_tests::applications::{check_class, check_script, end, run, submit, upload, upload_jar};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
-use doyen_tests::wait;
+use doyen_tests::running::{Fault, send};
+use doyen_tests::{procfs, wait};
 use serde_json::json;
 use std::path::Path;
 
@@ -66,6 +70,37 @@ async fn standard_output_is_exact_on_a_worker() {
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let shell = Shell::of(&site.cluster, &[site.server]);
     shell.exports_are_exact(&job_api, "", 120_000).await;
+    site.no_driver_is_left().await;
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn variables_grace_and_supervision_work_on_a_worker() {
+    needs!(Heavy, Spark);
+    let python = Need::Spark.python();
+    let job_api = JobApi::install(find_doyen(), &python).unwrap();
+    let site = Site::start(&python, 1, "").await;
+    let api = site.api();
+    check_script_stop(&api, None, Some(&python)).await.unwrap();
+    check_class_stop(&api, &job_api).await.unwrap();
+    check_supervision(&api, None).await.unwrap();
+
+    let obeys = "import os, signal, sys, time\nsignal.signal(15, lambda *_: sys.exit(0))\n\
+        print('pid', os.getpid(), 'waits')\ntime.sleep(3600)";
+    let obeys = json!({
+        "file": upload(&api, "a.py", obeys).await.unwrap(),
+        "supervise": true, "conf": {"doyen.restart.max-restarts": "1"},
+    });
+    let job = submit(&api, &obeys).await.unwrap();
+    let mut earlier = None;
+    for (attempt, fault) in [(1, Fault::Kill), (2, Fault::Terminate)] {
+        let log = logged(&api, &job, " waits\n", attempt).await.unwrap();
+        let before = log.rsplit_once(" waits\n").unwrap().0;
+        let script = before.rsplit(' ').next().unwrap().parse().unwrap();
+        assert!(!earlier.replace(script).is_some_and(procfs::is_alive));
+        send(procfs::parent(script).unwrap(), fault).unwrap();
+    }
+    assert_eq!(end(&api, &job).await.unwrap().report["status"], "ERROR");
     site.no_driver_is_left().await;
     site.stop().await;
 }

@@ -214,6 +214,9 @@ class Client(Sharing):
         py_files: Sequence[StrPath] = (),
         files: Sequence[StrPath] = (),
         archives: Sequence[StrPath] = (),
+        env: Mapping[str, str] | None = None,
+        supervise: bool = False,
+        grace_period: float | None = None,
         context: str | None = None,
         idempotency_key: str | None = None,
     ) -> str:
@@ -222,6 +225,9 @@ class Client(Sharing):
         Paths are uploaded, and URIs are read where it runs. `conf` has the other options, such as
         `spark.driver.memory` and `spark.jars.packages`. Without `context` the application starts
         Spark itself. `wait` raises `JobFailedError` unless its exit code is 0.
+
+        `env` has variables for its driver. With `supervise` it runs again when it fails. When it is
+        killed, it has `grace_period` seconds to stop.
         """
         key = _key(idempotency_key)
         lists = {"jars": jars, "pyFiles": py_files, "files": files, "archives": archives}
@@ -238,10 +244,17 @@ class Client(Sharing):
             },
             "context": context,
         }
+        # An older server refuses these fields, so they are sent only if they are used.
+        if env:
+            body["env"] = dict(env)
+        if supervise:
+            body["supervise"] = True
+        if grace_period is not None:
+            body["gracePeriod"] = f"{round(grace_period * 1000)}ms"
         for name, items in lists.items():
             body[name] = [applications.name_at_server(self._transport, item) for item in items]
         request = Request("POST", ["applications"], {}, _body(body), idempotency_key=key)
-        return str(self._transport.call(request).json()["jobId"])
+        return self._submit(request)
 
     def application_files(self) -> list[ApplicationFile]:
         """The files that the caller has uploaded for applications in the last day, newest first."""

@@ -20,7 +20,7 @@ use super::paths::DriverFolder;
 use super::result::keep_result;
 use super::settings::Settings;
 use super::spark::placed::PLACED;
-use super::spark::{ConnectService, SparkEngine, Submitter, has_proxy_user};
+use super::spark::{ConnectService, SparkEngine, Submitter, grace_of, has_proxy_user};
 use super::spark_view::SparkView;
 use super::{application, environment, held, job_defaults, kerberos, process_engine};
 use async_trait::async_trait;
@@ -42,6 +42,10 @@ use tokio::time::timeout;
 
 /// How long jobs may take to end once their engine is gone.
 const JOBS_END_WITHIN: Duration = Duration::from_secs(8);
+/// The limit of a grace period when the context stops. Core gives an engine 60 s to end.
+const GRACE_AT_STOP_MAX: Duration = Duration::from_secs(30);
+/// How long the processes of applications may take to end after SIGKILL.
+const KILLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Carries out the effects of one driver.
 pub struct DriverLauncher {
@@ -72,6 +76,8 @@ struct Engine {
     base: EngineBase,
     runner: Runner,
     gone: watch::Sender<Option<JobError>>,
+    /// The grace periods of the applications that run.
+    graces: Mutex<BTreeMap<JobId, Duration>>,
 }
 
 /// What runs the jobs of an engine.
@@ -292,6 +298,7 @@ impl Shared {
             base,
             runner,
             gone: watch::Sender::new(None),
+            graces: Mutex::default(),
         });
         self.engine.send_replace(Some(Arc::clone(&engine)));
         let _ = reports.send(ready).await;
@@ -322,13 +329,25 @@ impl Shared {
                 }
             }
         }
-        let all_over = async {
+        let all_over = async || {
             while !held(&self.jobs).is_empty() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        if timeout(JOBS_END_WITHIN, all_over).await.is_err() {
+        let grace = held(&engine.graces)
+            .values()
+            .max()
+            .copied()
+            .filter(|_| error.is_none());
+        let limit = JOBS_END_WITHIN + grace.unwrap_or_default().min(GRACE_AT_STOP_MAX);
+        if timeout(limit, all_over()).await.is_err() {
             tracing::error!("jobs did not end with their engine in time");
+            if grace.is_some() {
+                // A script must not live to see Spark stop.
+                let why = JobError::new("doyen.EngineEnded", "the context was stopped");
+                engine.gone.send_replace(Some(why));
+                let _ = timeout(KILLED_WITHIN, all_over()).await;
+            }
         }
     }
 
@@ -347,8 +366,14 @@ impl Shared {
         let report = match self.engine_for_job(kill.clone()).await {
             Ok(engine) => {
                 let gone = engine.gone.subscribe();
-                let control = JobControl { kill, gone };
-                self.run_on(&engine, &job, control, &reports).await
+                let control = JobControl {
+                    kill,
+                    gone,
+                    grace: None,
+                };
+                let report = self.run_on(&engine, &job, control, &reports).await;
+                held(&engine.graces).remove(&id);
+                report
             }
             Err(end) => report_of(&job, end),
         };
@@ -399,6 +424,8 @@ impl Shared {
             Ok(files) => files,
             Err(end) => return report_of(job, end),
         };
+        control.grace = grace_of(base, job, &files);
+        held(&engine.graces).extend(control.grace.map(|grace| (job.id.clone(), grace)));
         let running = async || {
             let job = job.id.clone();
             let _ = reports.send(EffectReport::JobRunning { job }).await;

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub const ATTEMPT: &str = "DOYEN_ATTEMPT";
 /// Names the child of the keeper that a process descends from.
 pub const CHILD: &str = "DOYEN_CHILD";
+/// The [`CHILD`] of what an application starts in cluster mode, where no keeper is its ancestor.
+pub(crate) const PLACED_APPLICATION: &str = "application";
 /// The path of this program, which jobs run to get data files.
 pub const PROGRAM: &str = "DOYEN_PROGRAM";
 /// Where `doyen data-file` finds the job's driver.

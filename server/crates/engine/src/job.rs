@@ -256,6 +256,15 @@ pub(super) struct JobControl {
     pub(super) kill: watch::Receiver<bool>,
     /// The engine ended, and why.
     pub(super) gone: watch::Receiver<Option<JobError>>,
+    /// If the job is an application: how long it may take to stop.
+    pub(super) grace: Option<Duration>,
+}
+
+impl JobControl {
+    /// The grace period, for the JVM.
+    pub(super) fn grace_ms(&self) -> u64 {
+        u64::try_from(self.grace.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    }
 }
 
 /// Returns once the flag is up; never when it cannot be raised any more.
@@ -270,7 +279,9 @@ pub(super) async fn unless_over<T>(
     control: &JobControl,
     work: impl Future<Output = Result<T, JobEnd>>,
 ) -> Result<T, JobEnd> {
-    let JobControl { mut kill, mut gone } = control.clone();
+    let JobControl {
+        mut kill, mut gone, ..
+    } = control.clone();
     tokio::select! {
         biased;
         () = raised(&mut kill) => Err(JobEnd::Killed("cancelled")),
@@ -375,12 +386,30 @@ impl<P: JobProcess> JobChild<P> {
 
     /// The rungs of a kill, from the mildest that may work; says which one did.
     async fn kill(&mut self) -> &'static str {
+        if let Some(grace) = self.control.grace {
+            return self.stop_application(grace).await;
+        }
         if self.handle.cancel().await && timeout(CANCEL_WITHIN, self.exited()).await.is_ok() {
             return "cancelled";
         }
         self.handle.signal(Rung::Terminate).await;
         if timeout(TERMINATE_WITHIN, self.exited()).await.is_ok() {
             return "terminated";
+        }
+        self.handle.signal(Rung::Kill).await;
+        self.exited().await;
+        "killed"
+    }
+
+    /// Nothing is cancelled while an application lives: it would take a stopped stream for a
+    /// complete one, and its handler needs Spark.
+    async fn stop_application(&mut self, grace: Duration) -> &'static str {
+        self.handle.signal(Rung::TerminateAlone).await;
+        tokio::select! {
+            biased;
+            _ = exited(&mut self.handle) => return "terminated",
+            _ = why_gone(&mut self.control.gone) => {}
+            () = tokio::time::sleep(grace) => {}
         }
         self.handle.signal(Rung::Kill).await;
         self.exited().await;

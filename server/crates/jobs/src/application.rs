@@ -6,7 +6,9 @@
 //! | `class_path` | the files that lie in the binary store, which keeps them while the job has not ended |
 //! | `config` | a [`Spec`] under the key `sparkSubmit` |
 
+use crate::driver_variables;
 use anyhow::{anyhow, bail};
+use doyen_core::records::restart::RestartPolicy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -44,6 +46,21 @@ pub struct Spec {
     /// For a shared context. A context of its own has them as its settings.
     #[serde(default)]
     pub conf: BTreeMap<String, String>,
+    /// The driver's variables. By this name every release masks all their values.
+    ///
+    /// This field and the next are left out unless used: an older driver refuses them.
+    #[serde(
+        default,
+        rename = "secretEnv",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub env: BTreeMap<String, String>,
+    /// Replaces the context's grace period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_ms: Option<u64>,
+    /// Core reads it, as `JobRecord::supervision`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub supervise: Option<RestartPolicy>,
 }
 
 /// One file of an application.
@@ -140,6 +157,7 @@ impl Spec {
         if self.args.iter().any(|argument| argument.contains('\0')) {
             bail!("an argument contains a NUL character, which no program can get");
         }
+        (self.env.iter()).try_for_each(|(name, value)| driver_variables::check(name, value))?;
         match &self.class {
             Some(_) if self.is_python() => Err(anyhow!(
                 "{name} is a Python script, so it has no class: leave that out"

@@ -4,11 +4,12 @@ import java.io.File
 
 import scala.collection.JavaConverters._
 import scala.util.Try
+import scala.util.control.NonFatal
 
 import com.fasterxml.jackson.databind.ObjectMapper
 import org.apache.spark.{SparkConf, SparkContext}
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
-import org.apache.spark.sql.doyen.{Internals, SubmitInternals}
+import org.apache.spark.sql.doyen.{Internals, SessionInternals, SubmitInternals}
 
 /** A Java agent in the `spark-submit` of an application. It changes no class. */
 object Agent {
@@ -25,6 +26,15 @@ object Agent {
         System.err.println(s"Error: $why")
         sys.exit(1)
       })
+    try {
+      val file = (uri: String) => new File(SessionInternals.uriOf(uri).getPath)
+      // Spark reports a missing one, unless only executors need it.
+      OwnJvm.unpack(task.texts("archives"), uri => Some(file(uri)).filter(_.isFile))
+    } catch {
+      case NonFatal(error) =>
+        System.err.println(s"Error: an archive of the application cannot be unpacked: $error")
+        sys.exit(1)
+    }
     SparkWatch.start(new File(task.text("report")), output)
     val left = new LeftFiles(
       "That folder is deleted after spark.jobserver.dao-cleanup-after, by default 72 hours")
@@ -32,6 +42,8 @@ object Agent {
       ScriptOutput.await()
       left.report(output.warn(_))
     }
+    new Termination(task.flag("is_python"), task.number("grace_ms"), output)
+      .onSignals(() => new File(task.text("terminated")).createNewFile())
   }
 }
 

@@ -103,8 +103,12 @@ private[doyen] object Jobs {
     })
   }
 
-  def begin(id: String, mainClass: Option[String], jars: JarSet): Job =
+  def begin(id: String, mainClass: Option[String], jars: JarSet): Job = {
+    // A supervised application begins again under its id.
+    cancelledIds.synchronized(cancelledIds -= id)
+    find(id).filterNot(_.isRunning).foreach(jobs.remove(id, _))
     jobs.computeIfAbsent(id, new Job(_, mainClass, jars))
+  }
 
   def find(id: String): Option[Job] = Option(id).flatMap(id => Option(jobs.get(id)))
 

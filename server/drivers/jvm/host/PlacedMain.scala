@@ -28,6 +28,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
 
   /** The first of its return, its exit and a kill. */
   private val ending = new CompletableFuture[Ending]
+  @volatile private var termination = Option.empty[Termination]
 
   /** Until the driver stops the context. Returns the exit code for the cluster manager. */
   def serve(): Int = {
@@ -47,6 +48,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
         channel.send("inspected", "progress" -> none, "named" -> named)
       case _ =>
     }
+    termination.foreach(_.abort())
     ending.getNow(Killed).code
   }
 
@@ -56,7 +58,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     EngineLog.run = Some(output)
     for (warning <- task.texts("warnings") ++ warnings) output.warn(warning)
     Redirects.onExit = { code =>
-      ending.complete(Ending(code))
+      endByItself(Ending(code))
       while (true) Try(Thread.sleep(Long.MaxValue))
     }
     sys.addShutdownHook {
@@ -64,11 +66,14 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
         "outside the application's jars; its exit code is not known"
       if (!ending.isDone) channel.send("ended", "error" -> Errors.plain("doyen.EngineEnded", text))
     }
+    termination = Some(new Termination(task.flag("is_python"), task.number("grace_ms"), output))
+    termination.foreach(_.onSignals(() => ()))
     SparkWatch.start(new File(task.text("report")), output)
     channel.send("running", job)
     val left = new LeftFiles("The cluster manager deletes that folder, at once or after its own time")
-    Jobs.background("main")(ending.complete(outcome(task)))
+    Jobs.background("main")(endByItself(outcome(task)))
     val end = ending.get
+    if (end eq Killed) termination.foreach(_.stop())
     val stopping = Jobs.background("stop-spark")(SubmitInternals.activeContext.foreach(_.stop()))
     stopping.join(SparkStopsWithinMs)
     left.report(output.warn(_))
@@ -78,6 +83,10 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
       channel.send("finished", job)
     }
   }
+
+  /** An application that obeys a signal to this JVM has not finished its work. */
+  private def endByItself(end: Ending): Unit =
+    if (!termination.exists(_.hasBegun)) ending.complete(end)
 
   private def outcome(task: Message): Ending =
     try {
@@ -95,8 +104,9 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
 
   /** Does for the application's files what `spark-submit` does. */
   private def launch(task: Message): Unit = {
+    OwnJvm.addVariables(task.map("env"))
     for (link <- task.texts("links").map(Paths.get(_))) {
-      Try(Files.createSymbolicLink(link.getFileName, link))
+      inWorkingFolder(link.getFileName.toString)(Files.createSymbolicLink(link.getFileName, link))
     }
     val (uri, isPython) = (task.text("file"), task.flag("is_python"))
     val file = download(uri).head
@@ -109,6 +119,12 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
     append("spark.jars", (if (isPython) Nil else List(uri)) ++ task.texts("jars"))
     append("spark.files", task.texts("files") ++ task.texts("py_files"))
     append("spark.archives", task.texts("archives"))
+    for (archive <- sys.props.get("spark.archives").toList.flatMap(_.split(',').toList)) {
+      inWorkingFolder(archive.split('#').last) {
+        OwnJvm.unpack(Seq(archive.trim), Internals.download(_, conf).find(_.isFile))
+      }
+    }
+    if (ending.isDone) throw new InterruptedException("the application was killed before its start")
     if (isPython) runScript(task, file)
     else {
       val name = MainMethod.className(task, file)
@@ -116,6 +132,12 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
       MainMethod.find(name, loader).run(task.texts("args"))
     }
   }
+
+  /** A container's working folder may be read-only. */
+  private def inWorkingFolder(name: String)(put: => Unit): Unit =
+    for (error <- Try(put).failed; output <- EngineLog.run) {
+      output.warn(s"$name is not in the working folder ($error): find it with SparkFiles.get")
+    }
 
   private def runScript(task: Message, script: File): Unit = {
     val packages = task.texts("py_files").flatMap(download).map(_.getPath)

@@ -1,5 +1,6 @@
 package org.apache.spark.sql.doyen
 
+import java.io.File
 import java.util.concurrent.atomic.AtomicReference
 
 import scala.util.Try
@@ -10,6 +11,7 @@ import org.apache.spark.deploy.SparkHadoopUtil
 import org.apache.spark.internal.config.ConfigEntry
 import org.apache.spark.scheduler.cluster.CoarseGrainedSchedulerBackend
 import org.apache.spark.sql.internal.SQLConf
+import org.apache.spark.util.Utils
 
 /** What running applications needs of Spark beyond its public API. Tested with 3.5 and 4.1. */
 object SubmitInternals {
@@ -29,6 +31,13 @@ object SubmitInternals {
     val tokens = field.get(context.schedulerBackend).asInstanceOf[AtomicReference[Array[Byte]]]
     Option(tokens.get).map(SparkHadoopUtil.get.deserialize)
   }.toOption.flatten
+
+  /** The content of an archive, in a folder that is deleted when the JVM exits. */
+  def unpacked(archive: File): File = {
+    val content = new File(Utils.createTempDir(), "content")
+    Utils.unpack(archive, content)
+    content
+  }
 
   /** The exit code of a script that `PythonRunner` has run. */
   def exitCodeOf(error: Throwable): Option[Int] = error match {

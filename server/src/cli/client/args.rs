@@ -316,6 +316,15 @@ pub(crate) struct RunArgs {
     /// Archives to unpack, separated by commas; FILE#NAME names the folder
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     pub(super) archives: Vec<String>,
+    /// A variable for the application's driver, by default with its value here; may be repeated
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    pub(super) env: Vec<String>,
+    /// Run the application again when it fails, within the limits doyen.restart.*
+    #[arg(long)]
+    pub(super) supervise: bool,
+    /// How long the application may take to stop when it is killed (default: the context's, or 20s)
+    #[arg(long, value_name = "DURATION")]
+    pub(super) grace_period: Option<String>,
     #[command(flatten)]
     pub(super) settings: SettingArgs,
     /// Print the job's id and exit, instead of following the application

@@ -57,6 +57,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         Error::Unavailable(why) => Error::Unavailable(format!("{why}\ndoyen: {remedy}")),
         other => other,
     })?;
+    super::submit::show_warning(client, &response);
     let id = response.json::<Job>()?.id;
     client.progress.clear();
     if args.detach && !is_interrupted {
@@ -73,15 +74,13 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         }
     }
     client.progress.note(&format!("killing job {id}"));
+    // Its output goes on during the grace period.
     let killed = async {
-        // The answer is 404 if it has ended meanwhile.
-        let response = client
-            .send(&Request::new(Method::DELETE, &["jobs", &id]))
-            .await?;
-        if response.status != reqwest::StatusCode::NOT_FOUND {
-            response.success()?;
+        tokio::select! {
+            biased;
+            ended = followed => ended,
+            Err(error) = kill(client, &id) => Err(error),
         }
-        followed.await
     };
     tokio::select! {
         biased;
@@ -92,6 +91,17 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
     }
     Ok(exit::INTERRUPTED)
+}
+
+async fn kill(client: &Client, id: &str) -> Result<(), Error> {
+    let response = client
+        .send(&Request::new(Method::DELETE, &["jobs", id]))
+        .await?;
+    // The answer is 404 if it has ended meanwhile.
+    if response.status != reqwest::StatusCode::NOT_FOUND {
+        response.success()?;
+    }
+    Ok(())
 }
 
 /// The options that may be the application's, as in a line of `spark-submit`: those after its first
@@ -159,6 +169,7 @@ async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
 /// Uploads the files, and returns the body of `POST /applications`.
 async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
     let mut conf = settings(args)?;
+    let env = variables(&args.env)?;
     let mut lists = Vec::new();
     for (field, key, given) in [
         ("jars", "spark.jars", &args.jars),
@@ -183,6 +194,20 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
     let mut body = json!({
         "file": file, "class": args.class, "args": args.args, "conf": conf, "context": args.context,
     });
+    // An older server refuses these fields, so they are sent only if they are used.
+    for (field, is_used, value) in [
+        ("env", !env.is_empty(), json!(env)),
+        ("supervise", args.supervise, json!(true)),
+        (
+            "gracePeriod",
+            args.grace_period.is_some(),
+            json!(args.grace_period),
+        ),
+    ] {
+        if is_used {
+            body[field] = value;
+        }
+    }
     for (field, files) in lists {
         let mut names = Vec::new();
         for file in files {
@@ -191,6 +216,21 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
         body[field] = names.into();
     }
     Ok(body)
+}
+
+/// Each is `NAME=VALUE`, or the name of a variable of this process.
+fn variables(given: &[String]) -> Result<BTreeMap<&str, String>, Error> {
+    let pairs = given.iter().map(|text| match text.split_once('=') {
+        Some((name, value)) => Ok((name, value.to_owned())),
+        None => match std::env::var(text) {
+            Ok(value) => Ok((text.as_str(), value)),
+            Err(_) => Err(Error::Usage(format!(
+                "--env {text}: that variable is not set, or is not UTF-8; export it, or give \
+                 NAME=VALUE"
+            ))),
+        },
+    });
+    pairs.collect()
 }
 
 /// The file's settings, then `--conf`, then the options.

@@ -93,11 +93,15 @@ pub(super) async fn accept(
             "the job is not accepted yet; {remedy}"
         ))),
     }?;
+    show_warning(client, &response);
+    Ok((response.json()?, response))
+}
+
+pub(super) fn show_warning(client: &Client, response: &Response) {
     if let Some(warning) = response.header("warning") {
         let warning = warning.split('"').nth(1).unwrap_or(warning);
         client.progress.note(&format!("warning: {warning}"));
     }
-    Ok((response.json()?, response))
 }
 
 fn retry_remedy(request: &Request) -> String {

@@ -10,11 +10,13 @@ use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
 use axum::body::Body;
 use axum::http::StatusCode;
+use axum::http::header::{HeaderValue, WARNING};
 use doyen_core::input::RequestKey;
 use doyen_core::records::orphans::UNNAMED_AFTER;
 use doyen_service::contexts::explain_missing;
 use doyen_service::jobs::application::{self, Application, Source};
 use doyen_service::jobs::submit::Taken;
+use doyen_service::jobs::supervision;
 use doyen_service::suggestions::Names;
 use doyen_service::{Error, application_files};
 use doyen_support::allowance;
@@ -25,6 +27,10 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 const TAG: &str = "applications";
+const JVM_NOT_COVERED: HeaderValue = HeaderValue::from_static(
+    "299 doyen \"the application is not restarted if its context's JVM or driver dies: for that, \
+     create the context with doyen.restart.policy=on-failure\"",
+);
 
 /// What `spark-submit` takes. A file is a URI, an upload or the name of a binary.
 #[derive(Deserialize, ToSchema)]
@@ -66,6 +72,15 @@ pub(super) struct Posted {
     #[schema(maximum = 4_294_967_295_u32)]
     num_executors: Option<u32>,
     proxy_user: Option<String>,
+    /// Environment variables of its driver. Their values are masked as secrets.
+    #[serde(default)]
+    env: BTreeMap<String, String>,
+    /// Whether to run it again when it fails. In a shared context without a restart policy, the
+    /// response has a `Warning` header.
+    #[serde(default)]
+    supervise: bool,
+    /// How long it may take to stop when it is killed, such as `30s`.
+    grace_period: Option<String>,
     /// A running context to share; by default the application gets one of its own.
     context: Option<String>,
 }
@@ -113,6 +128,9 @@ impl From<Posted> for Application {
             executor_cores: posted.executor_cores,
             num_executors: posted.num_executors,
             proxy_user: posted.proxy_user,
+            env: posted.env,
+            supervise: posted.supervise,
+            grace_period: posted.grace_period,
             context: posted.context,
         }
     }
@@ -148,7 +166,11 @@ async fn run(
     let submitted = application::submit(&app.service, &prepared.await?, key, None).await?;
     let mut response = match submitted.outcome {
         Ok(Taken::Accepted(job) | Taken::Ended(job)) => {
-            reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job))
+            let mut response = reply::json(StatusCode::ACCEPTED, &JobReport::accepted(&job));
+            if supervision::ends_with_its_jvm(&app.service, &job).await {
+                response.headers_mut().insert(WARNING, JVM_NOT_COVERED);
+            }
+            response
         }
         Err(error) => {
             reply::of_error(explain_missing(&app.service, &request.caller, &named, error).await)

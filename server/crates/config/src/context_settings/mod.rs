@@ -3,6 +3,7 @@
 //! The server's file and requests get the same checks.
 
 pub(super) mod file;
+pub mod grace;
 pub mod restart;
 pub mod result_limit;
 pub mod spare;
@@ -88,6 +89,7 @@ impl SettingError {
 /// Which setting is invalid, and what it may be.
 pub fn check(settings: &Flat<'_>) -> Result<(), SettingError> {
     result_limit::of(settings.get(result_limit::SETTING).copied())?;
+    grace::of(settings.get(grace::SETTING).copied())?;
     for (&name, &value) in settings {
         let is_among = |words: &[&str]| words.iter().any(|word| value == word);
         let expected = match name {
@@ -162,7 +164,7 @@ fn known() -> impl Iterator<Item = &'static str> {
     let lists = OTHERS.into_iter().chain(FLAGS).chain(LIMITS);
     lists
         .chain(restart::SETTINGS)
-        .chain([result_limit::SETTING])
+        .chain([result_limit::SETTING, grace::SETTING])
 }
 
 /// The known setting that is at most `distance_max` edits away, or has `doyen.` in front of this.

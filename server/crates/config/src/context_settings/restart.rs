@@ -54,6 +54,11 @@ pub fn resolve(asked: &Flat<'_>, merged: &Flat<'_>) -> Result<Option<RestartPoli
     Ok(when.map(|_| policy))
 }
 
+/// Whether [`resolve`] reads this setting.
+pub fn reads(name: &str) -> bool {
+    name.starts_with(PREFIX) || SUPERVISE.contains(&name)
+}
+
 /// A warning if the settings of a context's record have a policy that cannot be read.
 pub fn damage(record: &str) -> Option<String> {
     let key = RestartPolicy::SETTING;

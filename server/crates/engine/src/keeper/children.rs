@@ -81,6 +81,12 @@ impl Children {
                 if let Some((pid, child)) = self.named(&child) {
                     match rung {
                         Rung::Terminate => signal_group(pid, Signal::TERM),
+                        Rung::TerminateAlone => {
+                            // It is not reaped yet, so the number is still its own.
+                            if let Some(pid) = Pid::from_raw(pid) {
+                                let _ = rustix::process::kill_process(pid, Signal::TERM);
+                            }
+                        }
                         Rung::Kill => kill_leftovers(pid, &child.name),
                     }
                 } else if rung == Rung::Kill && self.has_adopted() {

@@ -54,6 +54,8 @@ pub enum Rung {
     Terminate,
     /// SIGKILL, also to what it started under its mark.
     Kill,
+    /// SIGTERM to the child alone, which still needs the processes that it has started.
+    TerminateAlone,
 }
 
 /// A child as the driver wants it.

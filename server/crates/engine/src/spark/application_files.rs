@@ -107,6 +107,8 @@ impl Located {
         let link = base.folder.work().join(&resource.name);
         if !self.links.contains(&link) {
             let copy = copy(base, job, entry, &PACKAGE).await?;
+            // An attempt whose driver was killed has left its link.
+            let _ = std::fs::remove_file(&link);
             let linked = std::fs::hard_link(copy.path(), &link);
             linked
                 .map_err(|error| JobEnd::io(&format!("cannot make {}", link.display()), &error))?;

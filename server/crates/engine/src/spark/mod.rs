@@ -29,7 +29,7 @@ mod submit;
 mod succession;
 mod warm_up;
 
-pub(super) use application::Submitter;
+pub(super) use application::{Submitter, grace_of};
 pub(super) use connect::ConnectService;
 pub use installation::{Installation, default_python};
 pub use jvm_part::{JvmFolders, JvmPart, fetch_libraries};

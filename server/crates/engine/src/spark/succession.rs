@@ -8,6 +8,7 @@ use crate::managers::executors::{end_executors, unconfirmed};
 use crate::managers::manager::Target;
 use doyen_core::jobs::application::executors::Earlier;
 use doyen_stores::binaries::hdfs::KeytabLogin;
+use std::collections::BTreeMap;
 
 const PROVIDER: &str = "spark.master-provider";
 
@@ -40,4 +41,15 @@ pub(super) async fn clear(base: &EngineBase, spark: &Installation) -> Option<Str
         ))
     };
     warning.or_else(|| provider.filter(is_own).map(elsewhere))
+}
+
+/// A warning for an application whose earlier driver was declared lost on a standalone master. It
+/// chooses its own name, so no tag leads to its executors.
+pub(super) fn of_untagged(
+    base: &EngineBase,
+    settings: &BTreeMap<String, String>,
+) -> Option<String> {
+    let is_standalone = settings.get("spark.master")?.starts_with("spark://");
+    (is_standalone && base.context.given_up.is_some())
+        .then(|| unconfirmed("its application has no tag, so kill it in the master's web UI"))
 }

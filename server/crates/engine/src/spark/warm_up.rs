@@ -46,6 +46,7 @@ pub(super) async fn run(host: &Host, base: &EngineBase) -> Result<(), JobError> 
         let control = JobControl {
             kill: kill.subscribe(),
             gone: gone.subscribe(),
+            grace: None,
         };
         let end = query::run(host, base, &job, &files, control, async || {}).await;
         files.remove();

@@ -290,7 +290,7 @@ pub async fn stop(
     }
 }
 
-fn deletion(service: &Service, user: &str, name: &str, how: DeletionMode) -> NewCall {
+pub(crate) fn deletion(service: &Service, user: &str, name: &str, how: DeletionMode) -> NewCall {
     let id = CallId::new(uuid::Uuid::now_v7().to_string());
     let wait = within_request(service, service.settings.context_deletion_timeout);
     NewCall::delete_context(id, user, name, how, wait)

@@ -4,6 +4,7 @@
 //! that, at once or later and on any server. [`spark_application`] tells what became of it.
 
 use super::submit::{self, Checked, Submitted};
+use super::supervision;
 use crate::binaries::Absent;
 use crate::contexts::names;
 use crate::contexts::settings::{self, Layer};
@@ -14,6 +15,7 @@ use crate::{
 use bytes::Bytes;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_config::context_settings::grace;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::ContextRecord;
@@ -65,6 +67,12 @@ pub struct Application {
     pub num_executors: Option<u32>,
     /// As the context setting `spark.proxy.user`. With `use-as-proxy-user`, only the caller's own.
     pub proxy_user: Option<String>,
+    /// Environment variables of its driver.
+    pub env: BTreeMap<String, String>,
+    /// As `doyen.restart.policy = on-failure`.
+    pub supervise: bool,
+    /// As `doyen.application.grace-period`.
+    pub grace_period: Option<String>,
     /// The shared context to run in; without it, the application gets one of its own.
     pub context: Option<String>,
 }
@@ -135,7 +143,7 @@ pub async fn prepare(
 ) -> Result<Prepared, Error> {
     caller.require(Permission::JobsStart)?;
     service.check_ready()?;
-    let conf = application.settings()?;
+    let mut conf = application.settings()?;
     if application.context.is_some() {
         let locks = service.extras.locks.get();
         let policy = settings::locks::Policy::of(&locks, caller);
@@ -145,6 +153,9 @@ pub async fn prepare(
         Some(name) => (shared_place(service, caller, name, &conf, key).await?, None),
         None => own_place(service, caller, &conf).await?,
     };
+    let supervise = supervision::take_policy(service, &place, &mut conf)?;
+    let grace = grace::of(conf.remove(grace::SETTING).map(Into::into).as_ref());
+    let grace = grace.map_err(|error| Error::Invalid(error.to_string()))?;
     let mut files = Files {
         service,
         caller,
@@ -159,6 +170,9 @@ pub async fn prepare(
         archives: files.resolve_all(&application.archives).await?,
         class: application.class,
         args: application.args,
+        env: application.env,
+        grace_ms: grace.and_then(|grace| grace.as_millis().try_into().ok()),
+        supervise,
         conf: application.context.map(|_| conf).unwrap_or_default(),
     };
     spec.check()
@@ -167,6 +181,9 @@ pub async fn prepare(
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
     class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
     let config = spec.to_config();
+    if supervise.is_some() {
+        supervision::check_size(&config)?;
+    }
     let data_files = private_uploads::check_config(service, caller, &config).await;
     idempotency::unless_known(service, key, data_files).await?;
     Ok(Prepared {
@@ -294,6 +311,11 @@ impl Application {
             ("spark.executor.cores", number(self.executor_cores)),
             ("spark.executor.instances", number(self.num_executors)),
             (PROXY_USER, self.proxy_user.clone()),
+            (grace::SETTING, self.grace_period.clone()),
+            (
+                "doyen.restart.policy",
+                self.supervise.then(|| "on-failure".to_owned()),
+            ),
         ] {
             conf.extend(value.map(|value| (key.to_owned(), value)));
         }

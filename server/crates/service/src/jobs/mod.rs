@@ -7,6 +7,7 @@ mod locate;
 pub mod rerun;
 pub mod rows;
 pub mod submit;
+pub mod supervision;
 
 pub(super) use locate::JobPlaces;
 
@@ -249,6 +250,7 @@ pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed
     let mut answer = kill().await;
     for _ in 1..KILL_WAITS {
         if matches!(answer, Answer::JobWaiting { .. }) {
+            supervision::hasten_kill(service, user, &job).await;
             match kill().await {
                 // The kill is written, so this is no refusal.
                 Answer::TooMany { .. } => break,
@@ -262,7 +264,8 @@ pub async fn kill(service: &Service, caller: &Caller, id: &str) -> Result<Killed
         Answer::JobNotFound | Answer::JobRefused(_) => Err(not_found(id)),
         Answer::JobWaiting { job } => Err(Error::TimedOut(format!(
             "Ask timed out: job {job} is still running, and its kill goes on; ask GET \
-             /jobs/{job}. A JVM job that ignores interrupts ends only with its context"
+             /jobs/{job}. An application has its grace period. A JVM job that ignores interrupts \
+             ends only with its context"
         ))),
         other => Err(service.undecided(other)),
     }
@@ -369,6 +372,18 @@ pub fn not_found(id: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_variable_of_an_application_is_masked() {
+        let config = br#"{"sparkSubmit": {"file": {"from": "a", "name": "a.py"}}}"#;
+        let mut spec = doyen_jobs::application::Spec::parse(config).unwrap();
+        spec.env.insert("DAY".to_owned(), "hunter2".to_owned());
+        let shown = masked("", &spec.to_config().parse().unwrap()).to_string();
+        assert!(
+            shown.contains("DAY") && !shown.contains("hunter2"),
+            "{shown}"
+        );
+    }
 
     #[test]
     fn only_a_uri_with_a_secret_is_masked() {

@@ -185,7 +185,10 @@ pub fn has_uris(kind: JobKind<'_>, class_path: &[ClassPathEntry], config: &str) 
 }
 
 /// The job's context, unless its record is no longer kept.
-async fn context_of(service: &Service, job: &JobRecord) -> Result<Option<ContextRecord>, Error> {
+pub(super) async fn context_of(
+    service: &Service,
+    job: &JobRecord,
+) -> Result<Option<ContextRecord>, Error> {
     let layout = service.layout()?;
     // A read is no snapshot, and a record moves from the first key to the second.
     for key in [layout.context(&job.context), layout.ended(&job.context)] {

@@ -11,6 +11,7 @@ use doyen_auth::Permission;
 use doyen_core::identity::JobId;
 use doyen_core::jobs::livy::{NewContext, NewObject, Report, State};
 use doyen_core::records::livy::{Kind, Outcome, PlannedJob, Timeouts};
+use doyen_core::records::restart::RestartPolicy;
 use std::sync::Arc;
 
 /// A request for a batch. No `Debug`: arguments and settings may hold secrets.
@@ -56,6 +57,13 @@ pub async fn create(
     let Place::Own { prefix, settings } = prepared.place else {
         unreachable!("a batch names no context");
     };
+    if RestartPolicy::of(&settings).is_some() {
+        return Err(Error::Invalid(
+            "a batch never runs twice: leave out spark.driver.supervise and doyen.restart.policy, \
+             or use POST /applications"
+                .to_owned(),
+        ));
+    }
     let id = JobId::new(uuid::Uuid::now_v7().to_string());
     let mut notes = vec![format!(
         "once its context is up, this batch runs as job {id}"

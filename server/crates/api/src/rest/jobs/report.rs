@@ -53,7 +53,7 @@ pub(crate) struct JobReport<'a> {
     /// Such as `6.341 secs`, or `Job not done yet`.
     duration: String,
     status: JobStatus,
-    /// Only in a context with a restart policy, once the job has started.
+    /// Only if it is supervised or its context has a restart policy, once the job has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     attempt: Option<u32>,

@@ -34,6 +34,8 @@ pub(super) struct Installed {
     /// Where the stand-in connects.
     pub(super) listener: UnixListener,
     log: PathBuf,
+    /// The mark of its attempt.
+    pub(super) mark: String,
     _root: TempDir,
 }
 
@@ -153,6 +155,7 @@ pub(super) async fn start(server: &Server, args: &SidecarArgs) -> io::Result<(In
     let installed = Installed {
         listener,
         log,
+        mark: environment::mark(&package.context, package.driver),
         _root: root,
     };
     Ok((installed, driver))

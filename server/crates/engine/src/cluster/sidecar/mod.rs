@@ -11,6 +11,9 @@
 mod install;
 
 use super::package::{LaunchSecret, SECRET};
+use crate::attempt::kill_marked;
+use crate::environment::{CHILD, PLACED_APPLICATION};
+use crate::process_table;
 use install::{Installed, Server};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -99,6 +102,7 @@ pub async fn run(args: SidecarArgs) -> io::Result<()> {
         // The driver now reports its engine as gone, and its jobs may start again elsewhere.
         jvm.signal(Signal::STOP);
     }
+    kill_application(&installed.mark);
     let code = end_driver(&mut driver, &jvm).await;
     if code != 0 || !was_attached {
         let log = installed.last_output();
@@ -122,6 +126,16 @@ pub async fn run(args: SidecarArgs) -> io::Result<()> {
         jvm.signal(Signal::KILL);
     }
     Ok(())
+}
+
+/// Kills the script of an application, which must not run beside its next attempt.
+fn kill_application(mark: &str) {
+    let is_its = |found: &str| found == mark;
+    for pid in process_table::marked(is_its) {
+        if process_table::variable_of(pid, CHILD).as_deref() == Some(PLACED_APPLICATION) {
+            kill_marked(pid, is_its);
+        }
+    }
 }
 
 /// Tells the JVM where its driver listens, then copies the JVM's output to the stand-in.

@@ -3,13 +3,13 @@
 //! Its settings go into a private file, so that no command line shows a secret. The Java agent
 //! `doyen.host.Agent` does what the host of an ordinary context does beside running jobs.
 
-use super::outcome;
 use super::own::{Launch, OwnContext};
+use super::{archives, outcome};
 use crate::base::EngineBase;
 use crate::environment::UI_ADDRESS;
 use crate::java_options::{java_property, kerberos_option, quoted};
-use crate::job::{JobChild, JobControl, JobEnd, JobFiles};
-use crate::keeper::protocol::{ChildOutput, ChildSpec};
+use crate::job::{JobChild, JobControl, JobEnd, JobFiles, unless_over};
+use crate::keeper::protocol::{ChildOutput, ChildSpec, Exit};
 use crate::managers::spark_submit::{is_padded, properties_text};
 use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
@@ -19,7 +19,7 @@ use crate::spark::site_files::SiteDefaults;
 use crate::spark::submit::{
     DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, Submission, engine_child,
 };
-use crate::spark::{failed, installed};
+use crate::spark::{failed, installed, succession};
 use anyhow::bail;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord};
@@ -27,11 +27,18 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
 /// The link to the JVM part, beside the agent's jar.
 const HOST_LINK: &str = "doyen-host.jar";
+/// The agent creates this file when the JVM is told to end.
+const TERMINATED: &str = "terminated";
+/// The exit code of a JVM after SIGTERM.
+const TERMINATED_CODE: i32 = 143;
+/// The agent keeps the grace period. After it, Spark may take this long to stop.
+const SPARK_STOPS_WITHIN: Duration = Duration::from_secs(5);
 
 type Properties = BTreeMap<String, String>;
 
@@ -56,6 +63,7 @@ impl Submitter {
         conf.add_site_files(&spark.home, &base.environment);
         conf.choose_login(&spark.home, &base.environment)
             .map_err(failed)?;
+        conf.warnings.extend(succession::clear(base, &spark).await);
         let submission = Submission {
             base,
             spark: &spark,
@@ -90,6 +98,8 @@ impl Submitter {
             // YARN's proxy must reach the UI.
             environment.remove(UI_ADDRESS);
         }
+        conf.warnings
+            .extend(succession::of_untagged(base, &properties));
         Ok(Self {
             own: OwnContext::new(base, &spark, &conf, &python),
             host_jar: part.jar,
@@ -109,15 +119,41 @@ impl Submitter {
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
         let submit = async |launch: Launch<'_>| {
-            let spec = match self.child(base, files, &launch) {
+            let archives =
+                archives::on_this_host(base, job, &self.properties, &launch.located.archives);
+            let archives = match unless_over(&control, archives).await {
+                Ok(archives) => archives,
+                Err(end) => return end,
+            };
+            let terminated = base.folder.temporary().join(TERMINATED);
+            let setup = AgentSetup {
+                proxies_ui: self.proxies_ui,
+                report: launch.report,
+                warnings: &self.own.warnings,
+                is_python: launch.spec.is_python(),
+                grace_ms: control.grace_ms(),
+                terminated: &terminated,
+                archives: &archives,
+                settings: &Properties::new(),
+            };
+            let spec = match self.child(base, files, &launch, &setup) {
                 Ok(spec) => spec,
                 Err(error) => return JobEnd::io("the application cannot be prepared", &error),
             };
             let mut child = JobChild {
                 handle: base.keeper.child(spec).await,
-                control: control.clone(),
+                control: JobControl {
+                    grace: control.grace.map(|grace| grace + SPARK_STOPS_WITHIN),
+                    ..control.clone()
+                },
             };
-            let end_of = |exit| outcome::of_exit(&exit, files);
+            let end_of = |mut exit: Exit| {
+                // An application that has obeyed another's signal has not finished its work.
+                if exit.is_success() && terminated.exists() {
+                    exit.code = Some(TERMINATED_CODE);
+                }
+                outcome::of_exit(&exit, files)
+            };
             child.run_to_exit(running, end_of).await
         };
         self.own.run(base, job, files, &control, submit).await
@@ -128,6 +164,7 @@ impl Submitter {
         base: &EngineBase,
         files: &JobFiles,
         launch: &Launch<'_>,
+        setup: &AgentSetup<'_>,
     ) -> io::Result<ChildSpec> {
         let (folder, located) = (base.folder.temporary(), launch.located);
         let mut properties = self.properties.clone();
@@ -161,12 +198,20 @@ impl Submitter {
         arguments.push(located.file.clone());
         arguments.extend(launch.spec.args.iter().cloned());
         let mut environment = self.environment.clone();
+        // The keeper gets these as data, and changes the user before the program is loaded.
+        environment.extend(launch.spec.env.clone());
         let options = [
             java_property("java.io.tmpdir", &folder),
             JAVA_OPTIONS.to_owned(),
             self.archive_options.clone(),
             kerberos_option(&environment).unwrap_or_default(),
-            self.agent(&folder, launch.report, &hidden)?,
+            self.agent(
+                &folder,
+                &AgentSetup {
+                    settings: &hidden,
+                    ..*setup
+                },
+            )?,
         ];
         environment.insert("SPARK_SUBMIT_OPTS".into(), options.join(" "));
         if let Some(capture) = files.capture.as_ref().filter(|_| launch.spec.is_python()) {
@@ -186,7 +231,7 @@ impl Submitter {
 
     /// Writes the agent's files, and returns the options that load it. An agent needs a manifest,
     /// which the jar of the JVM part lacks.
-    fn agent(&self, folder: &Path, report: &Path, settings: &Properties) -> io::Result<String> {
+    fn agent(&self, folder: &Path, setup: &AgentSetup<'_>) -> io::Result<String> {
         let mut jar = ZipWriter::new(Cursor::new(Vec::new()));
         let stored = SimpleFileOptions::DEFAULT.compression_method(CompressionMethod::Stored);
         jar.start_file("META-INF/MANIFEST.MF", stored)?;
@@ -195,13 +240,7 @@ impl Submitter {
         let (agent, task) = (folder.join("agent.jar"), folder.join("agent.json"));
         write_for_engine(&agent, &jar.finish()?.into_inner())?;
         std::os::unix::fs::symlink(std::path::absolute(&self.host_jar)?, folder.join(HOST_LINK))?;
-        let setup = AgentSetup {
-            proxies_ui: self.proxies_ui,
-            report,
-            warnings: &self.own.warnings,
-            settings,
-        };
-        write_for_engine(&task, line(&setup).as_bytes())?;
+        write_for_engine(&task, line(setup).as_bytes())?;
         let option = quoted(&format!("-javaagent:{}", agent.display()));
         let property = java_property("doyen.agent", &task);
         Ok(format!("{option} {property}"))

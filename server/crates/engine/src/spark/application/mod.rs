@@ -6,6 +6,7 @@
 //! | own context, cluster mode | `doyen.host.PlacedMain`, in the JVM that the cluster manager placed | in the result file |
 //! | shared context | `doyen.host.SharedMain`, or a Python process as for any job | in the result file |
 
+mod archives;
 mod client;
 mod outcome;
 mod own;
@@ -14,11 +15,29 @@ mod shared;
 pub(crate) use client::Submitter;
 pub(super) use own::OwnContext;
 
+use super::application_files::spec_of;
 use super::command::{Command, PlacedTask};
 use super::{SparkEngine, jvm_job};
 use crate::base::EngineBase;
+use crate::environment::{ATTEMPT, CHILD, PLACED_APPLICATION, mark};
 use crate::job::{JobControl, JobEnd, JobFiles};
+use doyen_config::context_settings::grace;
 use doyen_core::records::job::JobRecord;
+use std::time::Duration;
+
+/// How long a job may take to stop; `None` unless it is an application.
+pub(crate) fn grace_of(base: &EngineBase, job: &JobRecord, files: &JobFiles) -> Option<Duration> {
+    // The engine refuses a configuration that cannot be read.
+    let spec = job.kind().is_application().then(|| spec_of(files))?.ok()?;
+    let of_context = || {
+        grace::of(base.job_settings().get(grace::SETTING)).unwrap_or_else(|error| {
+            tracing::warn!("{error}; the default is used");
+            None
+        })
+    };
+    let period = spec.grace_ms.map(Duration::from_millis).or_else(of_context);
+    Some(period.unwrap_or(grace::DEFAULT).min(grace::MAX))
+}
 
 /// Runs an application in a JVM that is there already.
 pub(super) async fn run(
@@ -33,7 +52,16 @@ pub(super) async fn run(
         None => shared::run(engine, base, job, files, control, running).await,
         Some(own) => {
             let in_placed_jvm = async |launch: own::Launch<'_>| {
+                let mut env = launch.spec.env.clone();
+                // By these marks the sidecar finds a script that has outlived the JVM.
+                env.insert(
+                    ATTEMPT.into(),
+                    mark(&base.setup.context, base.setup.incarnation),
+                );
+                env.insert(CHILD.into(), PLACED_APPLICATION.into());
                 let task = Command::RunPlaced(PlacedTask {
+                    env: &env,
+                    grace_ms: control.grace_ms(),
                     job: &job.id,
                     located: launch.located,
                     class: launch.spec.class.as_deref(),

@@ -10,6 +10,12 @@ use crate::spark::application_files::{copy, spec_of, stored};
 use crate::spark::command::{Attempt, CodeFile, Command, DataFile, DataSource, SharedTask};
 use crate::spark::{JAR, PACKAGE, SparkEngine, jvm_job};
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobRecord, JobRefusal};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long the Spark jobs and streams of an application may take to end after it.
+const WORK_ENDS_WITHIN: Duration = Duration::from_secs(30);
+const CANCEL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(
     engine: &SparkEngine,
@@ -26,19 +32,41 @@ pub(super) async fn run(
     };
     let prepared = unless_over(&control, async {
         let spec = spec_of(files)?;
-        let task = Box::new(copies.task(&spec, files).await?);
+        let task = Box::new(copies.task(&spec, files, &control).await?);
         Ok((Command::RunShared(task), spec.is_python()))
     });
     let (task, is_python) = match prepared.await {
         Ok(prepared) => prepared,
         Err(end) => return end,
     };
-    match &engine.python {
+    let end = match &engine.python {
         _ if !is_python => {
             jvm_job::run(&engine.host, &job.id, &task, files, control, running).await
         }
         Some(python) => python.run(&job.id, &task, files, control, running).await,
         None => JobEnd::Refused(JobRefusal::WrongType),
+    };
+    if matches!(end, JobEnd::Killed(_)) || job.supervision().is_some() {
+        end_work(engine, job, files).await;
+    }
+    end
+}
+
+/// Cancels what the application has left in Spark, and waits: its successor uses the same checkpoint.
+async fn end_work(engine: &SparkEngine, job: &JobRecord, files: &JobFiles) {
+    let ended = timeout(WORK_ENDS_WITHIN, async {
+        while engine.host.cancel(&job.id).await {
+            sleep(CANCEL_INTERVAL).await;
+        }
+    });
+    if ended.await.is_err() {
+        let text = format!(
+            "a stream or Spark job of job {} still runs {WORK_ENDS_WITHIN:?} after it was \
+             cancelled: delete the context to end it",
+            job.id
+        );
+        tracing::warn!("{text}");
+        files.note(&text);
     }
 }
 
@@ -50,7 +78,12 @@ struct Copies<'a> {
 }
 
 impl Copies<'_> {
-    async fn task(&mut self, spec: &Spec, files: &JobFiles) -> Result<SharedTask, JobEnd> {
+    async fn task(
+        &mut self,
+        spec: &Spec,
+        files: &JobFiles,
+        control: &JobControl,
+    ) -> Result<SharedTask, JobEnd> {
         let mut script = None;
         let mut jars = Vec::new();
         if spec.is_python() {
@@ -80,6 +113,8 @@ impl Copies<'_> {
             script,
             args: spec.args.clone(),
             conf: spec.conf.clone(),
+            env: spec.env.clone(),
+            grace_ms: control.grace_ms(),
             jars,
             packages,
             files: self.data(&spec.files).await?,
@@ -127,7 +162,7 @@ impl Copies<'_> {
     }
 }
 
-fn by_uri(uri: &str) -> Result<ClassPathEntry, JobEnd> {
+pub(super) fn by_uri(uri: &str) -> Result<ClassPathEntry, JobEnd> {
     let name = match uri.split_once(':') {
         Some(("local" | "file", path)) => format!("file:{path}"),
         _ if Downloader::takes(uri) => uri.to_owned(),

@@ -120,6 +120,9 @@ pub(super) struct SharedTask {
     pub(super) script: Option<CodeFile>,
     pub(super) args: Vec<String>,
     pub(super) conf: Properties,
+    pub(super) env: Properties,
+    /// How long it may take to stop.
+    pub(super) grace_ms: u64,
     pub(super) jars: Vec<CodeFile>,
     pub(super) packages: Vec<CodeFile>,
     pub(super) files: Vec<DataFile>,
@@ -137,6 +140,8 @@ pub(super) struct PlacedTask<'a> {
     pub(super) located: &'a Located,
     pub(super) class: Option<&'a str>,
     pub(super) args: &'a [String],
+    pub(super) env: &'a Properties,
+    pub(super) grace_ms: u64,
     pub(super) is_python: bool,
     pub(super) python: &'a str,
     /// Whether a setting names that interpreter.
@@ -259,6 +264,12 @@ pub(super) struct AgentSetup<'a> {
     pub(super) proxies_ui: bool,
     pub(super) report: &'a Path,
     pub(super) warnings: &'a [String],
+    pub(super) is_python: bool,
+    pub(super) grace_ms: u64,
+    /// The file that the agent creates when the JVM is told to end.
+    pub(super) terminated: &'a Path,
+    /// The URIs of archives on this host, to unpack before the application starts.
+    pub(super) archives: &'a [String],
     pub(super) settings: &'a Properties,
 }
 

@@ -125,6 +125,8 @@ fn an_application_in_a_shared_context() {
         class: None,
         script: Some(code("a.py")),
         args: vec!["x".to_owned()],
+        env: [("DAY".to_owned(), "2".to_owned())].into(),
+        grace_ms: 8,
         conf: [("k".to_owned(), "v".to_owned())].into(),
         jars: Vec::new(),
         packages: Vec::new(),
@@ -145,6 +147,7 @@ fn an_application_in_a_shared_context() {
     let expected = json!({
         "command": "run", "application": true, "job": "j", "attempt": "2", "main_class": "a.py",
         "class": null, "script": {"name": "a.py", "path": "/copies/a.py"},
+        "env": {"DAY": "2"}, "grace_ms": 8,
         "args": ["x"], "conf": {"k": "v"}, "jars": [], "packages": [],
         "files": [{"name": "f", "path": "/f", "alias": null}],
         "archives": [{"name": "z", "uri": "hdfs:/z", "alias": "y"}],
@@ -160,6 +163,8 @@ fn an_application_in_a_placed_jvm() {
         located: &Located::default(),
         class: Some("a.B"),
         args: &[],
+        env: &Properties::new(),
+        grace_ms: 8,
         is_python: false,
         python: "py",
         python_is_chosen: true,
@@ -169,7 +174,7 @@ fn an_application_in_a_placed_jvm() {
         result: Path::new("/result"),
     };
     let expected = json!({
-        "command": "run", "job": "j", "class": "a.B", "args": [],
+        "command": "run", "job": "j", "class": "a.B", "args": [], "env": {}, "grace_ms": 8,
         "file": "", "jars": [], "py_files": [], "files": [], "archives": [], "links": [],
         "is_python": false, "python": "py", "python_is_chosen": true, "pyspark": "/lib",
         "warnings": [], "report": "/report", "result": "/result",
@@ -215,6 +220,10 @@ fn the_start_of_a_jvm() {
     });
     check(&Start::default(), &expected);
     let agent = AgentSetup {
+        is_python: true,
+        grace_ms: 8,
+        terminated: Path::new("/terminated"),
+        archives: &[],
         proxies_ui: false,
         report: Path::new("/report"),
         warnings: &[],
@@ -222,7 +231,10 @@ fn the_start_of_a_jvm() {
     };
     check(
         &agent,
-        &json!({"report": "/report", "warnings": [], "settings": {}}),
+        &json!({
+            "report": "/report", "warnings": [], "settings": {},
+            "is_python": true, "grace_ms": 8, "terminated": "/terminated", "archives": [],
+        }),
     );
 }
 

@@ -124,8 +124,14 @@ impl PythonProcess {
     pub(super) fn interrupt(&self, with_children: bool) {
         if with_children {
             self.signal_group(Signal::INT);
-        } else if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| !self.has_exited) {
-            let _ = kill_process(pid, Signal::INT);
+        } else {
+            self.signal_alone(Signal::INT);
+        }
+    }
+
+    fn signal_alone(&self, signal: Signal) {
+        if let Some(pid) = Pid::from_raw(self.forked.pid).filter(|_| !self.has_exited) {
+            let _ = kill_process(pid, signal);
         }
     }
 
@@ -164,10 +170,11 @@ impl JobProcess for PythonProcess {
     }
 
     async fn signal(&self, rung: Rung) {
-        self.signal_group(match rung {
-            Rung::Terminate => Signal::TERM,
-            Rung::Kill => Signal::KILL,
-        });
+        match rung {
+            Rung::TerminateAlone => self.signal_alone(Signal::TERM),
+            Rung::Terminate => self.signal_group(Signal::TERM),
+            Rung::Kill => self.signal_group(Signal::KILL),
+        }
     }
 
     async fn cancel(&self) -> bool {

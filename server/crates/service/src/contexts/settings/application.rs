@@ -1,12 +1,13 @@
-//! The settings of a context in which one application starts Spark itself.
+//! The settings of an application: those of its own context, and its supervision.
 
-use super::{FACTORY, Layer};
-use crate::Error;
-use doyen_config::context_settings::restart;
+use super::{FACTORY, Layer, merged};
+use crate::{Error, Service};
+use doyen_config::context_settings::{SettingError, restart};
+use doyen_core::records::restart::RestartPolicy;
 use doyen_jobs::application::ENGINE;
+use std::collections::BTreeMap;
 
-/// Refuses what the client asked for in vain, and names the engine. A restart policy of the server's
-/// file does not apply: an application never runs twice.
+/// Refuses what the client asked for in vain, and names the engine.
 pub(super) fn adapt(asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
     let names = ["doyen.engine", FACTORY];
     if let Some(name) = names.iter().find(|name| asked.get(name).is_some()) {
@@ -14,18 +15,26 @@ pub(super) fn adapt(asked: &Layer, settings: &mut Layer) -> Result<(), Error> {
             "an application starts Spark itself: leave out the setting {name}"
         )));
     }
-    let policy = restart::resolve(&asked.flat(), &asked.flat());
-    if policy
-        .map_err(|error| Error::Invalid(error.to_string()))?
-        .is_some()
-    {
-        return Err(Error::Invalid(
-            "an application in a context of its own never runs twice: leave out \
-                    spark.driver.supervise and doyen.restart.policy, or run it in a context that \
-                    has a restart policy"
-                .to_owned(),
-        ));
-    }
     settings.set("doyen.engine", ENGINE.into());
     Ok(())
+}
+
+/// The server's file gives the limits, but only its own request makes an application run twice.
+pub(super) fn policy(
+    asked: &Layer,
+    settings: &Layer,
+) -> Result<Option<RestartPolicy>, SettingError> {
+    let selected = restart::resolve(&asked.flat(), &asked.flat())?;
+    Ok(selected.and(restart::resolve(&asked.flat(), &settings.flat())?))
+}
+
+/// The same for an application in a shared context, from its `conf`.
+pub(crate) fn shared_policy(
+    service: &Service,
+    conf: &BTreeMap<String, String>,
+) -> Result<Option<RestartPolicy>, Error> {
+    let pairs = conf.iter().filter(|(name, _)| restart::reads(name));
+    let asked = Layer::of_query(pairs.map(|(name, value)| (name.as_str(), value.as_str())))?;
+    let settings = merged(&asked, &service.settings.context_defaults);
+    policy(&asked, &settings).map_err(|error| Error::Invalid(error.to_string()))
 }

@@ -1,7 +1,7 @@
 //! Settings of a context: body block, then query parameters, then the server's defaults. The first
 //! that has a setting wins, in whichever spelling.
 
-mod application;
+pub(crate) mod application;
 mod class_path;
 pub mod fit;
 mod isolation;
@@ -341,10 +341,13 @@ pub(crate) async fn resolve(service: &Service, asked: Layer) -> Result<Resolved,
     submission::check(service.extras.allowed_settings.as_deref(), &rules, &asked)?;
     let invalid = |error: SettingError| Error::Invalid(error.to_string());
     context_settings::check(&settings.flat()).map_err(invalid)?;
-    let policy = restart::resolve(&asked.flat(), &settings.flat()).map_err(invalid)?;
-    if asked.is_for_application {
+    let policy = if asked.is_for_application {
         application::adapt(&asked, &mut settings)?;
-    } else if let Some(policy) = policy {
+        application::policy(&asked, &settings)
+    } else {
+        restart::resolve(&asked.flat(), &settings.flat())
+    };
+    if let Some(policy) = policy.map_err(invalid)? {
         let key = RestartPolicy::SETTING.to_owned();
         let value = (vec![key.clone()], serde_json::json!(policy));
         settings.values.insert(key, value);

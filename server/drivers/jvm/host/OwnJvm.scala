@@ -1,0 +1,52 @@
+package doyen.host
+
+import java.io.File
+import java.nio.file.{Files, Paths}
+import java.util.TimeZone
+
+import org.apache.spark.sql.doyen.{SessionInternals, SubmitInternals}
+
+/** Prepares a JVM that belongs to one application, before that starts. */
+private[doyen] object OwnJvm {
+
+  /**
+   * Adds to `System.getenv`, and to what later child processes inherit. Variables that the cluster
+   * manager gave this JVM would show in its UI, and reach Doyen's sidecar.
+   */
+  def addVariables(variables: Map[String, String]): Unit = {
+    val owner = "java.lang.ProcessEnvironment"
+    def wrap(kind: String, text: String): AnyRef = {
+      val valueOf = Class.forName(owner + "$" + kind).getMethod("valueOf", classOf[String])
+      valueOf.setAccessible(true)
+      valueOf.invoke(null, text)
+    }
+    val all = field[java.util.Map[AnyRef, AnyRef]](Class.forName(owner), "theEnvironment", null)
+    for ((name, value) <- variables) all.put(wrap("Variable", name), wrap("Value", value))
+    // The JVM has read this one at its start.
+    variables.get("TZ").foreach(zone => TimeZone.setDefault(TimeZone.getTimeZone(zone)))
+  }
+
+  /**
+   * Unpacks each archive that has an alias, and links it into the working folder under that name.
+   *
+   * @param fetch
+   *   gives the file of a URI without its alias, if this host has or can get it
+   */
+  def unpack(archives: Seq[String], fetch: String => Option[File]): Unit =
+    for (entry <- archives; alias <- Option(SessionInternals.uriOf(entry).getFragment)) {
+      val link = Paths.get(new File(alias).getName)
+      // YARN and Kubernetes unpack those of the context's settings themselves.
+      if (!Files.exists(link)) for (archive <- fetch(entry.takeWhile(_ != '#'))) {
+        // An earlier attempt's link leads nowhere.
+        Files.deleteIfExists(link)
+        Files.createSymbolicLink(link, SubmitInternals.unpacked(archive).toPath)
+      }
+    }
+
+  /** A private field. Spark's own options open `java.lang`. */
+  def field[T](owner: Class[_], name: String, of: AnyRef): T = {
+    val found = owner.getDeclaredField(name)
+    found.setAccessible(true)
+    found.get(of).asInstanceOf[T]
+  }
+}
