@@ -167,7 +167,7 @@ async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
     user.write("ui.py", script);
     user.write(
         "my.conf",
-        "spark.a file\nspark.b=file\nspark.db.password hunter2\\\\ =ü\n",
+        "\u{feff}# mine\rspark.\\u0061 fi\\\r  le\rspark.b=file\r\nspark.db.password hunter2\\\\ =ü\n",
     );
     let line = "--properties-file my.conf --conf spark.b=x=y ui.py --name=n --driver-memory 600m";
     let mut running = user.start(&line.split(' ').collect::<Vec<_>>());

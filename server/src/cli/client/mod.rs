@@ -11,6 +11,7 @@ mod interrupts;
 mod jobs;
 mod logs;
 pub(super) mod output;
+mod properties_file;
 mod quotas;
 mod run;
 mod run_output;

@@ -4,13 +4,11 @@ use super::args::RunArgs;
 use super::interrupts::Interrupts;
 use super::jobs::Job;
 use super::run_output;
-use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::{Body, Request};
 use clap::Command;
 use clap::parser::ValueSource;
-use doyen_engine::spark::site_files::parse_defaults;
 use doyen_support::{exit, text};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -19,7 +17,6 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-const PROPERTIES_BYTES_MAX: u64 = 1024 * 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the exit code.
@@ -168,7 +165,7 @@ async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
 
 /// Uploads the files, and returns the body of `POST /applications`.
 async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
-    let mut conf = settings(args)?;
+    let mut conf = settings(client, args)?;
     let env = variables(&args.env)?;
     let mut lists = Vec::new();
     for (field, key, given) in [
@@ -234,13 +231,10 @@ fn variables(given: &[String]) -> Result<BTreeMap<&str, String>, Error> {
 }
 
 /// The file's settings, then `--conf`, then the options.
-fn settings(args: &RunArgs) -> Result<BTreeMap<String, String>, Error> {
+fn settings(client: &Client, args: &RunArgs) -> Result<BTreeMap<String, String>, Error> {
     let mut conf = match &args.properties_file {
         None => BTreeMap::new(),
-        Some(path) => {
-            let file = std::fs::File::open(path);
-            parse_defaults(&read_bounded(file, path, PROPERTIES_BYTES_MAX)?.replace("\r\n", "\n"))
-        }
+        Some(path) => super::properties_file::read(client, path)?,
     };
     conf.extend(args.conf.iter().cloned());
     let given = &args.settings;

@@ -20,6 +20,7 @@ mod installation;
 mod jvm_job;
 mod jvm_part;
 pub(crate) mod placed;
+pub mod properties;
 mod python;
 mod query;
 pub(crate) mod secrets;

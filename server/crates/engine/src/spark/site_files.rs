@@ -2,6 +2,7 @@
 //!
 //! Spark reads the first as plain UTF-8, and drops in silence every line that is something else.
 
+use super::properties::{BadEscape, Property, parse, parse_as_spark};
 use anyhow::anyhow;
 use doyen_support::encoding::{self, Encoding, UNDECODABLE};
 use std::collections::BTreeMap;
@@ -26,28 +27,28 @@ impl SiteDefaults {
     pub(super) fn read(spark_home: &Path, environment: &Properties) -> anyhow::Result<Self> {
         let file = folder(spark_home, environment).join(DEFAULTS);
         match std::fs::read(&file) {
-            Ok(bytes) => Ok(Self::parse(&bytes)),
+            Ok(bytes) => Self::parse(&bytes).map_err(|why| anyhow!("{}: {why}", file.display())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(anyhow!("cannot read {}: {error}", file.display())),
         }
     }
 
-    fn parse(bytes: &[u8]) -> Self {
+    fn parse(bytes: &[u8]) -> Result<Self, BadEscape> {
         let text = encoding::text(bytes);
-        let lines = encoding::trimmed_lines(&text);
-        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
-        let properties = parse_defaults(&text.replace(UNDECODABLE, "\u{fffd}"));
-        let plain = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
-        let of_spark = parse_defaults(&plain.replace('\r', "\n"));
+        let properties = spark_settings(parse(&text.replace(UNDECODABLE, "\u{fffd}"))?);
+        let of_spark = parse_as_spark(&String::from_utf8_lossy(bytes));
+        let of_spark = spark_settings(of_spark.unwrap_or_default());
         let mut missed_by_spark = properties.clone();
         missed_by_spark.retain(|key, value| of_spark.get(key) != Some(&*value));
         let is_damaged = |line: &str| line.contains(UNDECODABLE) && !line.starts_with(['#', '!']);
-        Self {
+        Ok(Self {
             properties,
             missed_by_spark,
-            undecodable_line: text.lines().position(is_damaged).map(|index| index + 1),
+            undecodable_line: encoding::trimmed_lines(&text)
+                .position(is_damaged)
+                .map(|index| index + 1),
             is_utf16: Encoding::of_file(bytes) != Encoding::Utf8,
-        }
+        })
     }
 }
 
@@ -93,52 +94,9 @@ pub(super) fn folder(spark_home: &Path, environment: &Properties) -> PathBuf {
     named.unwrap_or_else(|| spark_home.join("conf"))
 }
 
-/// Java's properties format, as far as Spark's settings use it.
-pub fn parse_defaults(text: &str) -> Properties {
-    let mut properties = Properties::new();
-    let mut lines = text.lines().map(str::trim);
-    while let Some(first) = lines.next() {
-        if first.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut line = first.to_owned();
-        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
-            line.pop();
-            line.push_str(lines.next().unwrap_or_default());
-        }
-        let end = line.find(['=', ':', ' ', '\t']).unwrap_or(line.len());
-        let (key, rest) = line.split_at(end);
-        let rest = rest.trim_start();
-        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
-        if key.starts_with("spark.") {
-            properties.insert(key.to_owned(), unescape(value));
-        }
-    }
-    properties
-}
-
-fn unescape(text: &str) -> String {
-    let mut plain = String::new();
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        if character != '\\' {
-            plain.push(character);
-            continue;
-        }
-        plain.extend(match characters.next() {
-            Some('n') => Some('\n'),
-            Some('r') => Some('\r'),
-            Some('t') => Some('\t'),
-            Some('u') => {
-                let digits: String = characters.by_ref().take(4).collect();
-                u32::from_str_radix(&digits, 16)
-                    .ok()
-                    .and_then(char::from_u32)
-            }
-            other => other,
-        });
-    }
-    plain
+fn spark_settings(entries: Vec<Property>) -> Properties {
+    let pairs = entries.into_iter().map(|entry| (entry.key, entry.value));
+    pairs.filter(|(key, _)| key.starts_with("spark.")).collect()
 }
 
 #[cfg(test)]
@@ -150,6 +108,7 @@ mod tests {
         let text = "\u{feff}spark.a 1\r\n# spark.b 2\r\nspark.c = x \\\r\n  y\r\nother=3\r\n\
                     spark.d:spark\\://h:1\r\n";
         let found: Vec<_> = SiteDefaults::parse(text.as_bytes())
+            .unwrap()
             .properties
             .into_iter()
             .collect();
@@ -172,7 +131,7 @@ mod tests {
             (&utf16, &["spark.a", "spark.b"], None),
             (b"# B\xfcro\nspark.a B\xfcro\n", &[], Some(2)),
         ] {
-            let site = SiteDefaults::parse(bytes);
+            let site = SiteDefaults::parse(bytes).unwrap();
             assert_eq!(site.missed_by_spark.keys().collect::<Vec<_>>(), missed);
             assert_eq!(site.undecodable_line, line);
         }
