@@ -130,6 +130,54 @@ fn spark_java_and_python_are_found() {
 }
 
 #[test]
+fn places_where_tables_can_be_lost_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    for file in [
+        "jars/spark-core_2.12-3.5.6.jar",
+        "bin/spark-submit",
+        "bin/java",
+        "release",
+        "conf/x",
+    ] {
+        fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
+        fs::write(home.join(file), "JAVA_VERSION=\"17\"").unwrap();
+    }
+    let check = |servers, settings: &[&str], verdict, evidence| {
+        let mut doctor = Command::new(find_doyen());
+        doctor.env("SPARK_HOME", home).env("JAVA_HOME", home);
+        Report::of_command(doctor, &site(servers).server(0).config, &[], settings)
+            .has("tables", verdict, evidence);
+    };
+    let hive = "spark.context-settings.spark.session.hive.enabled=true";
+    let cluster_mode = "spark.context-settings.spark.submit.deployMode=cluster";
+    let relative = "spark.contexts.etl.spark.sql.warehouse.dir=tables";
+    let absolute = "spark.context-settings.spark.sql.warehouse.dir=/tables";
+    check(1, &[], "warn", "catalog is in the driver's memory");
+    check(1, &[hive], "ok", "data directory");
+    check(2, &[hive], "warn", "data directory");
+    check(
+        1,
+        &[hive, cluster_mode],
+        "warn",
+        "catalog is in the driver's folder",
+    );
+    check(1, &[hive, relative], "warn", "etl, tables can be lost");
+    let file = home.join("conf/hive-site.xml");
+    fs::write(&file, "<configuration></configuration>").unwrap();
+    check(1, &[hive], "warn", "catalog is in the driver's folder");
+    let port = ports::free(1).unwrap()[0];
+    let uris = format!("<name>hive.metastore.uris</name><value>thrift://127.0.0.1:{port}</value>");
+    fs::write(
+        &file,
+        format!("<configuration><property>{uris}</property></configuration>"),
+    )
+    .unwrap();
+    check(2, &[hive], "warn", "files are in the driver's folder");
+    check(2, &[hive, absolute], "ok", "catalog is in shared storage");
+}
+
+#[test]
 fn a_spark_and_java_that_cannot_serve_the_site_fail() {
     let site = site(1);
     let check = |jars: &[&str], java: u32, settings: &[&str]| {

@@ -26,6 +26,7 @@ use doyen_engine::managers::executors::Succession;
 use doyen_engine::observed::{ObservedLauncher, Publication};
 use doyen_engine::paths::DriverFolder;
 use doyen_engine::process_table::process_id_of_self;
+use doyen_engine::spark::tables::Spread;
 use doyen_relay::driver::Routed;
 use doyen_runtime::host::HostParts;
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
@@ -131,6 +132,17 @@ fn succession(config: &Configuration, args: &DriverArgs) -> Succession {
     }
 }
 
+/// Seed nodes count also while they are down. A single one may be only the default.
+fn spread(config: &Configuration, args: &DriverArgs) -> Spread {
+    let seeds = &config.cluster.member.seeds;
+    Spread::of(
+        seeds
+            .iter()
+            .filter(|_| seeds.len() > 1)
+            .chain(&args.servers),
+    )
+}
+
 fn file_check(config: &Configuration, stores: &DriverStores, context: &ContextId) -> FileCheck {
     match config.security.access.uploads {
         _ if stores.relayed.is_some() => FileCheck::Server,
@@ -191,6 +203,7 @@ fn launcher(
         BinaryKind::Hdfs(options) => options.environment_of_jobs(),
         BinaryKind::Files | BinaryKind::S3(_) | BinaryKind::Postgres(_) => Default::default(),
     };
+    variables.extend(spread(config, args).variable());
     let data_files = DataFiles::new(
         Layout::new(&ClusterId::new(args.cluster.clone())),
         Arc::clone(&stores.metadata),

@@ -74,3 +74,7 @@ except JobFailedError as error:
     assert "it broke" in str(error), error
 else:
     raise AssertionError("the query did not fail")
+
+text = "select '${a} ${spark.b} ${env:C}'"
+rows = client.sql(text, context="sql", variables={"a": 1}, conf={"spark.b": True}, env={"C": "c"})
+assert [list(row) for row in rows] == [["1 true c"]]

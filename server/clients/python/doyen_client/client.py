@@ -331,12 +331,21 @@ class Client(Sharing):
         parameters: Mapping[str, object] | None = None,
         *,
         context: str,
+        conf: Mapping[str, str | float] | None = None,
+        variables: Mapping[str, str | float] | None = None,
+        env: Mapping[str, str] | None = None,
         callback_url: str | None = None,
         idempotency_key: str | None = None,
     ) -> str:
-        """Starts a query and returns its job's id. `parameters` are the values of `:name`."""
+        """Starts a query and returns its job's id. `parameters` are the values of `:name`.
+
+        `conf` has settings of its session. `variables` and `env` are the values of `${name}` and
+        `${env:NAME}`, which Spark writes into the text.
+        """
         values = {name: parameter(name, value) for name, value in (parameters or {}).items()}
-        body = _body({"sql": sql, "parameters": values})
+        session = {"conf": conf, "variables": variables, "env": env}
+        given = {field: dict(pairs) for field, pairs in session.items() if pairs}
+        body = _body({"sql": sql, "parameters": values, **given})
         segments, query = ["contexts", context, "sql"], {"callbackUrl": callback_url}
         request = Request("POST", segments, query, body, "application/json", _key(idempotency_key))
         return str(self._transport.call(request).json()["jobId"])
@@ -358,11 +367,22 @@ class Client(Sharing):
         parameters: Mapping[str, object] | None = None,
         *,
         context: str,
+        conf: Mapping[str, str | float] | None = None,
+        variables: Mapping[str, str | float] | None = None,
+        env: Mapping[str, str] | None = None,
         timeout: float | None = None,
         idempotency_key: str | None = None,
     ) -> Rows:
         """`submit_sql`, then `rows`."""
-        job_id = self.submit_sql(sql, parameters, context=context, idempotency_key=idempotency_key)
+        job_id = self.submit_sql(
+            sql,
+            parameters,
+            context=context,
+            conf=conf,
+            variables=variables,
+            env=env,
+            idempotency_key=idempotency_key,
+        )
         return self.rows(job_id, timeout=timeout)
 
     def job(self, job_id: str) -> Job:

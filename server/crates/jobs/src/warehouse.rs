@@ -51,14 +51,15 @@ impl Warehouses {
 
 /// Whether a context with these settings (JSON) has a warehouse here, unless Spark has a `hive-site.xml`.
 pub fn may_use_one(settings: &str) -> bool {
+    Settings::parse(settings).is_ok_and(|parsed| wants_hive(&parsed)) && !is_cluster_mode(settings)
+}
+
+/// spark-jobserver's factories turn Hive on unless they are told not to.
+pub fn wants_hive(settings: &Settings) -> bool {
     const HIVE: &str = "spark.session.hive.enabled";
     const FACTORY: &str = "context-factory";
-    let has_hive = Settings::parse(settings).is_ok_and(|settings| {
-        let is_default = settings.state().is_defaulted(FACTORY);
-        let has_factory = settings.get(FACTORY).is_some() && !is_default;
-        settings.flag(HIVE) || (has_factory && settings.get(HIVE).is_none())
-    });
-    has_hive && !is_cluster_mode(settings)
+    let has_factory = settings.get(FACTORY).is_some() && !settings.state().is_defaulted(FACTORY);
+    settings.flag(HIVE) || (has_factory && settings.get(HIVE).is_none())
 }
 
 /// It is also the context's name, unless that is long or has special characters.

@@ -9,7 +9,7 @@ import scala.util.control.NonFatal
 import com.fasterxml.jackson.databind.ObjectMapper
 import org.apache.spark.{SparkConf, SparkContext}
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
-import org.apache.spark.sql.doyen.{Internals, SessionInternals, SubmitInternals}
+import org.apache.spark.sql.doyen.{Internals, SessionInternals, SqlChecks, SubmitInternals}
 
 /** A Java agent in the `spark-submit` of an application. It changes no class. */
 object Agent {
@@ -78,6 +78,7 @@ private[doyen] object SparkWatch {
     }
     for (context <- found) {
       val status = Try(new ApplicationStatus(context, new File(s"$report.status")))
+      if (status.isSuccess) SqlChecks.observe(context, SqlWarnings.to(output))
       val login = new HadoopLogin(context)
       login.describeExpiry.foreach(output.warn)
       val fields = Map[String, AnyRef](

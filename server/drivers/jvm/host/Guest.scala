@@ -82,7 +82,7 @@ private[doyen] object Guest {
   def of(shared: Shared, task: String): Guest =
     new Guest(shared, new Message(new ObjectMapper().readTree(task)))
 
-  private def isOfSession(key: String) =
+  def isOfSession(key: String): Boolean =
     !OfContext.pattern.matcher(key).matches && SubmitInternals.isOfSession(key)
 
   private def add(context: SparkContext, file: Message, isArchive: Boolean, work: File): Unit =

@@ -11,7 +11,7 @@ import scala.util.control.NonFatal
 import org.apache.spark.SparkContext
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.Internals
+import org.apache.spark.sql.doyen.{Internals, SqlChecks, Warehouse}
 import org.apache.spark.util.MutableURLClassLoader
 
 /** The JVM of one context. It is a Spark application that lives as long as its driver. */
@@ -57,6 +57,7 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   val sessions = new Sessions(this)
 
   private val ownSession = SparkSession.getDefaultSession
+  SqlChecks.install(context, ownSession)
 
   lazy val session: SparkSession = ownSession.getOrElse(SparkSession.builder().getOrCreate())
 
@@ -119,6 +120,7 @@ private final class Host(channel: Channel, start: Message) {
       "conf" -> Internals.redacted(context.getConf),
       "python_variables" -> sys.env.filter(_._1.matches("PYSPARK(_DRIVER)?_PYTHON")),
       "tokens_expire_at" -> login.expiry.map(_.toString),
+      "table_warnings" -> Warehouse.warnings(context),
       "warnings" -> warnings.toList)
     val commands = Iterator.continually(channel.receive()).takeWhile(_.isDefined).map(_.get)
     for (command <- commands.takeWhile(_.text("command") != "stop")) {
@@ -141,7 +143,7 @@ private final class Host(channel: Channel, start: Message) {
     case "statement" => statements.start(command)
     case "end-statement" => Session.end(command.text("job"))
     case "close-session" => statements.close(command.number("session"))
-    case "open" => pythonJobs.open(command.number("process"))
+    case "open" => pythonJobs.open(command.number("process"), new PythonLog(command.text("log")))
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
     case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())

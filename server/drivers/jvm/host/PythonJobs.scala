@@ -36,9 +36,9 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
   /** Old packages that a view, a function or a named object still needs. */
   private val oldPackages = mutable.Set.empty[File]
 
-  def open(process: Long): Unit = {
+  def open(process: Long, log: PythonLog): Unit = {
     val secret = random.alphanumeric.take(48).mkString
-    val entry = new PythonEntry(shared, output)
+    val entry = new PythonEntry(shared, output, log)
     val builder = new ClientServer.ClientServerBuilder(entry)
     val server =
       builder.authToken(secret).javaPort(0).javaAddress(InetAddress.getLoopbackAddress).build()
@@ -115,7 +115,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
 }
 
 /** What the package `sparkjobserver` calls through its gateway. */
-final class PythonEntry private[host] (shared: Shared, output: JobOutput) {
+final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: PythonLog) {
   @volatile private[host] var job = Option.empty[Job]
   @volatile private[host] var folder = Option.empty[File]
   @volatile private var guest = Option.empty[Guest]
@@ -130,7 +130,11 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput) {
   def session: SparkSession = shared.session
 
   /** The session whose Python interpreter this process is. */
-  def statements(number: Long, isAttached: Boolean): Session = shared.sessions(number, isAttached)
+  def statements(number: Long, isAttached: Boolean): Session = {
+    val session = shared.sessions(number, isAttached)
+    session.pythonLog = Some(log)
+    session
+  }
 
   def setTemporaryFolder(path: String): Unit = folder = Some(new File(path))
 
@@ -141,6 +145,7 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput) {
     if (job.isEmpty) {
       shared.caches.beforeJob()
       job = Some(Jobs.begin(id, None, shared.jars))
+      job.foreach(_.report = log.note)
     }
     shared.join(id)
     job.foreach(shared.jobJars.enter)

@@ -40,11 +40,14 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
 
   @volatile private var lastLoader = Option.empty[AddedJars]
 
+  @volatile private[host] var pythonLog = Option.empty[PythonLog]
+
   lazy val spark: SparkSession = if (isAttached) shared.session.newSession() else shared.session
 
   /** Starts a statement on the calling thread. */
   def begin(job: String): Unit = {
-    Jobs.begin(job, None, shared.jars)
+    val begun = Jobs.begin(job, None, shared.jars)
+    for (log <- pythonLog) begun.report = log.note
     join(job)
     if (isAttached) {
       shared.caches.beforeStatement(spark)

@@ -13,7 +13,7 @@ import org.apache.spark.util.Utils
 
 /** A `SparkContext` on which one job's mistake does not break the others. */
 class SharedSparkContext(settings: SparkConf)
-    extends SparkContext(SharedSparkContext.withWarehouse(settings)) {
+    extends SparkContext(Warehouse.configure(settings)) {
 
   private lazy val copies = Utils.createTempDir(Utils.getLocalDir(getConf), "added")
 
@@ -111,12 +111,6 @@ object SharedSparkContext {
   /** The system property with the folder of the driver's own copies of binaries. */
   val PackagesProperty = "doyen.packages"
 
-  /** The system property with the folder for Hive's tables and embedded metastore. */
-  val WarehouseProperty = "doyen.warehouse"
-
-  /** The system property that is set if the JVM was started as a warm spare. */
-  val SpareProperty = "doyen.spare"
-
   def hasHive: Boolean =
     Try(Utils.classForName("org.apache.hadoop.hive.conf.HiveConf", false)).isSuccess
 
@@ -124,23 +118,5 @@ object SharedSparkContext {
   def session(conf: SparkConf, hive: Boolean): SparkSession = {
     if (hive && hasHive) conf.setIfMissing("spark.sql.catalogImplementation", "hive")
     SparkSession.builder().sparkContext(new SharedSparkContext(conf)).getOrCreate()
-  }
-
-  /** Hive's defaults lie in the working folder, which is deleted with the context. */
-  private def withWarehouse(conf: SparkConf): SparkConf = {
-    val usesHive = conf.getOption("spark.sql.catalogImplementation").contains("hive")
-    val isConfigured = Utils.getContextOrSparkClassLoader.getResource("hive-site.xml") != null ||
-      conf.getAll.exists { case (key, _) => key.contains("hive.metastore.") }
-    if (usesHive && !isConfigured && sys.props.contains(SpareProperty)) {
-      throw new IllegalArgumentException(
-        "a spare cannot use Hive's embedded metastore, which is kept under a context's name: " +
-          "give Spark a hive-site.xml, or set spark.session.hive.enabled = false")
-    }
-    for (folder <- sys.props.get(WarehouseProperty) if usesHive && !isConfigured) {
-      new File(folder).mkdirs()
-      sys.props.getOrElseUpdate("derby.system.home", folder)
-      conf.setIfMissing("spark.sql.warehouse.dir", new File(folder, "tables").getPath)
-    }
-    conf
   }
 }

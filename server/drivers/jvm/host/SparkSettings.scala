@@ -7,7 +7,7 @@ import scala.util.control.NonFatal
 
 import org.apache.hadoop.fs.UnsupportedFileSystemException
 import org.apache.spark.{SparkConf, SparkContext}
-import org.apache.spark.sql.doyen.{Internals, SharedSparkContext}
+import org.apache.spark.sql.doyen.{Internals, SharedSparkContext, Warehouse}
 import org.apache.spark.util.MutableURLClassLoader
 
 /** Completes the configuration that `spark-submit` has resolved, without overwriting any of it. */
@@ -69,8 +69,10 @@ private[doyen] object SparkSettings {
 
     for ((key, value) <- conf.getAll if key.startsWith("spark.")) sys.props(key) = value
     sys.props(SharedSparkContext.PackagesProperty) = start.text("packages")
-    if (start.flag("spare")) sys.props(SharedSparkContext.SpareProperty) = "true"
-    start.optional("warehouse").foreach(sys.props(SharedSparkContext.WarehouseProperty) = _)
+    if (start.flag("spare")) sys.props(Warehouse.SpareProperty) = "true"
+    start.optional("warehouse").foreach(sys.props(Warehouse.FolderProperty) = _)
+    Warehouse.driverFolders = new File(start.text("packages")).getAbsoluteFile.getParentFile ::
+      start.map("defaults").get("spark.local.dir").map(new File(_)).toList
     conf
   }
 

@@ -9,7 +9,7 @@ import scala.util.control.NonFatal
 import com.fasterxml.jackson.databind.ObjectMapper
 import org.apache.spark.sql.{AnalysisException, SparkSession}
 import org.apache.spark.sql.catalyst.parser.ParseException
-import org.apache.spark.sql.doyen.{ArrowPieces, Lookups, QueryRows}
+import org.apache.spark.sql.doyen.{ArrowPieces, Lookups, QueryRows, SqlVariables}
 import org.apache.spark.sql.execution.command.{ResetCommand, SetCommand}
 
 /**
@@ -25,11 +25,15 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
   if (!config.path("sql").isTextual) {
     throw Refusal.invalid("the job has no query: send it to POST /contexts/<name>/sql")
   }
-  private val statements = SqlScript.split(config.path("sql").asText).toVector
+  // A query with a session has in `sql` what makes an older driver fail.
+  private val text = config.path(if (config.has("statements")) "statements" else "sql").asText
+  private val statements = SqlScript.split(text).toVector
+  private val requested = new Message(config.path("session"))
+  private val settings = sessionSettings()
   private val parameters = SqlParameters.read(config.path("parameters"))
   private val warnings = mutable.Buffer.empty[String]
 
-  def run(): Unit = {
+  def run(): Unit = SqlWarnings.collect(job, warn) {
     for (name <- parameters.keys if !statements.exists(_.uses(name))) {
       warn(s"no statement uses the parameter $name")
     }
@@ -47,12 +51,31 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     } finally Lookups.forget(session)
   }
 
+  /** As in `spark-sql`, a variable is a setting. No value is shown, since it may be a secret. */
+  private def sessionSettings(): Map[String, String] = {
+    val (ofSpark, variables) = requested.map("variables").partition(_._1.startsWith("spark."))
+    val (own, fixed) = (requested.map("conf") ++ ofSpark).partition(pair => Guest.isOfSession(pair._1))
+    for ((key, value) <- fixed if !shared.context.getConf.getOption(key).contains(value)) {
+      throw Refusal.invalid(
+        s"a query cannot change the setting $key: leave it out, or create the context with it")
+    }
+    own ++ variables
+  }
+
   private def ownSession(): SparkSession = {
     val session = shared.caches.freshSession()
+    SqlVariables.setEnvironment(session, requested.map("secretEnv"))
     // Unless it is asked to bind them, Spark 4.1 writes parameters into the text. There `5-:n` with
     // -1 begins a comment, and a timestamp loses its offset.
     if (parameters.nonEmpty && session.conf.isModifiable(BindParameters)) {
       session.conf.set(BindParameters, "true")
+    }
+    for ((key, value) <- settings) {
+      try session.conf.set(key, value)
+      catch {
+        case NonFatal(error) =>
+          throw new doyen.QueryFailed(s"the setting $key is invalid: ${error.getMessage}", error)
+      }
     }
     session
   }
@@ -103,17 +126,21 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     val file = new FileOutputStream(request.text("piece"))
     try piece.bytes.writeTo(file)
     finally file.close()
-    val (shown, more) = warnings.toList.splitAt(WarningsMax)
     shared.channel.send(
       "piece",
       "job" -> job.id,
       "rows" -> piece.rows,
       "is_last" -> piece.isLast,
-      "warnings" -> (if (more.isEmpty) shown else shown :+ s"the job's log has ${more.size} more"))
+      "warnings" -> shownWarnings)
+  }
+
+  private def shownWarnings: List[String] = {
+    val (shown, more) = synchronized(warnings.toList).splitAt(WarningsMax)
+    if (more.isEmpty) shown else shown :+ s"the job's log has ${more.size} more"
   }
 
   private def warn(text: String): Unit = {
-    warnings += text
+    synchronized(warnings += text)
     job.report(text)
   }
 
@@ -140,7 +167,9 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
         if (!error.isInstanceOf[ParseException]) message
         else message.replaceFirst(" ?\\(line \\d+, pos(ition)? \\d+\\)", "")
     }
-    new doyen.QueryFailed(s"$place$before: ${reason.trim}", error)
+    // A failed query has no result for them, and they may name the cause.
+    val warned = shownWarnings.map("\nwarning: " + _).mkString
+    new doyen.QueryFailed(s"$place$before: ${reason.trim}$warned", error)
   }
 }
 

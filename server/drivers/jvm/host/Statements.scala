@@ -113,6 +113,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
 
     private def outcome(): ObjectNode = {
       worker.session.begin(job.id)
+      job.report = output.note(job.id, _)
       shared.jobJars.enter(job)
       worker.session.showAddedJars()
       val code = request.text("code")

@@ -55,7 +55,7 @@ object Training {
       "named_timeout_ms" -> 1000,
       "result_bytes_max" -> 1000)
     host.await("ready")
-    host.send("command" -> "open", "process" -> 1)
+    host.send("command" -> "open", "process" -> 1, "log" -> write("log", ""))
     attach(host.await("opened"))
     query(host)
     useFiles(SparkSession.builder().getOrCreate())

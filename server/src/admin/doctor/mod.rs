@@ -13,6 +13,7 @@ mod network;
 mod servers;
 mod spark;
 mod stores;
+mod tables;
 
 use super::preflight;
 use crate::client::connection::ConnectionArgs;

@@ -79,6 +79,7 @@ pub(super) async fn spark(server: &Settings, has_connect: bool) -> Vec<Finding> 
         let found = Sharing::find(&context, &spark, folders.all(), &environment);
         findings.push(class_archive(found));
     }
+    findings.extend(super::tables::check(server, &spark));
     findings
 }
 

@@ -75,14 +75,16 @@ Examples:
   doyen sql --context etl -f report.sql --format csv > report.csv
   doyen sql --context etl 'select * from events where day = :day limit :n' \\
     --param day:date=2026-01-31 --param n:int=10
+  doyen sql --context etl -f load.sql --hivevar region=eu --env DAY
   doyen sql --job JOB --format json
 
 Prints the rows of the last statement. If a server fails, the query runs once
-and the output continues from another server. Interrupting the command does not
-kill the query.
+and the output continues from another server. Ctrl-C at a terminal kills the
+query, except with --job. After any other signal the query goes on.
 
 Exit codes: 0 success, 1 refused, 2 invalid usage, 3 the query failed or was
-killed, 4 --timeout expired, 69 no server available, 77 login refused.";
+killed, 4 --timeout expired, 69 no server available, 77 login refused,
+130 interrupted.";
 
 const WAIT_EXAMPLES: &str = "\
 Examples:
@@ -463,6 +465,22 @@ pub(crate) struct SqlArgs {
     /// double, decimal, date, timestamp, timestamp_ntz, binary or null
     #[arg(long = "param", short, value_name = "NAME[:TYPE]=VALUE", value_parser = parameter)]
     pub(super) parameters: Vec<(String, Value)>,
+    /// The value of ${NAME} and ${hivevar:NAME}, which Spark writes into the text; may be repeated
+    #[arg(
+        long = "hivevar",
+        visible_alias = "define",
+        short = 'd',
+        conflicts_with = "job"
+    )]
+    #[arg(value_name = "NAME=VALUE", value_parser = setting)]
+    pub(super) variables: Vec<(String, String)>,
+    /// A setting of the query's session; may be repeated
+    #[arg(long, short, visible_alias = "hiveconf", conflicts_with = "job")]
+    #[arg(value_name = "KEY=VALUE", value_parser = setting)]
+    pub(super) conf: Vec<(String, String)>,
+    /// The value of ${env:NAME}, by default that of this command's environment; may be repeated
+    #[arg(long, value_name = "NAME[=VALUE]", conflicts_with = "job")]
+    pub(super) env: Vec<String>,
     /// How to print the rows; spreadsheet is CSV in which no text is a formula
     #[arg(long, default_value = "table", conflicts_with = "json")]
     #[arg(value_parser = ["table", "csv", "json", "spreadsheet", "arrow"])]

@@ -17,6 +17,7 @@ mod run;
 mod run_output;
 mod settings;
 mod sql;
+mod sql_wait;
 mod submit;
 
 pub(super) use args::ClientVerb;

@@ -90,7 +90,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
     Ok(exit::INTERRUPTED)
 }
 
-async fn kill(client: &Client, id: &str) -> Result<(), Error> {
+pub(super) async fn kill(client: &Client, id: &str) -> Result<(), Error> {
     let response = client
         .send(&Request::new(Method::DELETE, &["jobs", id]))
         .await?;
@@ -216,7 +216,7 @@ async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
 }
 
 /// Each is `NAME=VALUE`, or the name of a variable of this process.
-fn variables(given: &[String]) -> Result<BTreeMap<&str, String>, Error> {
+pub(super) fn variables(given: &[String]) -> Result<BTreeMap<&str, String>, Error> {
     let pairs = given.iter().map(|text| match text.split_once('=') {
         Some((name, value)) => Ok((name, value.to_owned())),
         None => match std::env::var(text) {

@@ -2,7 +2,7 @@
 //! to resume, at any server.
 
 use super::args::SqlArgs;
-use super::{ids, logs, output, submit};
+use super::{ids, logs, output, sql_wait};
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A server takes less, and says so.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -28,26 +28,12 @@ const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const TABLE_ROWS: usize = 1_000;
 
 pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(), Error> {
-    let (timeout, start) = (args.timeout.unwrap_or(Duration::MAX), Instant::now());
-    let id = match &args.job {
-        Some(id) => ids::resolve(client, id).await?,
-        None => {
-            let request = request(args)?;
-            client.progress.show("submitting the query");
-            submit::accept(client, &request, timeout).await?.0.id
-        }
+    let timeout = args.timeout.unwrap_or(Duration::MAX);
+    let job = match &args.job {
+        Some(id) => sql_wait::ended(client, &ids::resolve(client, id).await?, timeout).await?,
+        None => sql_wait::run(client, &request(args)?, timeout).await?,
     };
-    let left = timeout.saturating_sub(start.elapsed());
-    let (job, _) = submit::ended(client, &id, left).await.map_err(|error| match error {
-        Error::TimedOut(_) => Error::TimedOut(format!(
-            "job {id} has not ended yet; use `doyen sql --job {id}` to keep waiting, or `doyen kill`"
-        )),
-        // Whoever takes this for a refusal would run the query twice.
-        Error::Denied(why) if args.job.is_none() => Error::Denied(format!(
-            "job {id} was submitted and goes on, but following it needs jobs:read: {why}"
-        )),
-        other => other,
-    })?;
+    let id = &job.id;
     client.progress.clear();
     let result = job.result.as_ref().map_or("null", |result| result.get());
     if job.status == "ERROR" {
@@ -68,7 +54,7 @@ pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(
         row_count: result.row_count,
         printed: 0,
     };
-    print(client, &id, printer).await
+    print(client, id, printer).await
 }
 
 fn request(args: &SqlArgs) -> Result<Request, Error> {
@@ -86,11 +72,20 @@ fn request(args: &SqlArgs) -> Result<Request, Error> {
             return Err(Error::Usage(format!("--param {name} is given twice")));
         }
     }
-    let body = json!({"sql": sql, "parameters": parameters}).to_string();
+    let mut body = json!({"sql": sql, "parameters": parameters});
+    // Older servers refuse these fields, so empty ones are left out. The last value of a name wins.
+    for (field, pairs) in [("conf", &args.conf), ("variables", &args.variables)] {
+        for (name, value) in pairs {
+            body[field][name] = value.as_str().into();
+        }
+    }
+    for (name, value) in super::run::variables(&args.env)? {
+        body["env"][name] = value.into();
+    }
     let context = args.context.as_deref().unwrap_or_default();
     Ok(Request::new(Method::POST, &["contexts", context, "sql"])
         .idempotent(args.idempotency_key.as_deref())
-        .body(Body::Text(body.into())))
+        .body(Body::Text(body.to_string().into())))
 }
 
 async fn print(client: &Client, id: &str, mut printer: Printer) -> Result<(), Error> {

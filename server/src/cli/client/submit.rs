@@ -104,7 +104,7 @@ pub(super) fn show_warning(client: &Client, response: &Response) {
     }
 }
 
-fn retry_remedy(request: &Request) -> String {
+pub(super) fn retry_remedy(request: &Request) -> String {
     let key = request.idempotency_key.as_deref().unwrap_or_default();
     format!("to try again without running the job twice, use --idempotency-key {key}")
 }

@@ -3,6 +3,8 @@
 mod checks;
 mod full_stores;
 mod large;
+mod session;
+mod tables;
 
 use super::support::{ECHO, Started, User, url};
 use doyen_tests::api::{Api, Query};
@@ -29,6 +31,13 @@ struct Site {
 
 impl Site {
     async fn start(python: PathBuf, servers: usize, extra: &str, settings: Query<'_>) -> Self {
+        let site = Self::without_context(python, servers, extra).await;
+        let created = create_spark_context(&site.api, "sql", settings, SPARK_SOON);
+        created.await.unwrap();
+        site
+    }
+
+    async fn without_context(python: PathBuf, servers: usize, extra: &str) -> Self {
         let mut options = Options::new(find_doyen(), servers);
         options.python = Some(python);
         options.extra = format!(
@@ -39,8 +48,6 @@ impl Site {
         );
         let cluster = Cluster::start(options).await.unwrap();
         let api = cluster.api(0);
-        let created = create_spark_context(&api, "sql", settings, SPARK_SOON);
-        created.await.unwrap();
         let urls: Vec<String> = (0..servers).rev().map(|at| url(&cluster, at)).collect();
         let user = User::new(&urls);
         Self { cluster, api, user }
@@ -124,7 +131,7 @@ async fn check_all(python: PathBuf) -> Site {
     let site = Site::start(
         python,
         1,
-        "doyen.request-memory = 56m",
+        &format!("doyen.request-memory = 56m\n{}", session::LOCKS),
         &[("doyen.sql.max-result-size", "8m")],
     )
     .await;
@@ -136,6 +143,10 @@ async fn check_all(python: PathBuf) -> Site {
     checks::limit_and_kill(&site).await;
     checks::stalled_readers(&site).await;
     checks::command(&site).await;
+    session::variables(&site).await;
+    session::refusals(&site).await;
+    session::interrupts(&site).await;
+    tables::statements(&site).await;
     let python = Need::Clients.python();
     site.user.install_client(&python).await;
     let script = site.user.script(&python, "doyen_client_sql.py");

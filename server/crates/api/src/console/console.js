@@ -405,7 +405,9 @@ onSubmit("submit", (form) => {
 
 onSubmit("query", (form) => {
   // The parameters are sent as they were typed: parsing would round their numbers.
-  const body = `{"parameters":${form.parameters.value.trim() || "{}"},"sql":${JSON.stringify(form.sql.value)}}`;
+  const fields = [form.parameters, form.conf, form.variables, form.env].filter(Boolean);
+  const objects = fields.map((field) => `"${field.name}":${field.value.trim() || "{}"}`);
+  const body = `{${objects.join(",")},"sql":${JSON.stringify(form.sql.value)}}`;
   return submit(`/contexts/${encodeURIComponent(form.context.value)}/sql`, body, "/console/sql?job=");
 });
 

@@ -20,6 +20,12 @@ use serde_json::Value;
 
 const PAGE_ROWS: u64 = 100;
 const CELL_CHARACTERS: usize = 300;
+/// Each with its name in a request, its name in a job's configuration, and its label.
+const SESSION_FIELDS: [(&str, &str, &str); 3] = [
+    ("conf", "conf", "Settings"),
+    ("variables", "variables", "Variables"),
+    ("env", "secretEnv", "Environment"),
+];
 
 pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
     let (caller, query) = (&request.caller, &request.query);
@@ -64,7 +70,7 @@ fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup
             label class="wide" {
                 "Statements"
                 textarea name="sql" rows="7" spellcheck="false" required autofocus {
-                    (config["doyen"]["sql"].as_str().unwrap_or_default())
+                    (jobs::query::statements(&config).unwrap_or_default())
                 }
             }
             label {
@@ -76,6 +82,11 @@ fn form(caller: &Caller, contexts: &[Listed], job: Option<&JobRecord>) -> Markup
                 "Parameters (JSON)"
                 input name="parameters" placeholder=r#"{"limit": 10}"# spellcheck="false"
                     value=[has_parameters.then(|| parameters.to_string())];
+            }
+            @for (name, stored, title) in SESSION_FIELDS {
+                @if let Some(values) = config["doyen"]["session"].get(stored) {
+                    label { (title) " (JSON)" input name=(name) spellcheck="false" value=(values.to_string()); }
+                }
             }
             div { button class="primary" title="Ctrl+Enter" { "Run" } }
         }

@@ -60,6 +60,9 @@ pub(super) struct Ready {
     /// When Hadoop's delegation tokens end, if Spark cannot replace them.
     pub(super) tokens_expire_at: Option<String>,
     pub(super) warnings: Vec<String>,
+    /// How its tables can be lost.
+    #[serde(default)]
+    pub(super) table_warnings: Vec<String>,
 }
 
 /// How a Python process attaches to the JVM. No `Debug`: it holds the secret.
@@ -248,9 +251,9 @@ impl Host {
     }
 
     /// Opens the gateway of a Python process, however long the JVM takes.
-    pub(super) async fn open(&self, process: u64) -> Result<Gateway, JobError> {
+    pub(super) async fn open(&self, process: u64, log: &Path) -> Result<Gateway, JobError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(&Command::Open { process }, |waiting| {
+        self.ask(&Command::Open { process, log }, |waiting| {
             waiting.opened.insert(process, answer);
         });
         match answered.await {

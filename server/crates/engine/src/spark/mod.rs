@@ -28,6 +28,7 @@ pub mod site_files;
 mod statement;
 mod submit;
 mod succession;
+pub mod tables;
 mod warm_up;
 
 pub(super) use application::{Submitter, grace_of};
@@ -381,6 +382,7 @@ async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, read
         spark.warnings(),
         conf.warnings.clone(),
         ready.warnings.clone(),
+        ready.table_warnings.clone(),
     ]
     .concat();
     for warning in &warnings {
@@ -392,6 +394,7 @@ async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, read
         "sparkConf": masked("", &json!(ready.conf)),
         "tokensExpireAt": ready.tokens_expire_at,
         "warnings": warnings,
+        "tableWarnings": ready.table_warnings,
     });
     store_report(base, report).await;
 }

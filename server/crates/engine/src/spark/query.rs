@@ -33,6 +33,8 @@ const UPLOADS_AT_ONCE: usize = 4;
 /// With these limits a result always fits into its job's record, which core relies on.
 const WARNINGS_MAX: usize = 10;
 const WARNING_CHARS_MAX: usize = 200;
+/// A character takes up to six bytes of JSON.
+const WARNING_BYTES_MAX: usize = 6 * WARNING_CHARS_MAX;
 
 /// One run of a query.
 struct Run<'a> {
@@ -221,7 +223,7 @@ impl<'a> Run<'a> {
             bytes: bytes.into(),
             entry,
             is_last: written.is_last,
-            warnings: warnings.map(|text| cut(text, WARNING_CHARS_MAX)).collect(),
+            warnings: warnings.map(|text| bounded(text)).collect(),
         })
     }
 
@@ -253,6 +255,13 @@ impl<'a> Run<'a> {
                 }
             }
         });
+    }
+}
+
+fn bounded(warning: &str) -> String {
+    match json!(warning).to_string().len() <= WARNING_BYTES_MAX {
+        true => warning.to_owned(),
+        false => cut(warning, WARNING_CHARS_MAX),
     }
 }
 

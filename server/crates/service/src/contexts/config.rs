@@ -13,6 +13,9 @@ use doyen_core::records::server_state::{ServerState, hide_spare_notes};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Secrets are masked.
 pub struct Config {
@@ -33,14 +36,14 @@ pub struct Reported {
     pub tokens_expire_at: Option<String>,
     /// The server's warnings come first.
     pub warnings: Vec<String>,
+    /// Those of `warnings` that say how tables can be lost.
+    table_warnings: Vec<String>,
 }
 
 pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Config, Error> {
     caller.require(Permission::ContextsRead)?;
     let (context, _) = names::find(service, caller, name, Usage::Read).await?;
-    let reported = payload::load(service, &Payload::Object(settings_object(&context.id))).await?;
-    let reported = reported.and_then(|text| serde_json::from_str(&text).ok());
-    let mut reported: Reported = reported.unwrap_or_default();
+    let mut reported = reported(service, &context.id).await?;
     let mut settings: Value = serde_json::from_str(&context.settings).unwrap_or_default();
     let mut own = Vec::new();
     if let Some(settings) = settings.as_object_mut() {
@@ -55,4 +58,20 @@ pub async fn get(service: &Service, caller: &Caller, name: &str) -> Result<Confi
         settings: masked("", &settings),
         reported,
     })
+}
+
+/// For the creator of a context, which runs even if the binary store is unavailable. Its statements
+/// repeat these warnings.
+pub(super) async fn table_warnings(service: &Service, id: &ContextId) -> Vec<String> {
+    match tokio::time::timeout(REPORT_TIMEOUT, reported(service, id)).await {
+        Ok(Ok(reported)) => reported.table_warnings,
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
+}
+
+async fn reported(service: &Service, id: &ContextId) -> Result<Reported, Error> {
+    let text = payload::load(service, &Payload::Object(settings_object(id))).await?;
+    Ok(text
+        .and_then(|text| serde_json::from_str(&text).ok())
+        .unwrap_or_default())
 }

@@ -243,6 +243,7 @@ pub async fn create(
             if has_pools && let Ok(Some((context, _))) = find(service, &name).await {
                 warnings.extend(settings::fit::cold_start(&context).filter(|_| context.id == id));
             }
+            warnings.extend(config::table_warnings(service, &id).await);
             Ok(warnings)
         }
         other => Err(failure(service, &name, other)),

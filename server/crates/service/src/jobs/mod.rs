@@ -4,6 +4,7 @@ pub mod application;
 mod callback;
 pub mod list;
 mod locate;
+pub mod query;
 pub mod rerun;
 pub mod rows;
 pub mod submit;

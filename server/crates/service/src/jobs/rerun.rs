@@ -162,6 +162,8 @@ async fn plan(
     // The binary store may buffer a copy.
     let config = service.limits.parse(caller, config, 2, read).await?;
     private_uploads::check_config(service, caller, &config.value).await?;
+    let kind = JobKind::decode(&job.main_class);
+    super::query::check_locks(service, caller, kind, &config.value)?;
     Ok(Plan {
         config: config.value,
         memory: config.memory,

@@ -1,6 +1,6 @@
 //! Submits a job, to a context that exists or to an ad-hoc one.
 
-use super::callback;
+use super::{callback, query};
 use crate::contexts::names::{self, Usage};
 use crate::contexts::settings::{self, Layer, fit};
 use crate::limits::{Share, deadline};
@@ -17,6 +17,7 @@ use doyen_core::output::Answer;
 use doyen_core::records::call::CallOutcome;
 use doyen_core::records::callback::CallbackRecord;
 use doyen_core::records::job::{ClassPathEntry, JobError, JobRecord, JobRefusal};
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::quota::Account;
 use doyen_support::task_runner::run_task;
 use std::sync::Arc;
@@ -98,6 +99,13 @@ pub async fn submit(
     class_path::check(job.main_class, job.class_path)?;
     service.check_ready()?;
     let key = job.key.as_ref();
+    let locks = query::check_locks(
+        service,
+        caller,
+        JobKind::decode(job.main_class),
+        &job.config,
+    );
+    idempotency::unless_known(service, key, locks).await?;
     let named = match job.context {
         Target::Context(name) => Some(name),
         Target::AdHoc(_) => None,

@@ -155,6 +155,15 @@ pub(crate) fn log() -> Description {
         .error(404, "`stream=stdout` is incomplete, and `from` is absent.")
 }
 
+/// Names with values that are taken as text.
+fn texts(description: &str) -> serde_json::Value {
+    json!({
+        "type": "object", "description": description,
+        "propertyNames": {"pattern": "^[^\\x00-\\x20=}]+$"},
+        "additionalProperties": {"type": ["string", "number", "boolean"]},
+    })
+}
+
 pub(crate) fn query() -> Description {
     let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
@@ -169,6 +178,9 @@ pub(crate) fn query() -> Description {
         "properties": {
             "sql": {"type": "string", "description": "Statements, separated by semicolons."},
             "parameters": {"type": "object", "additionalProperties": {"oneOf": [scalar, typed]}},
+            "conf": texts("Settings of the query's session."),
+            "variables": texts("The values of `${NAME}` and `${hivevar:NAME}`."),
+            "env": texts("The values of `${env:NAME}`."),
         },
         "examples": [{"sql": "select * from range(:n)", "parameters": {"n": 3}}],
     });

@@ -11,21 +11,27 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use doyen_core::records::job_kind::JobKind;
 use doyen_service::Error;
+use doyen_service::jobs::query::{self, Session};
 use doyen_service::jobs::submit::{self, Callback, Submission, Target};
 use doyen_support::{allowance, encoding};
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::json;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Posted {
     sql: String,
     #[serde(default, deserialize_with = "each_once")]
     parameters: Given,
+    #[serde(default, deserialize_with = "each_once")]
+    conf: Given,
+    #[serde(default, deserialize_with = "each_once")]
+    variables: Given,
+    #[serde(default, deserialize_with = "each_once")]
+    env: Given,
 }
 
 type Given = BTreeMap<String, Box<RawValue>>;
@@ -37,14 +43,14 @@ fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Given, D::Err
         type Value = Given;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("an object of parameters")
+            formatter.write_str("an object of names and values")
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Given, A::Error> {
             let mut given = Given::new();
             while let Some((name, value)) = entries.next_entry::<String, _>()? {
                 if given.insert(name.clone(), value).is_some() {
-                    let twice = format!("the parameter {name} is given twice");
+                    let twice = format!("{name} is given twice");
                     return Err(de::Error::custom(twice));
                 }
             }
@@ -117,7 +123,7 @@ fn config(body: &str) -> anyhow::Result<String> {
         true => serde_json::from_str(body).context("invalid query")?,
         false => Posted {
             sql: body.to_owned(),
-            parameters: BTreeMap::new(),
+            ..Posted::default()
         },
     };
     if posted.sql.trim().is_empty() {
@@ -129,8 +135,26 @@ fn config(body: &str) -> anyhow::Result<String> {
         let parameter = parameter.with_context(|| format!("invalid parameter {name}"))?;
         parameters.insert(name, parameter);
     }
-    // The keys of the server's file that jobs get are merged into every configuration.
-    Ok(json!({"doyen": {"sql": posted.sql, "parameters": parameters}}).to_string())
+    let session = Session {
+        conf: texts(posted.conf).context("invalid conf")?,
+        variables: texts(posted.variables).context("invalid variables")?,
+        env: texts(posted.env).context("invalid env")?,
+    };
+    Ok(query::config(&posted.sql, &parameters, &session))
+}
+
+/// Numbers and booleans stay as they were written.
+fn texts(given: Given) -> anyhow::Result<BTreeMap<String, String>> {
+    let text = |(name, value): (String, Box<RawValue>)| {
+        if name.is_empty() || name.contains(|c: char| c <= ' ' || c == '=' || c == '}') {
+            bail!("the name {name:?} is empty, or has white space, = or }}");
+        }
+        match scalar(value.get()).ok().and_then(|scalar| scalar.value) {
+            Some(text) => Ok((name, text)),
+            None => bail!("{name} must be a string, a number or a boolean"),
+        }
+    };
+    given.into_iter().map(text).collect()
 }
 
 fn parameter(json: &str) -> anyhow::Result<Parameter> {

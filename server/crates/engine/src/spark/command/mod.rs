@@ -48,6 +48,8 @@ pub(super) enum Command<'a> {
     /// Opens the gateway of a Python process.
     Open {
         process: u64,
+        /// The pipe of its output.
+        log: &'a Path,
     },
     Close {
         process: u64,

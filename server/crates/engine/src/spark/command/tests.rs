@@ -45,8 +45,11 @@ fn short_commands() {
             r#"{"command":"close-session","session":1}"#,
         ),
         (
-            Command::Open { process: 1 },
-            r#"{"command":"open","process":1}"#,
+            Command::Open {
+                process: 1,
+                log: "/log".as_ref(),
+            },
+            r#"{"command":"open","process":1,"log":"/log"}"#,
         ),
         (
             Command::Close { process: 1 },

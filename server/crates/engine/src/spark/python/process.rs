@@ -66,7 +66,8 @@ impl PythonProcess {
             JobError::new("doyen.DriverError", message)
         };
         let pipes = Pipes::make(&launch.folder.jobs()).map_err(|e| refuse(e.into()))?;
-        let address = host.open(number).await?;
+        let output = pipes.folder.path().join("output");
+        let address = host.open(number, &output).await?;
         let gateway = OpenGateway {
             host: Arc::clone(host),
             process: number,
@@ -77,7 +78,7 @@ impl PythonProcess {
             port: address.port,
             secret: &address.secret,
             input: folder.join("input"),
-            output: folder.join("output"),
+            output,
             events: folder.join("events"),
             environment: [(CHILD, mark(number))].into(),
             context_config: &launch.settings,

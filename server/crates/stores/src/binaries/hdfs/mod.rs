@@ -37,7 +37,7 @@ mod upload;
 pub use file::read_file;
 pub use folder::HdfsFolder;
 pub use login::KeytabLogin;
-pub use properties::{impersonating_users, yarn_properties};
+pub use properties::{hive_properties, impersonating_users, yarn_properties};
 pub use reach::ask;
 pub use store::HdfsBinaries;
 

@@ -128,6 +128,14 @@ impl Properties {
     }
 }
 
+/// The properties in `core-site.xml` and `hive-site.xml` of a folder.
+pub fn hive_properties(
+    folder: &Path,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<BTreeMap<String, String>, HdfsConfigError> {
+    Properties::read_with(folder, "hive-site.xml", |_| true, environment).map(|found| found.values)
+}
+
 /// YARN's properties in `core-site.xml` and `yarn-site.xml` of a folder, which follow the same rules.
 pub fn yarn_properties(
     folder: &Path,

@@ -1,0 +1,136 @@
+//! Predicts from settings and files where a context would keep its tables. A running context
+//! judges by what Spark really got, in `Warehouse.scala`.
+
+use super::{Installation, placed, site_files};
+use crate::settings::Settings;
+use doyen_core::identity::Address;
+use doyen_core::jobs::application::is_cluster_mode;
+use doyen_jobs::warehouse::wants_hive;
+use doyen_stores::binaries::hdfs::hive_properties;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+type Properties = BTreeMap<String, String>;
+
+const REMOTE_METASTORE: [&str; 3] = [
+    "hive.metastore.uris",
+    "hive.metastore.client.factory.class",
+    "hive.imetastoreclient.factory.class",
+];
+
+/// Over what a cluster places its drivers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spread {
+    OneServer,
+    OneHost,
+    Hosts,
+}
+
+impl Spread {
+    pub fn of<'a>(servers: impl Iterator<Item = &'a Address>) -> Self {
+        let servers: BTreeSet<String> = servers.map(ToString::to_string).collect();
+        let hosts = servers.iter().filter_map(|it| Some(it.rsplit_once(':')?.0));
+        match (servers.len(), hosts.collect::<BTreeSet<_>>().len()) {
+            (_, 2..) => Self::Hosts,
+            (2.., _) => Self::OneHost,
+            _ => Self::OneServer,
+        }
+    }
+
+    /// The environment variable that tells the JVM.
+    pub fn variable(self) -> Option<(String, String)> {
+        let value = match self {
+            Self::OneServer => return None,
+            Self::OneHost => "servers",
+            Self::Hosts => "hosts",
+        };
+        Some(("DOYEN_CLUSTER_SPREAD".to_owned(), value.to_owned()))
+    }
+}
+
+/// Where a catalog or the files of tables are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    Memory,
+    DriverFolder,
+    DataDirectory,
+    /// A path of the driver's host, which may be a shared mount.
+    LocalPath,
+    Shared,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Places {
+    pub catalog: Place,
+    pub files: Place,
+}
+
+impl Places {
+    /// Those of a named context with these settings (JSON).
+    pub fn predict(
+        settings: &str,
+        spark: &Installation,
+        environment: &Properties,
+    ) -> anyhow::Result<Self> {
+        let parsed = Settings::parse(settings).map_err(anyhow::Error::msg)?;
+        let of_spark = placed::properties(&parsed, "", spark, environment)?;
+        let hadoop = ["YARN_CONF_DIR", "HADOOP_CONF_DIR"].into_iter();
+        let folders = hadoop.filter_map(|name| environment.get(name).map(PathBuf::from));
+        let mut is_configured = of_spark.keys().any(|key| key.contains("hive.metastore."));
+        let mut all = Properties::new();
+        for folder in folders.chain([site_files::folder(&spark.home, environment)]) {
+            is_configured |= folder.join("hive-site.xml").is_file();
+            let variable = |name: &str| environment.get(name).cloned();
+            all.extend(hive_properties(&folder, &variable)?);
+        }
+        for (key, value) in of_spark {
+            let key = key.strip_prefix("spark.hadoop.").unwrap_or(&key);
+            all.insert(key.replace("spark.hive.", "hive."), value);
+        }
+        all.retain(|_, value| !value.is_empty());
+        let kind = all.get("spark.sql.catalogImplementation");
+        let has_hive = kind.map_or_else(|| wants_hive(&parsed), |kind| kind == "hive");
+        let default = match has_hive && !is_configured && !is_cluster_mode(settings) {
+            true => Place::DataDirectory,
+            false => Place::DriverFolder,
+        };
+        Ok(Self {
+            catalog: match has_hive {
+                true => metastore(&all).unwrap_or(default),
+                false => Place::Memory,
+            },
+            files: files(&all).unwrap_or(default),
+        })
+    }
+}
+
+/// `None` for Derby's home folder.
+fn metastore(all: &Properties) -> Option<Place> {
+    if REMOTE_METASTORE.iter().any(|key| all.contains_key(*key)) {
+        return Some(Place::Shared);
+    }
+    let url = all.get("javax.jdo.option.ConnectionURL")?;
+    let embedded = url.strip_prefix("jdbc:derby:");
+    let Some(name) = embedded.filter(|name| !name.starts_with("//")) else {
+        return Some(Place::Shared);
+    };
+    match name.rsplit(";databaseName=").next()? {
+        last if name.starts_with("memory:") || last.starts_with("memory:") => Some(Place::Memory),
+        last if last.trim_start_matches("directory:").starts_with('/') => Some(Place::LocalPath),
+        _ => None,
+    }
+}
+
+fn files(all: &Properties) -> Option<Place> {
+    let of_hive = all.get("hive.metastore.warehouse.dir");
+    let folder = all.get("spark.sql.warehouse.dir").or(of_hive)?;
+    let file_system = match folder.contains(":/") {
+        true => Some(folder),
+        false => all.get("fs.defaultFS"),
+    };
+    Some(match file_system {
+        Some(uri) if !uri.starts_with("file:") => Place::Shared,
+        _ if folder.trim_start_matches("file:").starts_with('/') => Place::LocalPath,
+        _ => Place::DriverFolder,
+    })
+}

@@ -1,0 +1,93 @@
+//! The configuration of a job that is a query.
+
+use crate::contexts::settings::locks::Policy;
+use crate::{Error, Service};
+use doyen_auth::caller::Caller;
+use doyen_core::records::job_kind::JobKind;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Drivers up to 0.4.0 would ignore a [`Session`]. They run this instead of the query.
+const FOR_OLDER_DRIVERS: &str = "SELECT raise_error('the query has not run: this context was \
+    started by a release of Doyen without conf, variables and env. Create the context again')";
+
+/// What a query's session gets before its first statement. No `Debug`: it may hold secrets.
+#[derive(Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(default)]
+pub struct Session {
+    pub conf: BTreeMap<String, String>,
+    /// As in `spark-sql`, they are settings too, and override `conf`.
+    pub variables: BTreeMap<String, String>,
+    /// By this name every release masks all their values.
+    #[serde(rename = "secretEnv")]
+    pub env: BTreeMap<String, String>,
+}
+
+/// All is below `doyen`, because keys of the server's file are merged into every configuration.
+pub fn config(sql: &str, parameters: &impl Serialize, session: &Session) -> String {
+    let query = match *session == Session::default() {
+        true => json!({"sql": sql, "parameters": parameters}),
+        false => json!({
+            "sql": FOR_OLDER_DRIVERS, "statements": sql, "parameters": parameters,
+            "session": session,
+        }),
+    };
+    Value::from_iter([("doyen", query)]).to_string()
+}
+
+/// The statements in a configuration.
+pub fn statements(config: &Value) -> Option<&str> {
+    let query = &config["doyen"];
+    query.get("statements").unwrap_or(&query["sql"]).as_str()
+}
+
+/// Refuses a query whose session breaks a rule of `doyen.locks`. Other jobs pass.
+pub(super) fn check_locks(
+    service: &Service,
+    caller: &Caller,
+    kind: JobKind<'_>,
+    config: &str,
+) -> Result<(), Error> {
+    #[derive(Deserialize)]
+    struct Config {
+        doyen: Option<Query>,
+    }
+    #[derive(Deserialize)]
+    struct Query {
+        session: Option<Session>,
+    }
+    if kind != JobKind::Query {
+        return Ok(());
+    }
+    let config: Config = serde_json::from_str(config)
+        .map_err(|error| Error::Invalid(format!("invalid query: {error}")))?;
+    let Some(session) = config.doyen.and_then(|query| query.session) else {
+        return Ok(());
+    };
+    let locks = service.extras.locks.get();
+    let policy = Policy::of(&locks, caller);
+    let mut settings = session.conf.iter().chain(&session.variables);
+    settings.try_for_each(|(name, value)| policy.check(name, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_config::spark_settings::masked;
+
+    #[test]
+    fn only_a_query_with_a_session_is_kept_from_older_drivers() {
+        let stored = |session: &Session| -> Value {
+            serde_json::from_str(&config("select 1", &json!({}), session)).unwrap()
+        };
+        let mut session = Session::default();
+        let released = json!({"doyen": {"sql": "select 1", "parameters": {}}});
+        assert_eq!(stored(&session), released);
+        session.env.insert("DAY".into(), "sesame".into());
+        let stored = stored(&session);
+        assert_eq!(stored["doyen"]["sql"], FOR_OLDER_DRIVERS);
+        assert_eq!(statements(&stored), statements(&released));
+        assert!(!masked("", &stored).to_string().contains("sesame"));
+    }
+}

@@ -1,0 +1,140 @@
+package org.apache.spark.sql.doyen
+
+import java.io.File
+import java.net.URI
+import java.nio.file.Files
+
+import org.apache.hadoop.conf.Configuration
+import org.apache.hadoop.fs.{FileSystem, Path}
+import org.apache.spark.{SparkConf, SparkContext}
+import org.apache.spark.util.Utils
+
+/** Where a context keeps the definitions and the files of tables, and how each can be lost. */
+final class Warehouse(conf: SparkConf, hadoop: Configuration) {
+  import Warehouse._
+
+  private val isClusterMode = conf.get("spark.submit.deployMode", "") == "cluster"
+
+  def hasHive: Boolean = usesHive(conf)
+
+  /** How the definitions can be lost; it continues "are in". */
+  def catalogRisk: Option[String] =
+    if (!hasHive) Some(InMemory)
+    else if (RemoteMetastore.exists(setting(_).isDefined)) None
+    else setting("javax.jdo.option.ConnectionURL").getOrElse("jdbc:derby:metastore_db") match {
+      case Derby(name) if name.startsWith("//") => None
+      case Derby(name) if name.startsWith("memory:") => Some(InMemory)
+      case Derby(name) =>
+        val home = new File(sys.props.getOrElse("derby.system.home", "")).toPath
+        val database = home.resolve(name.stripPrefix("directory:")).toFile.getCanonicalFile
+        riskOf(database).map("Hive's embedded metastore in " + _)
+      case _ => None
+    }
+
+  /** How the files at a location can be lost; it continues "are in". */
+  def filesRisk(location: URI): Option[String] = localFile(location).flatMap(riskOf)
+
+  def localFile(location: URI): Option[File] = {
+    val scheme = Option(location.getScheme).getOrElse(FileSystem.getDefaultUri(hadoop).getScheme)
+    Option(location.getPath).filter(_ => scheme == "file").map(new File(_).getCanonicalFile)
+  }
+
+  def isInDriversFolder(file: File): Boolean =
+    (new File("") :: driverFolders ++ ofServer.filter(_ => isClusterMode)).exists(contains(_, file))
+
+  private def riskOf(file: File): Option[String] = {
+    val spread = sys.env.get(SpreadVariable)
+    if (isInDriversFolder(file)) Some("the driver's folder, which is deleted after the context ends")
+    else if (spread.isDefined && ofServer.exists(contains(_, file))) {
+      Some("one server's data directory, and the next driver may start on another server")
+    } else if ((isClusterMode || spread.contains("hosts")) && isOnLocalDisk(file)) {
+      Some("a folder on one host's disk, and the next driver may start on another host")
+    } else None
+  }
+
+  private def setting(key: String): Option[String] =
+    conf.getOption(key).orElse(Option(hadoop.get(key))).map(_.trim).filter(_.nonEmpty)
+}
+
+object Warehouse {
+
+  /** The system property with the folder for Hive's tables and embedded metastore. */
+  val FolderProperty = "doyen.warehouse"
+
+  /** The system property that is set if the JVM was started as a warm spare. */
+  val SpareProperty = "doyen.spare"
+
+  /** Those that are deleted after the context ends, beside the working folder. */
+  @volatile var driverFolders = List.empty[File]
+
+  /** `servers` if the cluster has several on one host, and `hosts` if it has several hosts. */
+  private val SpreadVariable = "DOYEN_CLUSTER_SPREAD"
+  private val DirKey = "spark.sql.warehouse.dir"
+  private val InMemory = "the driver's memory, which a restart or the context's end clears"
+  private val Derby = "jdbc:derby:(?:(?=;).*;databaseName=)?([^;]*).*".r
+  private val PluginFolder = """spark\.sql\.catalog\.([^.]+)\.warehouse""".r
+  private val LocalDisks = Set("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay", "tmpfs")
+  private val RemoteMetastore = List(
+    "hive.metastore.uris",
+    "hive.metastore.client.factory.class",
+    "hive.imetastoreclient.factory.class")
+
+  /** Hive's defaults lie in the working folder, which is deleted with the context. */
+  def configure(conf: SparkConf): SparkConf = {
+    val isConfigured = Utils.getContextOrSparkClassLoader.getResource("hive-site.xml") != null ||
+      conf.getAll.exists { case (key, _) => key.contains("hive.metastore.") }
+    if (usesHive(conf) && !isConfigured && sys.props.contains(SpareProperty)) {
+      throw new IllegalArgumentException(
+        "a spare cannot use Hive's embedded metastore, which is kept under a context's name: " +
+          "give Spark a hive-site.xml, or set spark.session.hive.enabled = false")
+    }
+    for (folder <- ofServer if usesHive(conf) && !isConfigured) {
+      folder.mkdirs()
+      sys.props.getOrElseUpdate("derby.system.home", folder.getPath)
+      conf.setIfMissing(DirKey, new File(folder, "tables").getPath)
+    }
+    conf
+  }
+
+  /** For the creator of a context. There are none if its settings say nothing about tables. */
+  def warnings(context: SparkContext): List[String] = {
+    val warehouse = new Warehouse(context.conf, context.hadoopConfiguration)
+    def riskOf(folder: String) =
+      try warehouse.filesRisk(new Path(folder).toUri)
+      catch { case _: IllegalArgumentException => Some("a folder whose name is no valid path") }
+    val chosen = warehouse.setting(DirKey).orElse(warehouse.setting("hive.metastore.warehouse.dir"))
+    val own = Some(chosen.getOrElse(new File("spark-warehouse").toURI.toString))
+      .filter(_ => warehouse.hasHive || chosen.isDefined)
+      .flatMap(dir => describe("this context's tables", warehouse.catalogRisk, riskOf(dir)))
+    own.toList ++ context.conf.getAll.toList.sorted.flatMap {
+      case (PluginFolder(name), dir) => describe(s"the tables of the catalog $name", None, riskOf(dir))
+      case _ => None
+    }
+  }
+
+  def describe(subject: String, catalog: Option[String], files: Option[String]): Option[String] = {
+    val (causes, remedies) = List(
+      catalog.map(place => s"the catalog is in $place" -> "a shared metastore"),
+      files.map(place => s"the files are in $place" -> "a warehouse or LOCATION on shared storage")
+    ).flatten.unzip
+    if (causes.isEmpty) None
+    else Some(
+      s"$subject can be lost: ${causes.mkString("; ")}. " +
+        s"Use ${remedies.mkString(" and ")} (see Tables in the manual)")
+  }
+
+  def contains(folder: File, file: File): Boolean =
+    file.toPath.startsWith(folder.getCanonicalFile.toPath)
+
+  private def usesHive(conf: SparkConf) = conf.get("spark.sql.catalogImplementation", "") == "hive"
+
+  private def ofServer: Option[File] = sys.props.get(FolderProperty).map(new File(_))
+
+  private def isOnLocalDisk(file: File): Boolean =
+    if (!file.exists) isOnLocalDisk(file.getParentFile)
+    else try LocalDisks(Files.getFileStore(file.toPath).`type`)
+    catch {
+      // Java finds no mount point for the root of some containers.
+      case _: java.io.IOException => true
+    }
+}
