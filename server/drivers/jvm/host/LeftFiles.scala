@@ -35,9 +35,10 @@ private[doyen] final class LeftFiles(fate: String) {
 
   private def names: Set[String] = Option(folder.list()).fold(Set.empty[String])(_.toSet)
 
+  /** True also of a folder that cannot be searched, since it may hold output. */
   private def hasFile(name: String): Boolean = Try {
     val paths = Files.walk(folder.toPath.resolve(name))
     try paths.anyMatch((path: Path) => Files.isRegularFile(path, LinkOption.NOFOLLOW_LINKS))
     finally paths.close()
-  }.getOrElse(false)
+  }.getOrElse(true)
 }

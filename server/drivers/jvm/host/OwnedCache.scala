@@ -165,12 +165,17 @@ final class OwnedCache(
   private def relistShared(renewed: Seq[CachedData]): Unit = {
     lazy val parts = comparableParts(sharedPlans)
     lazy val held = entries.flatMap(entry => Lookups.files(entry.plan, _ => true))
-    // Another job's data frame must not fail this job. Such a frame keeps its list.
-    for (entry <- renewed if ownersOf(entry).nonEmpty) Try {
+    // Another job's data frame must not fail this job, or keep further frames from being listed.
+    def attempt(files: String)(work: => Unit): Unit = for (error <- Try(work).failed) {
+      System.err.println(
+        s"doyen: a shared view or named data frame may give old rows, since $files cannot be " +
+          s"listed again ($error): create it again")
+    }
+    for (entry <- renewed if ownersOf(entry).nonEmpty) attempt("its files") {
       for {
         part <- parts if Try(part.sameResult(entry.plan)).getOrElse(false)
         list <- listsWithOtherFiles(part, entry.plan) if !held.exists(_ eq list)
-      } list.refresh()
+      } attempt(list.rootPaths.take(1).mkString)(list.refresh())
     }
   }
 

@@ -48,12 +48,20 @@ private final class Services(base: ClassLoader, current: () => List[Jar]) {
   /** Hadoop has one list of codecs for all jobs. It must not depend on which job asks first. */
   private final class CodecLoader(jars: List[Jar], view: ClassLoader) extends ClassLoader(view) {
     override def getResources(name: String): java.util.Enumeration[URL] = {
-      def loads(codec: String) =
+      def loads(jar: Jar)(codec: String) =
         try Class.forName(codec, true, view).getConstructor().newInstance() != null
-        catch { case NonFatal(_) | _: LinkageError => false }
+        catch {
+          case error @ (NonFatal(_) | _: LinkageError) =>
+            System.err.println(
+              s"doyen: no codec of ${jar.name} is used, so their files are read as if they were " +
+                s"not compressed: $codec cannot be loaded " +
+                s"(${Errors.title(Errors.causes(error).last)}). Add what it needs, or remove it " +
+                s"from $name")
+            false
+        }
       if (name != Jar.ServiceFolder + Registries.CodecService) super.getResources(name)
       else {
-        val usable = jars.filter(_.providers(Registries.CodecService).forall(loads))
+        val usable = jars.filter(jar => jar.providers(Registries.CodecService).forall(loads(jar)))
         val files = usable.map(jar => URI.create(jar.root + name).toURL)
         (base.getResources(name).asScala ++ files).asJavaEnumeration
       }

@@ -23,10 +23,16 @@ object ThreadInternals {
   }
 
   /** Scala 2.13 keeps it in the companion, 2.12 in `Implicits`. */
-  def replaceGlobalPool(replacement: ExecutionContextExecutor): Unit =
+  def replaceGlobalPool(replacement: ExecutionContextExecutor): Unit = {
     for (owner <- Seq(ExecutionContext, ExecutionContext.Implicits)) {
       Try(Internals.field(owner, "global")).foreach(_.set(owner, replacement))
     }
+    if (ExecutionContext.Implicits.global ne replacement) {
+      System.err.println(
+        "doyen: the global pool of this Scala cannot be replaced, so a Future on it may run with " +
+          "another job's session: give each job an ExecutionContext of its own")
+    }
+  }
 
   /** Sets `Console.out` of the threads that inherit none. */
   def setDefaultConsole(stream: PrintStream): Unit =
