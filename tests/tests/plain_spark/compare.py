@@ -1,6 +1,8 @@
 """Runs checks on a context of a Doyen server, beside a plain Spark with the same settings.
 
 It writes into its working folder. DOYEN_TEST_SEEDS=A..B chooses other seeds (B excluded).
+DOYEN_TEST_SHRINK=0 turns shrinking off. DOYEN_TEST_PLAIN_CACHE=FOLDER keeps what spark-submit gives
+in the check `runs`, which needs the server on this host.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from pathlib import Path
 
 import cache_lifetimes
 import catalog_plugins
+import run_generator
+import runs
 import sequences
 import submitted
 import values
@@ -29,6 +33,11 @@ SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.shuffle.partitions": "1",
 }
+EXECUTORS = {
+    "spark.cores.max": "1",
+    "spark.executor.memory": "512m",
+    "spark.executor.extraJavaOptions": JAVA_OPTIONS,
+}
 DELTA = {
     "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
     "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
@@ -38,16 +47,22 @@ DELTA = {
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    checks = ["caches", "iceberg", "sequences", "values", "submit", "jdbc"]
+    checks = ["caches", "iceberg", "sequences", "values", "submit", "jdbc", "runs"]
     parser.add_argument("checks", nargs="+", choices=checks)
     parser.add_argument("--url", required=True)
-    parser.add_argument("--gateway", required=True, help="HOST:PORT of Spark Connect")
+    parser.add_argument("--gateway", help="HOST:PORT of Spark Connect, for all checks but runs")
     parser.add_argument("--doyen", required=True, help="the program")
     parser.add_argument("--short", action="store_true", help="one seed, and few steps")
     parser.add_argument("--hive", action="store_true")
     parser.add_argument("--delta", metavar="CLASS_PATH")
     parser.add_argument("--iceberg", metavar="JAR")
-    return parser.parse_args()
+    parser.add_argument("--master", help="a standalone master with two free cores")
+    options = parser.parse_args()
+    if "runs" in options.checks and len(options.checks) > 1:
+        parser.error("runs makes its own contexts: name no other check with it")
+    if "runs" not in options.checks and not options.gateway:
+        parser.error("these checks need --gateway")
+    return options
 
 
 def seeds(count: int) -> range:
@@ -64,6 +79,15 @@ def check_jdbc(doyen: Doyen) -> None:
     assert "n,s\n42,x\n" in printed, printed
 
 
+def check_runs(options: argparse.Namespace, settings: dict[str, str]) -> None:
+    began = time.monotonic()
+    comparison = runs.Comparison(options.doyen, options.url, settings)
+    for seed in seeds(1):
+        steps = run_generator.generate(seed, has_delta=bool(options.delta), is_short=options.short)
+        comparison.check(f"seed {seed}", steps)
+    print(f"runs: agreed in {time.monotonic() - began:.0f} s", flush=True)
+
+
 def main() -> None:
     options = parse()
     os.environ.update(PYSPARK_PYTHON=sys.executable, no_grpc_proxy="127.0.0.1")
@@ -75,6 +99,11 @@ def main() -> None:
         formats = ["delta"]
     if options.iceberg:
         settings.update(catalog_plugins.iceberg_settings(options.iceberg))
+    if options.master:
+        settings.update(EXECUTORS, **{"spark.master": options.master})
+    if options.checks == ["runs"]:
+        check_runs(options, settings)
+        return
     with ThreadPoolExecutor() as pool:
         starting = pool.submit(Doyen, options.url, options.gateway, settings)
         plain = Plain(settings)

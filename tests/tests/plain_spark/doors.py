@@ -32,8 +32,8 @@ class StatementError(Exception):
     pass
 
 
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
+def until(what: str, holds: Callable[[], object], within_s: float = WAIT_S) -> None:
+    deadline = time.monotonic() + within_s
     while not holds():
         assert time.monotonic() < deadline, f"timed out waiting until {what}"
         time.sleep(0.03)

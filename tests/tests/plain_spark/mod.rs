@@ -4,6 +4,7 @@ use crate::connect::start_servers;
 use crate::jvm::libraries::fetch;
 use doyen_tests::cluster::Options;
 use doyen_tests::fixtures::stop_clean;
+use doyen_tests::hosts::Host;
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
@@ -24,6 +25,11 @@ fn options(python: Need) -> Options {
     options
 }
 
+fn delta_option() -> String {
+    let jars = std::env::join_paths(fetch("io/delta")).unwrap();
+    format!("--delta={}", jars.display())
+}
+
 async fn compare(mut options: Options, arguments: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(options.python.as_ref().unwrap());
@@ -40,7 +46,9 @@ async fn compare(mut options: Options, arguments: &[&str]) {
     let status = script.wait(WITHIN).await;
     let has_passed = status.is_ok_and(|status| status.success());
     assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());
-    stop_clean(cluster, &["compared"]).await;
+    // The check `runs` deletes its own contexts.
+    let context = (!arguments.contains(&"runs")).then_some("compared");
+    stop_clean(cluster, context.as_slice()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,9 +72,7 @@ async fn sequences_agree_with_hive() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequences_agree_with_delta() {
     needs!(Heavy, Connect);
-    let jars = std::env::join_paths(fetch("io/delta")).unwrap();
-    let delta = format!("--delta={}", jars.display());
-    compare(options(Need::Connect), &[&delta, "sequences"]).await;
+    compare(options(Need::Connect), &[&delta_option(), "sequences"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,6 +86,30 @@ async fn queries_share_the_connections_of_iceberg_but_not_its_cache() {
 async fn applications_see_what_they_see_under_spark_submit() {
     needs!(Heavy, Connect);
     compare(options(Need::Connect), &["submit"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["runs"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree_with_executors_and_delta() {
+    needs!(Heavy, Connect);
+    let (python, folder) = (Need::Connect.python(), tempfile::tempdir().unwrap());
+    let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
+    let standalone = standalone.unwrap();
+    let master = format!("--master={}", standalone.address());
+    let delta = delta_option();
+    let arguments = ["--short", &master, &delta, "runs"];
+    compare(options(Need::Connect), &arguments).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree_on_spark_4_1() {
+    needs!(Connect4);
+    compare(options(Need::Connect4), &["--short", "runs"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

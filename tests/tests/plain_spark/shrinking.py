@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from typing import Callable, Iterable, Iterator, TypeVar
 
@@ -10,6 +11,8 @@ BUDGET_S = 240
 
 
 def shrink(failing: T, smaller: Callable[[T], Iterable[T]], fails: Callable[[T], object]) -> T:
+    if os.environ.get("DOYEN_TEST_SHRINK") == "0":
+        return failing
     deadline = time.monotonic() + BUDGET_S
     while True:
         for candidate in smaller(failing):

@@ -45,11 +45,14 @@ def script(name: str) -> str:
     return str(Path(pyspark.__file__).with_name("bin") / name)
 
 
+def environment() -> dict[str, str]:
+    return {**os.environ, "SPARK_HOME": str(Path(pyspark.__file__).parent), "LC_ALL": "C.UTF-8"}
+
+
 def output(command: list[str], folder: Path, code: int = 0, **variables: str) -> str:
-    home = str(Path(pyspark.__file__).parent)
-    environment = {**os.environ, "SPARK_HOME": home, "LC_ALL": "C.UTF-8", **variables}
+    variables = {**environment(), **variables}
     done = subprocess.run(
-        command, cwd=folder, env=environment, input=b"", capture_output=True, timeout=WAIT_S
+        command, cwd=folder, env=variables, input=b"", capture_output=True, timeout=WAIT_S
     )
     printed = (done.stdout + done.stderr).decode()
     assert done.returncode == code, printed
