@@ -183,12 +183,27 @@ async fn scripts_in_a_shared_context(site: &Site) {
     let mut application = json!({"file": file, "context": SHARED});
     let raised = run(api, &application).await.unwrap();
     raised.has(1, &["exit code 1: KeyError: 'k'", "Traceback"]);
-    application["files"] = json!([upload(api, "renamed.txt", "other").await.unwrap()]);
+    application["conf"] = json!({"doyen.application.exact": true, "spark.executor.memory": "9g"});
     let refusal = submit(api, &application).await.unwrap_err().to_string();
-    assert!(
-        refusal.contains("renamed.txt with other content"),
-        "{refusal}"
-    );
+    let why = "exact is set, and the setting spark.executor.memory has no effect";
+    assert!(refusal.contains(why), "{refusal}");
+    files_of_one_name(api).await;
+}
+
+/// A run gets its own content, and one without that file finds the latest by its name alone.
+async fn files_of_one_name(api: &Api) {
+    let script = "import os\nfrom pyspark import SparkFiles\n\
+        texts = [open(at).read() for at in ('renamed.txt', SparkFiles.get('renamed.txt'))]\n\
+        print(*texts, os.listdir(SparkFiles.getRootDirectory()))\nos._exit(4)";
+    let file = upload(api, "main.py", script).await.unwrap();
+    let edited = upload(api, "renamed.txt", "other").await.unwrap();
+    for (files, texts) in [
+        (vec![edited], &["other other ['renamed.txt']"][..]),
+        (vec![], &["other other []", "is another job's file"]),
+    ] {
+        let application = json!({"file": file, "files": files, "context": SHARED});
+        run(api, &application).await.unwrap().has(4, texts);
+    }
 }
 
 /// They are whole though it has not closed them, and never pass for another application's.
@@ -204,8 +219,8 @@ async fn files_that_a_script_leaves(api: &Api) {
         run(api, &application).await.unwrap().has(0, &[text]);
     }
     application["files"] = json!([upload(api, "kept.txt", "mine").await.unwrap()]);
-    let refusal = submit(api, &application).await.unwrap_err().to_string();
-    assert!(refusal.contains("left a file named kept.txt"), "{refusal}");
+    let with_its_own = run(api, &application).await.unwrap();
+    with_its_own.has(0, &["it has mine"]);
 }
 
 async fn in_a_shared_context(site: &Site) {

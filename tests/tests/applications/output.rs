@@ -32,7 +32,6 @@ const THROUGH_THE_JVM: &str = "import tempfile, time
 from pyspark.sql import SparkSession
 spark = SparkSession.builder.getOrCreate()
 sc, jvm = spark.sparkContext, spark._jvm
-sc.environment['OWN_WORKERS'] = '1'
 sc.parallelize([0], 1).foreach(lambda _: print('from a worker'))
 print('before')
 with tempfile.TemporaryDirectory() as folder:

@@ -48,13 +48,18 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
   }
 
   /** Frees the cached data of the jobs and sessions that have ended. */
-  def release(): Unit = attempt("free the cached data of ended jobs") {
+  def release(): Unit = release(None)
+
+  /** Also frees that of an application that has stopped its Spark. */
+  def releaseOf(job: Job): Unit = release(Some(job))
+
+  private def release(stopped: Option[Job]): Unit = attempt("free the cached data of ended jobs") {
     // A job that has started Spark SQL may have cached something before that could be seen.
     def earlyOwners = Jobs.known.map(_.id).toSet ++ shared.sessions.tags + OwnedCache.Ended
     for (found <- cache(earlyOwners) if !keepsData) {
       // Forgets the jobs whose last stream has ended.
       Jobs.active
-      found.release(id => Jobs.find(id).isDefined || shared.sessions.tags(id))
+      found.release(id => Jobs.find(id).exists(!stopped.contains(_)) || shared.sessions.tags(id))
     }
   }
 
@@ -94,7 +99,9 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       written.map(_.get)
     }
     val plans = synchronized(installed).toList.flatMap(_.sharedPlans)
-    (ofWriter ++ plans.flatMap(Lookups.tableFiles)).filter(isWritten).foreach(_.refresh())
+    (ofWriter ++ plans.flatMap(Lookups.tableFiles)).filter(isWritten).foreach { list =>
+      attempt(s"list $folder again")(list.refresh())
+    }
   }
 
   /** Another job's data frame must not fail this job. */

@@ -42,14 +42,14 @@ private final class CatalogPlugins(context: SparkSession, copy: SparkSession)
     else {
       val state = context.sessionState
       def load() = SQLConf.withExistingConf(state.conf)(state.catalogManager.catalog(name))
-      Some(QueryRows.within(context)(load()))
+      Some(RunScope.outside(QueryRows.within(context)(load())))
     }
 
   /** A plug-in may read any setting that Spark SQL does not declare, such as Hadoop's. */
   private def hasOwnSettings: Boolean = {
     val conf = copy.sessionState.conf
     val (own, shared) = (conf.getAllConfs, context.sessionState.conf.getAllConfs)
-    (own.keySet ++ shared.keySet).exists { key =>
+    (own.keySet ++ shared.keySet - "spark.app.name").exists { key =>
       own.get(key) != shared.get(key) &&
       (key.startsWith(Prefix) || key.contains('.') && !conf.isModifiable(key))
     }

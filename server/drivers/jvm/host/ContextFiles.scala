@@ -12,6 +12,7 @@ import org.apache.spark.sql.doyen.SessionInternals
 /** Puts the files that a context's settings name where its code looks for them. */
 private[doyen] object ContextFiles {
   private val Archives = "spark.archives"
+  private val Settings = Seq("spark.files", "spark.submit.pyFiles", Archives)
 
   /**
    * The jars of `spark.jars.packages` that have Python code. `spark-submit` puts them on the path
@@ -31,13 +32,21 @@ private[doyen] object ContextFiles {
     case _ => path
   }
 
+  /** The names of the context's own files in Spark's folder. */
+  def names(conf: SparkConf): Seq[String] =
+    for {
+      setting <- Settings
+      uri <- SparkSettings.list(conf, setting).map(SessionInternals.uriOf)
+      path <- uri.getPath :: Option(uri.getFragment).toList
+    } yield new File(path).getName
+
   /**
    * Links files and unpacked archives into the working folders of Python and of this JVM, whose
    * tasks under a `local` master start there. Spark does that only for executors.
    */
   def link(conf: SparkConf, pythonFolder: String, warn: String => Unit): Unit =
     for {
-      setting <- Seq("spark.files", "spark.submit.pyFiles", Archives)
+      setting <- Settings
       entry <- SparkSettings.list(conf, setting)
       folder <- Seq(".", pythonFolder)
     } {

@@ -1,126 +1,287 @@
 package doyen.host
 
-import java.io.File
-import java.net.URI
-import java.nio.file.{Files, Paths}
+import java.util.concurrent.{ConcurrentHashMap, CountDownLatch, TimeUnit}
+import java.util.concurrent.atomic.AtomicLong
 
 import scala.collection.JavaConverters._
-import scala.collection.mutable
-import scala.util.Try
+import scala.collection.concurrent.TrieMap
+import scala.util.control.NonFatal
 
-import com.fasterxml.jackson.databind.ObjectMapper
-import org.apache.spark.{SparkContext, SparkFiles}
+import org.apache.hadoop.fs.FileSystem
+import org.apache.spark.SparkConf
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.{SharedSparkContext, SubmitInternals}
+import org.apache.spark.sql.doyen.{RunInternals, RunScope, SharedSparkContext}
+
+/** Ends a run that has the setting `doyen.application.exact`. */
+final class NotExactException(message: String) extends IllegalStateException(message)
 
 /**
- * An application of any language in a shared context. It gets a copy of the context's session, so
- * that its SQL settings and temporary views are its own. Python calls it through its gateway.
+ * One run of an application of any language in a shared context. It starts and stops Spark as under
+ * `spark-submit`, and each start gives it a `GuestScope`. Python calls it through its gateway.
+ *
+ * @param ownPrefix
+ *   that of the classes which its author has written, or calls through
  */
-final class Guest private[host] (shared: Shared, task: Message) {
+final class Guest private[host] (
+    shared: Shared,
+    private[host] val job: Job,
+    task: Message,
+    ownPrefix: String) {
+  import Guest._
+
   private val context = shared.context
-  private val submitted = task.map("conf")
-  private val reported = mutable.Set.empty[String]
+  private val isPython = task.optional("script").isDefined
+  private val isSeparable = context.isInstanceOf[SharedSparkContext]
+  private val defaultName = task.text("main_class")
+  private val submitted = Map(NameKey -> defaultName) ++ task.map("conf")
+  private val contextConf = context.getConf
+  private val reported = ConcurrentHashMap.newKeySet[String]
+  private val kept = TrieMap.empty[String, () => Boolean]
+  private val ended = new CountDownLatch(1)
 
-  val session: SparkSession = shared.caches.freshSession()
+  @volatile private var exact = submitted.get(RunSettings.Exact).exists(RunSettings.isExact)
+  @volatile private var violation = Option.empty[String]
+  @volatile private var isEnding = false
+  @volatile private var state: State = Prepared
 
-  /** Adds its files and applies its settings. Returns what its log should say. Throws `Refusal`. */
-  def start(): java.util.List[String] = {
+  /** What `--env` has given it. */
+  private[host] val variables = task.map("env")
+
+  /** The system properties that it has set or removed for itself. */
+  private[host] val properties = TrieMap.empty[String, Option[String]]
+
+  /** A JVM has one working folder, so only a script has its own. */
+  private[host] val folder: Option[WorkingFolder] =
+    if (isPython && isSeparable) Some(new WorkingFolder(shared.work, job.id)) else None
+
+  @volatile private[host] var scope: GuestScope = newScope()
+
+  /** Gives it its files and settings. Call `end` afterwards, also if this throws. */
+  def start(): Unit = {
+    job.isApplication = true
+    Guests.add(this)
+    Streams.guardCheckpoints(shared.session)
     activate()
-    val work = new File(task.text("work"))
-    task.messages("files").foreach(Guest.add(context, _, isArchive = false, work))
-    task.messages("archives").foreach(Guest.add(context, _, isArchive = true, work))
-    apply(submitted).asJava
+    if (!isSeparable) {
+      differs(
+        "the context's factory makes a SparkContext of its own, so all jobs share its getConf, " +
+          s"addFile, Hadoop settings and working folder: use another factory, or ${RunScope.Remedy}")
+    }
+    val settings = accepted(submitted)
+    for ((key, value) <- settings if key.startsWith("spark.")) properties(key) = Some(value)
+    scope.setInContext(settings)
+    for (name <- variables.keys.toList.sorted if !isPython || RunSettings.isOfProcess(name)) {
+      differs(
+        s"only the application's own code sees the variable $name: Spark's JVM and Python have " +
+          s"started without it. If they or their libraries need it, ${RunScope.Remedy}")
+    }
+    addFiles()
+    val files = scope.targets.map { case (name, target) => name -> FileLayout.root.resolve(target) }
+    folder.foreach(_.open(files.toMap))
   }
 
-  /** Makes the calling thread use this session. */
+  /** Makes the calling thread use this run's session. */
   def activate(): Unit = {
-    SparkSession.setActiveSession(session)
+    SparkSession.setActiveSession(scope.session)
     context.setLocalProperty(SharedSparkContext.GuestProperty, "true")
   }
 
-  /** Applies the settings of a builder or a `SparkConf`. Returns what its log should say. */
-  def configure(settings: java.util.Map[String, String]): java.util.List[String] = {
-    // A new SparkConf has all of the context's settings, which must not undo those of the request.
-    val chosen = settings.asScala.toMap.filterNot { case (key, value) =>
-      submitted.contains(key) && isInEffect(key, value)
+  def isStarted: Boolean = state == Started || state == WithSession
+
+  /** Asks for a file that another job has shipped or is writing. An exact run does not get it. */
+  def mayBorrow(name: String): Boolean = !exact && {
+    record(s"$name is another job's file: send this run its own with --files, or use an absolute path")
+    true
+  }
+
+  def hasSession: Boolean = state == WithSession
+
+  def isExact: Boolean = exact
+
+  /** The working folders of the other scripts, one a line. */
+  def otherFolders: String = Guests.all.filter(_ ne this).flatMap(_.folder).mkString("\n")
+
+  def rootDirectory: String = scope.root.toString
+
+  /** Whether a path without a scheme is one of this host. */
+  def readsLocalFiles: Boolean = FileSystem.getDefaultUri(scope.hadoop).getScheme == "file"
+
+  /** For a stream, whose paths must be the same in every run. Returns whether that is possible. */
+  def shareFolder(name: String, creates: Boolean): Boolean = folder.exists(_.share(name, creates)) || {
+    differs(
+      s"$name is not a folder that this run shares with the next, so a stream's checkpoint does " +
+        "not fit it: use an absolute path")
+    false
+  }
+
+  /** Null if it works in the context's folder. */
+  def workingFolder: WorkingFolder = folder.orNull
+
+  /** In place of `new SparkContext(conf)`. */
+  def startContext(conf: SparkConf): Unit = synchronized {
+    if (state == Stopped) {
+      scope = newScope()
+      state = Prepared
+      addFiles()
     }
-    apply(chosen).asJava
+    // A new SparkConf has all of the context's settings, which must not undo those of its session.
+    val settings = accepted(conf.getAll.toMap.filter { case (key, value) =>
+      submitted.contains(key) || !isInEffect(key, value)
+    })
+    scope.setInContext(settings)
+    if (state == Prepared) state = Started
+    activate()
+    settings.get(NameKey).filter(_ != defaultName).foreach(context.setJobDescription)
+    if (!isPython) RunInternals.passToTasks(context, settings)
+  }
+
+  /** In place of a builder's `getOrCreate()`. */
+  def session(options: java.util.Map[String, String]): SparkSession = synchronized {
+    val chosen = options.asScala.toMap
+    if (!isStarted) startContext(new SparkConf().setAll(chosen))
+    val own = accepted(chosen)
+    if (state == Started) scope.setInSessions(own)
+    if (scope.defaultSession.isEmpty) scope.defaultSession = Some(scope.session)
+    state = WithSession
+    // A stream has a copy of its session. A pool's thread may have inherited another run's.
+    val isInStream = context.getLocalProperty("sql.streaming.queryId") != null
+    val active =
+      SparkSession.getActiveSession.filter(isInStream || RunInternals.isMadeFrom(scope.session, _))
+    val session = active.orElse(scope.defaultSession).getOrElse(scope.session)
+    SparkSession.setActiveSession(session)
+    for ((key, value) <- own) session.sessionState.conf.setConfString(key, value)
+    session
+  }
+
+  /** In place of a builder's `create()`. */
+  private[host] def newSession(options: Map[String, String]): SparkSession = synchronized {
+    if (state != WithSession) session(options.asJava)
+    else {
+      val made = scope.session.newSession()
+      RunInternals.addInitialOptions(made, accepted(options))
+      made
+    }
+  }
+
+  /** In place of `stop()`: its next start of Spark gets nothing of this one. */
+  def stopContext(): Unit = {
+    // Not under the lock: a stream may need that to end its batch.
+    Jobs.stopWork(context, job.id, Jobs.StreamsStopMs)
+    synchronized {
+      if (state != Stopped) {
+        state = Stopped
+        scope.defaultSession = None
+        shared.caches.releaseOf(job)
+        closeScope()
+        RunInternals.resetLocalProperties(context, job.id)
+        checkSessionSettings()
+      }
+    }
+  }
+
+  /** Reports that the run differs from one under `spark-submit`. An exact run fails. */
+  def differs(how: String): Unit = {
+    record(how)
+    if (exact) throw new NotExactException(failure(how))
+  }
+
+  /** Its code has ended. Returns why it has failed whatever its exit code, or null. */
+  def finish(): String = {
+    isEnding = true
+    checkSessionSettings()
+    if (RunProperties.haveDefaultsChanged) {
+      record(
+        "a job has changed the JVM's default time zone or locale, which all jobs share: set " +
+          s"spark.sql.session.timeZone instead, or ${RunScope.Remedy}")
+    }
+    for (own <- folder; name <- own.conflicts) {
+      // The run itself has done what it does under spark-submit.
+      job.warn(
+        s"this run's end replaces $name in the context's working folder. What another job had " +
+          s"there is set aside in ${own.aside}: to keep output, write it to an absolute path")
+    }
+    violation.map(failure).orNull
+  }
+
+  /** As `differs`, but an exact run fails only at its end. */
+  private[host] def record(how: String): Unit = {
+    if (reported.add(how)) job.warn(how)
+    if (exact && violation.isEmpty) violation = Some(how)
+  }
+
+  private[host] def isOwnCode(className: String): Boolean = className.startsWith(ownPrefix)
+
+  /** The files of a closed scope stay until the run ends, and then while `isNeeded`. */
+  private[host] def keepFiles(scope: String, isNeeded: () => Boolean): Unit = kept(scope) = isNeeded
+
+  private[host] def beginEnding(): Unit = isEnding = true
+
+  private[host] def awaitIfEnding(): Unit =
+    if (isEnding && !Guests.current.contains(this)) ended.await(EndsWithinS, TimeUnit.SECONDS)
+
+  /** Its work in Spark has ended. */
+  private[host] def end(): Unit =
+    try {
+      Guests.remove(this)
+      if (state != Stopped) closeScope()
+      try for (own <- folder if Folders.isFolder(own.path)) own.close()
+      finally for ((name, isNeeded) <- kept) shared.files.close(name, isNeeded)
+    } catch {
+      case NonFatal(error) =>
+        System.err.println(s"doyen: cannot clean up after job ${job.id}: ${Errors.title(error)}")
+    } finally ended.countDown()
+
+  private def newScope() = new GuestScope(shared, this, s"${job.id}.${starts.incrementAndGet()}")
+
+  private def closeScope(): Unit =
+    try scope.close()
+    catch { case NonFatal(error) => job.report(s"stop() has failed: ${Errors.title(error)}") }
+
+  private def addFiles(): Unit = {
+    task.messages("files").foreach(scope.addSubmitted(_, ShippedFiles.Plain))
+    task.messages("archives").foreach(scope.addSubmitted(_, ShippedFiles.Archive))
+    task.messages("packages").foreach(scope.addModule)
+  }
+
+  /** Those that it can have for itself. It is told of the others, without their secret values. */
+  private def accepted(settings: Map[String, String]): Map[String, String] = {
+    if (settings.get(RunSettings.Exact).exists(RunSettings.isExact)) exact = true
+    val (own, others) = (settings - RunSettings.Exact).partition { case (key, _) =>
+      RunSettings.isOfRun(key, isPython)
+    }
+    val late = others.toList.sorted.collect {
+      case (key, value) if !isInEffect(key, value) => s"the setting $key ${RunSettings.TooLate}"
+    }
+    late.foreach(record)
+    late.headOption.foreach(differs)
+    own
   }
 
   private def isInEffect(key: String, value: String) =
-    context.getConf.getOption(key).orElse(sys.props.get(key)).contains(value)
+    contextConf.getOption(key).contains(value) || RunProperties.initial.getProperty(key) == value
 
-  /** No value is shown, since it may be a secret. */
-  private def apply(settings: Map[String, String]): List[String] = synchronized {
-    settings.toList.sorted.flatMap {
-      case ("spark.app.name", name) =>
-        context.setJobDescription(name)
-        None
-      case (key, value) if Guest.isOfSession(key) =>
-        session.conf.set(key, value)
-        None
-      case (key, value) if isInEffect(key, value) || !reported.add(key) => None
-      case (key, _) => Some(s"the setting $key ${Guest.TooLate}")
+  /** Spark passes a session's settings to Hadoop. */
+  private def checkSessionSettings(): Unit = {
+    val ofContext = shared.session.sessionState.conf.getAllConfs
+    for ((key, value) <- scope.session.sessionState.conf.getAllConfs) {
+      if (key.startsWith("fs.") && RunScope.isSharedHadoopKey(key) && !ofContext.get(key).contains(value)) {
+        record(RunScope.sharedHadoopSetting(key))
+      }
     }
   }
 }
 
 private[doyen] object Guest {
-  val TooLate = "has no effect: the shared context is running already. Create the context with " +
-    "it, or run the application without a context"
+  private val NameKey = "spark.app.name"
+  private val EndsWithinS = 10L
 
-  /** Families of settings that Spark reads at its start and does not declare one by one. */
-  private val OfContext = ("spark\\.(master|jars|files|hadoop|hive|driver|executor|executorEnv|" +
-    "task|yarn|kubernetes|submit|ui|local|metrics|ssl)(\\..*)?|" +
-    "(doyen|python|hadoop|launcher|passthrough)\\..*|" +
-    "num-cpu-cores|mem(ory)?-per-node|cp|dependent-jar-uris|context-factory").r
+  private val starts = new AtomicLong
 
-  /** The content behind each name that applications have added. Spark never replaces one. */
-  private val contents = mutable.Map.empty[String, String]
+  private sealed trait State
+  private case object Prepared extends State
+  private case object Started extends State
+  private case object WithSession extends State
+  private case object Stopped extends State
 
-  def of(shared: Shared, task: String): Guest =
-    new Guest(shared, new Message(new ObjectMapper().readTree(task)))
-
-  def isOfSession(key: String): Boolean =
-    !OfContext.pattern.matcher(key).matches && SubmitInternals.isOfSession(key)
-
-  private def add(context: SparkContext, file: Message, isArchive: Boolean, work: File): Unit =
-    synchronized {
-      val (name, stored) = (file.text("name"), file.optional("path").map(new File(_)))
-      val seen = file.optional("alias").getOrElse(name)
-      // The name of the driver's copy begins with its SHA-256.
-      val content = stored.fold(file.text("uri"))(_.getName.take(64))
-      val fetched = if (isArchive || stored.isEmpty) name else seen
-      val names = List(fetched, seen).distinct
-      for (taken <- names.find(contents.get(_).exists(_ != content))) {
-        throw Refusal.loading(
-          s"a file named $taken with other content was already added to this context: give " +
-            "this one another name, or run the application without a context")
-      }
-      if (!contents.contains(seen) && new File(work, seen).exists) {
-        throw Refusal.loading(
-          s"a job has left a file named $seen in this context's working folder: give this one " +
-            "another name, or run the application without a context")
-      }
-      if (!names.forall(contents.contains)) {
-        val uri = stored.fold(content)(copy(_, fetched).toURI.toString)
-        val fragment = new URI(null, null, seen).getRawFragment
-        if (isArchive) context.addArchive(s"$uri#$fragment") else context.addFile(uri)
-        names.foreach(contents(_) = content)
-        // Applications open these by a relative path. A placed JVM has another working folder.
-        val local = Paths.get(SparkFiles.get(if (isArchive) seen else fetched))
-        for (folder <- Set(work, new File("").getAbsoluteFile)) {
-          Try(Files.createSymbolicLink(new File(folder, seen).toPath, local))
-        }
-      }
-    }
-
-  /** Executors fetch it for as long as the context lives. */
-  private def copy(stored: File, name: String): File = {
-    val folder = stored.toPath.resolveSibling(s"added-${stored.getName.take(64)}")
-    val copy = Files.createDirectories(folder).resolve(name)
-    if (!Files.exists(copy)) Files.copy(stored.toPath, copy)
-    copy.toFile
-  }
+  private def failure(how: String) = s"${RunSettings.Exact} is set, and $how"
 }

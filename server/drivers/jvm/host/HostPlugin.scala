@@ -5,8 +5,9 @@ import java.net.URL
 import java.util.Collections
 
 import scala.util.Try
+import scala.util.control.NonFatal
 
-import org.apache.spark.SparkContext
+import org.apache.spark.{SparkContext, TaskContext}
 import org.apache.spark.api.plugin.{DriverPlugin, ExecutorPlugin, PluginContext, SparkPlugin}
 import org.apache.spark.sql.doyen.Internals
 import org.apache.spark.util.MutableURLClassLoader
@@ -51,6 +52,12 @@ final class HostPlugin extends SparkPlugin {
       JobOutput.onTaskStart()
       for (jars <- HostPlugin.jars; slots <- ClassPaths.ofThread(Ownership.current)) {
         jars.classPaths.enter(slots, Thread.currentThread.getContextClassLoader)
+      }
+      val task = TaskContext.get()
+      try FileLayout.installFor(task)
+      catch {
+        // Spark only logs what a plug-in throws.
+        case NonFatal(error) => task.addTaskCompletionListener[Unit](_ => throw error)
       }
     }
 

@@ -3,7 +3,6 @@ package org.apache.spark.sql.doyen
 import java.io.File
 import java.lang.reflect.Field
 import java.net.URI
-import java.util.UUID
 
 import scala.collection.JavaConverters._
 import scala.collection.mutable
@@ -39,7 +38,7 @@ object Internals {
   }
 
   /** The settings that a builder was given. In Spark 4 its superclass holds them. */
-  def options(builder: SparkSession.Builder): Map[String, String] = {
+  def options(builder: AnyRef): Map[String, String] = {
     val classes = Seq[Class[_]](builder.getClass, builder.getClass.getSuperclass)
     val options = classes.flatMap(_.getDeclaredFields).filter(_.getName == "options").head
     options.setAccessible(true)
@@ -88,10 +87,6 @@ object Internals {
 
   def hasBroadcast(id: Long): Boolean =
     SparkEnv.get.blockManager.getStatus(BroadcastBlockId(id)).isDefined
-
-  /** How to stop a streaming query of any session, if it is active. */
-  def activeQuery(session: SparkSession, id: UUID): Option[() => Unit] =
-    Option(session.sharedState.activeStreamingQueries.get(id)).map(query => () => query.stop())
 
   /** A temporary view or function: what it is called, what it holds, and how to drop it. */
   final case class CatalogEntry(title: String, value: AnyRef, drop: () => Unit)
@@ -173,8 +168,11 @@ object Internals {
   /**
    * Spark keeps a Python daemon for each environment that it has seen, and each version of a
    * package is another one. Stops those without a busy worker, except the `keep` most recent.
+   *
+   * @param mark
+   *   only the daemons with this text in their environment count
    */
-  def stopIdlePythonDaemons(keep: Int): Unit = {
+  def stopIdlePythonDaemons(keep: Int, mark: String = ""): Unit = {
     val env = SparkEnv.get
     def isOpen(worker: Any) = worker match {
       case socket: java.net.Socket => !socket.isClosed
@@ -187,7 +185,8 @@ object Internals {
     }
     env.synchronized {
       val daemons = read[mutable.Map[Any, AnyRef]](env, "pythonWorkers")
-      val oldest = daemons.toList.sortBy(entry => read[Long](entry._2, "lastActivityNs"))
+      val marked = daemons.toList.filter(entry => mark.isEmpty || entry._1.toString.contains(mark))
+      val oldest = marked.sortBy(entry => read[Long](entry._2, "lastActivityNs"))
       for ((key, daemon) <- oldest.dropRight(keep) if isIdle(daemon)) {
         daemons.remove(key)
         call[AnyRef](daemon, "stop")

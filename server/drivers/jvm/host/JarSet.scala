@@ -211,6 +211,8 @@ private[doyen] final class JarGroup private (set: JarSet, base: ClassLoader)
     Option[Class[_]](findLoadedClass(name)).getOrElse(super.findClass(name))
   }
 
+  def hasLoaded(className: String): Boolean = findLoadedClass(className) != null
+
   def ownResources(name: String): Iterator[URL] = super.findResources(name).asScala
 
   override def findClass(name: String): Class[_] =

@@ -1,6 +1,6 @@
 package doyen.host
 
-import java.util.{Collections, UUID, WeakHashMap}
+import java.util.{Collections, WeakHashMap}
 import java.util.concurrent.{ConcurrentHashMap, Semaphore}
 import java.util.concurrent.atomic.AtomicLong
 
@@ -9,9 +9,7 @@ import scala.collection.mutable
 
 import org.apache.spark.SparkContext
 import org.apache.spark.scheduler.{SparkListener, SparkListenerJobStart}
-import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.{Internals, ThreadInternals}
-import org.apache.spark.sql.streaming.StreamingQueryListener
+import org.apache.spark.sql.doyen.{RunScope, ThreadInternals}
 
 /**
  * A job of any language, from its start until nothing of it runs in Spark.
@@ -26,6 +24,14 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
 
   /** True once nothing of it may run in Spark any more. */
   @volatile var isCancelled = false
+
+  @volatile var isApplication = false
+
+  /** Another job has taken over the checkpoint of one of its streams. */
+  @volatile var hasLostStream = false
+
+  /** Interrupts its code, if that runs in this JVM. */
+  @volatile var interrupt: () => Unit = () => ()
 
   /** The slots of its jars, in the order of its `cp`. */
   @volatile var slots = List.empty[Int]
@@ -76,6 +82,10 @@ private[doyen] final class Job(val id: String, val mainClass: Option[String], ja
 
 /** The jobs of the context, and how their work in Spark is ended. */
 private[doyen] object Jobs {
+
+  /** How long the end of a job waits for each of its streams. */
+  val StreamsStopMs = 3000L
+
   private val CancelledIdsMax = 10000
   private val EndsMax = 1000
 
@@ -171,14 +181,23 @@ private[doyen] object Jobs {
    */
   def cancel(context: SparkContext, id: String, waitMs: Long = 0): Boolean = {
     find(id).foreach(_.isCancelled = true)
-    def ends(owner: Owner) = owner.candidates.contains(id) && !isWanted(owner)
-    val streams = find(id).toList.flatMap(_.activeStreams).filter(stream => ends(stream._1))
-    val stopping = streams.map { case (_, stop) => background(s"stop a stream of $id")(stop()) }
+    stopWork(context, id, waitMs)
+  }
+
+  /** As `cancel`, but the job may start new work. */
+  def stopWork(context: SparkContext, id: String, waitMs: Long): Boolean = RunScope.outside {
+    def ends(owner: Owner) =
+      owner.candidates.contains(id) && !owner.candidates.filter(_ != id).exists(wantsWork)
+    val queries = find(id).toList.flatMap(_.activeStreams).filter(stream => ends(stream._1))
+    val streams = queries.map(_._2) ++ Streams.contextOf(id).map(found => () => Streams.abort(found))
+    val stopping = streams.map(stop => background(s"stop a stream of $id")(stop()))
     val tags = ThreadInternals.runningTags(context).filter(tag => ends(Owner.parse(tag)))
     (tags + id).foreach(tag => context.cancelJobsWithTag(tag))
     if (waitMs > 0) stopping.foreach(_.join(waitMs))
     tags.nonEmpty || streams.nonEmpty
   }
+
+  def hasStreams(job: Job): Boolean = job.activeStreams.nonEmpty || Streams.contextOf(job.id).nonEmpty
 
   /** The other jobs for whose sake work goes on that may be this cancelled job's. */
   def sharingWork(context: SparkContext, job: Job): List[String] = {
@@ -191,8 +210,6 @@ private[doyen] object Jobs {
     shared.flatMap(_.candidates).distinct.filter(wantsWork)
   }
 
-  private def isWanted(owner: Owner) = owner.candidates.exists(wantsWork)
-
   private def wantsWork(id: String) = find(id).exists(!_.isCancelled)
 
   def background(name: String)(work: => Unit): Thread = {
@@ -201,24 +218,4 @@ private[doyen] object Jobs {
     thread.start()
     thread
   }
-
-  def addQuery(id: UUID): Unit =
-    for {
-      owner <- Ownership.current.toList
-      job <- owner.candidates.flatMap(find)
-      session <- SparkSession.getActiveSession.orElse(SparkSession.getDefaultSession)
-    } {
-      job.addStream(id, () => Internals.activeQuery(session, id), owner)
-    }
-}
-
-/** Spark announces a query on the query's own thread, which has inherited its job. */
-final class StreamOwners extends StreamingQueryListener {
-  import StreamingQueryListener._
-
-  override def onQueryStarted(event: QueryStartedEvent): Unit = Jobs.addQuery(event.id)
-
-  override def onQueryProgress(event: QueryProgressEvent): Unit = ()
-
-  override def onQueryTerminated(event: QueryTerminatedEvent): Unit = ()
 }

@@ -4,12 +4,13 @@ import java.io.File
 import java.util.concurrent.ConcurrentHashMap
 import java.util.concurrent.atomic.{AtomicBoolean, AtomicReference}
 
+import doyen.host.Jobs.StreamsStopMs
+
 /** Runs Scala and Java jobs, each on a thread of its own. */
 private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: Results) {
 
   /** How long a job may take to notice that its Spark jobs were cancelled, or an interrupt. */
   private val GraceMs = 500L
-  private val StreamsStopMs = 3000L
 
   private val running = new ConcurrentHashMap[String, Run]
 
@@ -23,18 +24,27 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
   def kill(id: String): Unit = Option(running.get(id)).foreach(_.kill())
 
   private final class Run(val job: Job, request: Message) {
-    val thread = new Thread(() => run(), s"job-${job.id}")
-    thread.setDaemon(true)
+    private val isApplication = request.flag("application")
 
+    // The threads of an application inherit both, and its end waits for those that are no daemons.
+    private val group = if (isApplication) new ThreadGroup(job.id) else null
+    val thread = new Thread(group, () => run(), s"job-${job.id}")
+    thread.setDaemon(!isApplication)
+
+    @volatile private var application = Option.empty[SharedMain]
     private val mainClass = request.text("main_class")
     private val isKilled = new AtomicBoolean
     private var isInterrupted = false
     private var hasReturned = false
 
+    job.interrupt = () => interrupt()
+
     /** Goes on for as long as the thread does: it cannot be forced, and it keeps its slot. */
     def kill(): Unit = if (!isKilled.getAndSet(true)) {
       Jobs.background(s"kill-${job.id}") {
-        if (Jobs.cancel(shared.context, job.id)) thread.join(GraceMs)
+        application.foreach(_.terminate())
+        // Code that polls its stream would take a cancelled one for complete.
+        if (!Jobs.hasStreams(job) && Jobs.cancel(shared.context, job.id)) thread.join(GraceMs)
         while (interrupt()) {
           thread.join(GraceMs)
           Jobs.cancel(shared.context, job.id)
@@ -59,6 +69,7 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       if (!shared.context.isStopped) {
         if (event != "finished" || isKilled.get) Jobs.cancel(shared.context, job.id, StreamsStopMs)
         if (isKilled.get) awaitSharedWork()
+        application.foreach(_.end())
         Jobs.end(job)
         shared.caches.release()
         output.restore(job)
@@ -99,11 +110,12 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
       }
 
     private def prepare(): () => Any = {
+      Guests.awaitEnding()
       shared.join(job.id)
       job.report = output.note(job.id, _)
       shared.context.setLocalProperty("doyen.job.attempt", request.text("attempt"))
       val work =
-        if (request.flag("application")) prepareApplication()
+        if (isApplication) prepareApplication()
         else if (mainClass == SqlQuery.MainClass) SqlQuery.prepare(shared, job, request)
         else prepareJob()
       if (isKilled.get) throw new InterruptedException
@@ -114,6 +126,8 @@ private[doyen] final class JvmJobs(shared: Shared, output: JobOutput, results: R
     private def prepareApplication(): () => Any = {
       output.separate(job, request.text("result"))
       val main = new SharedMain(shared, job, request)
+      application = Some(main)
+      main.start()
       () => main.run()
     }
 

@@ -2,6 +2,7 @@ package doyen.host
 
 import java.io.File
 import java.net.MalformedURLException
+import java.nio.file.{Path, Paths}
 import java.util.concurrent.atomic.AtomicBoolean
 
 import scala.collection.JavaConverters._
@@ -11,7 +12,7 @@ import scala.util.control.NonFatal
 import org.apache.spark.SparkContext
 import org.apache.spark.scheduler.{SparkListener, SparkListenerApplicationEnd}
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.{Internals, SqlChecks, Warehouse}
+import org.apache.spark.sql.doyen.{Internals, RunScope, SqlChecks, StreamInternals, Warehouse}
 import org.apache.spark.util.MutableURLClassLoader
 
 /** The JVM of one context. It is a Spark application that lives as long as its driver. */
@@ -54,6 +55,11 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   val context: SparkContext = application.sparkContext
   val jobJars = new JobJars(context, jars, named, new File(setup.start.text("packages")))
 
+  /** The context's working folder. */
+  val work: Path = Paths.get(setup.start.text("work")).toRealPath()
+
+  lazy val files: ShippedFiles = RunScope.outside(new ShippedFiles(context, work))
+
   val sessions = new Sessions(this)
 
   private val ownSession = SparkSession.getDefaultSession
@@ -69,6 +75,7 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {
     Jobs.join(context, job)
+    Streams.forgetFailures()
     // An earlier job may have cleared it while cleaning up.
     ownSession.foreach(SparkSession.setDefaultSession)
   }
@@ -93,6 +100,12 @@ private final class Host(channel: Channel, start: Message) {
   }
   private val context = shared.context
   Jobs.install(context, shared.jars)
+  RunProperties.install()
+  try WorkingFolder.recover(shared.work)
+  catch {
+    case NonFatal(error) =>
+      warnings += s"files of an earlier attempt may be missing in ${shared.work}: ${Errors.title(error)}"
+  }
   private val output = new JobOutput(channel)
   private val jvmJobs = new JvmJobs(shared, output, new Results(start.number("result_bytes_max")))
   private val pythonJobs = new PythonJobs(shared, output)
@@ -131,6 +144,7 @@ private final class Host(channel: Channel, start: Message) {
       }
     }
     isEnding.set(true)
+    failStreams()
     shared.application.stop()
     inspection.sendSummaries(isLast = true)
   }
@@ -157,6 +171,7 @@ private final class Host(channel: Channel, start: Message) {
 
   /** The JVM outlives a `SparkContext` that was stopped, so its end must be reported. */
   private def watch(): Unit = {
+    StreamInternals.beforeShutdown(() => failStreams())
     context.addSparkListener(new SparkListener {
       override def onApplicationEnd(event: SparkListenerApplicationEnd): Unit = reportEnd()
     })
@@ -172,6 +187,7 @@ private final class Host(channel: Channel, start: Message) {
 
   /** `stop()` waits for listeners, and `System.exit` for `stop()`: the caller is still there. */
   private def reportEnd(): Unit = {
+    Streams.failAll(shared.existingSession)
     val stacks = Thread.getAllStackTraces.asScala.toList
     def caller(className: String, method: String) = stacks.find { case (_, frames) =>
       frames.exists(frame => frame.getClassName == className && frame.getMethodName == method)
@@ -191,6 +207,12 @@ private final class Host(channel: Channel, start: Message) {
       job <- who(thread, frames)
     } yield s"Spark ended the application: the shared context was stopped by $job"
     end(exit.orElse(stop).getOrElse("Spark ended the application, as when its cluster kills it"))
+  }
+
+  private def failStreams(): Unit = {
+    Streams.failAll(shared.existingSession)
+    // Code that polls a query must not see it end. A StreamingContext may stop gracefully.
+    for (job <- Jobs.known if Jobs.hasStreams(job) && Streams.contextOf(job.id).isEmpty) job.interrupt()
   }
 
   private def end(message: String): Unit = if (!isEnding.getAndSet(true)) {

@@ -186,11 +186,7 @@ final class OwnedCache(
 
   private def sharedViews: Seq[TemporaryViewRelation] = {
     val catalog = session.sessionState.catalog
-    // On Spark 3.5, the first use of global views connects to the metastore.
-    val hasGlobal = Internals.read[AnyRef](session.sharedState, "globalTempViewManager") != null
-    val global = if (hasGlobal) session.sharedState.globalTempViewManager.listViewNames("*") else Nil
-    catalog.getTempViewNames().flatMap(catalog.getRawTempView(_)) ++
-      global.flatMap(catalog.getRawGlobalTempView(_))
+    catalog.getTempViewNames().flatMap(catalog.getRawTempView(_)) ++ RunInternals.globalViews(session)
   }
 
   /** The form in which Spark 4 stores a plan. */

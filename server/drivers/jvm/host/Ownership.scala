@@ -141,6 +141,8 @@ private[doyen] object Ownership {
     override def get(): Properties = {
       val state = states.get
       val properties = state.refreshed()
+      val files = FileLayout.current
+      if (files.version > 0) properties.setProperty(FileLayout.Property, files.encoded)
       if (state.infersOwner) Owner.of(properties) match {
         case Some(owner: Owner.Unknown) => inDoubt.put(Thread.currentThread, owner)
         case _ => inDoubt.remove(Thread.currentThread)

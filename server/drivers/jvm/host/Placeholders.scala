@@ -2,7 +2,7 @@ package doyen.host
 
 import java.io.{File, FileOutputStream}
 import java.nio.file.{Files, StandardCopyOption}
-import java.util.zip.ZipOutputStream
+import java.util.zip.{GZIPOutputStream, ZipOutputStream}
 
 import org.apache.spark.SparkContext
 import org.apache.spark.sql.doyen.Internals
@@ -49,7 +49,13 @@ private[doyen] object Placeholders {
 
   def writeEmpty(file: File): Unit = {
     val empty = new File(file.getPath + ".empty")
-    new ZipOutputStream(new FileOutputStream(empty)).close()
+    val out = new FileOutputStream(empty)
+    // Spark unpacks a file by the ending of its name. Two blocks of zeros end a tar.
+    if (file.getName.matches("(?i).*\\.(tar|tar\\.gz|tgz)")) {
+      val tar = if (file.getName.matches("(?i).*gz")) new GZIPOutputStream(out) else out
+      try tar.write(new Array[Byte](1024))
+      finally tar.close()
+    } else new ZipOutputStream(out).close()
     Files.move(empty.toPath, file.toPath, StandardCopyOption.REPLACE_EXISTING)
   }
 }

@@ -7,6 +7,7 @@ import java.util.concurrent.{ConcurrentHashMap, ConcurrentLinkedQueue, Executors
 
 import scala.collection.JavaConverters._
 import scala.collection.mutable
+import scala.concurrent.duration.DurationLong
 import scala.util.Random
 import scala.util.control.NonFatal
 
@@ -15,7 +16,7 @@ import org.apache.commons.io.FileUtils
 import org.apache.spark.SparkFiles
 import org.apache.spark.api.java.JavaSparkContext
 import org.apache.spark.sql.{Dataset, SparkSession}
-import org.apache.spark.sql.doyen.Internals
+import org.apache.spark.sql.doyen.{Internals, RunScope}
 import py4j.{ClientServer, GatewayServer}
 
 /**
@@ -56,6 +57,15 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
   def close(process: Long): Unit = for ((server, entry) <- Option(gateways.remove(process))) {
     for (job <- entry.job) {
       Jobs.cancel(shared.context, job.id)
+      for (guest <- entry.guest) {
+        guest.beginEnding()
+        Jobs.background(s"end-${job.id}") {
+          // Its streams may write to its working folder.
+          val deadline = Jobs.StreamsStopMs.millis.fromNow
+          while (Jobs.hasStreams(job) && deadline.hasTimeLeft()) Thread.sleep(10)
+          guest.end()
+        }
+      }
       Jobs.end(job)
       output.restore(job)
     }
@@ -64,7 +74,7 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
     clean("listeners of a job stay in Spark")(removeListeners(server))
     clean("the gateway of a job stays open")(server.shutdown())
     clean("files of broadcasts stay") {
-      entry.folder.foreach(broadcastFolders(_) = entry.broadcasts.asScala.toList)
+      entry.folders.forEach(broadcastFolders(_) = entry.broadcasts.asScala.toList)
       for ((folder, ids) <- broadcastFolders.toList if !ids.exists(Internals.hasBroadcast)) {
         FileUtils.deleteQuietly(folder)
         broadcastFolders -= folder
@@ -117,8 +127,8 @@ private[doyen] final class PythonJobs(shared: Shared, output: JobOutput) {
 /** What the package `sparkjobserver` calls through its gateway. */
 final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: PythonLog) {
   @volatile private[host] var job = Option.empty[Job]
-  @volatile private[host] var folder = Option.empty[File]
-  @volatile private var guest = Option.empty[Guest]
+  private[host] val folders = new ConcurrentLinkedQueue[File]
+  @volatile private[host] var guest = Option.empty[Guest]
   private[host] val broadcasts = new ConcurrentLinkedQueue[Long]
   private[host] val claims = new ConcurrentLinkedQueue[NamedStore#Claim]
 
@@ -136,13 +146,16 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
     session
   }
 
-  def setTemporaryFolder(path: String): Unit = folder = Some(new File(path))
+  def addTemporaryFolder(path: String): Unit = folders.add(new File(path))
+
+  def checkNotCancelled(): Unit = Streams.checkNotCancelled()
 
   def addBroadcast(id: Long): Unit = broadcasts.add(id)
 
   /** Called by each of the job's threads. */
   def join(id: String): Unit = {
     if (job.isEmpty) {
+      Guests.awaitEnding()
       shared.caches.beforeJob()
       job = Some(Jobs.begin(id, None, shared.jars))
       job.foreach(_.report = log.note)
@@ -154,7 +167,7 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
 
   /** Makes the job an application. `task` is JSON. */
   def host(task: String): Guest = {
-    guest = Some(Guest.of(shared, task))
+    guest = Some(new Guest(shared, job.get, new Message(PythonEntry.Json.readTree(task)), "py4j."))
     guest.get
   }
 
@@ -165,7 +178,7 @@ final class PythonEntry private[host] (shared: Shared, output: JobOutput, log: P
   def addPackage(path: String): Unit = {
     val name = new File(path).getName
     val isAdded = Internals.addedFiles(shared.context).exists(_.endsWith(s"/$name"))
-    if (!isAdded) shared.context.addFile(path)
+    if (!isAdded) RunScope.outside(shared.context.addFile(path))
   }
 
   /** Returns why the jars cannot be used, or null. */

@@ -1,226 +1,168 @@
 package doyen.host
 
-import java.io.{BufferedOutputStream, File, FileOutputStream}
-import java.nio.file.{Files, StandardCopyOption}
-import java.util.zip.{Deflater, ZipEntry, ZipFile, ZipOutputStream}
+import java.nio.file.{Files, Path, Paths}
+import java.util.Collections
 
 import scala.collection.JavaConverters._
-import scala.util.Try
 
-import org.apache.commons.io.IOUtils
-import org.apache.spark.{SparkConf, SparkContext}
+import org.apache.spark.{SparkConf, SparkContext, SparkFiles}
 import org.apache.spark.api.java.JavaSparkContext
 import org.apache.spark.sql.SparkSession
-import org.apache.spark.sql.doyen.Internals
-import org.apache.xbean.asm9.{ClassReader, ClassVisitor, ClassWriter, Handle}
-import org.apache.xbean.asm9.{MethodVisitor, Opcodes, Type}
+import org.apache.spark.sql.doyen.{Internals, RunInternals, RunScope, StreamInternals}
+import org.apache.spark.sql.streaming.StreamingQuery
 
 /**
- * What an application calls in place of `System.exit` and of starting or stopping Spark, in a JVM
- * that is not its own. `Redirection` puts these calls into a copy of its jar.
+ * What an application calls in place of methods that would concern the whole JVM, in a JVM that is
+ * not its own. `Redirection` puts these calls into a copy of its jar. Executors run that copy too.
  */
 object Redirects {
 
   /** It must not return. On an executor, an exit is what it was. */
   @volatile private[host] var onExit: Int => Unit = code => System.exit(code)
 
+  /** What the arguments of a constructor of `SparkContext` add up to. The last comes first. */
+  private val pending = ThreadLocal.withInitial[SparkConf](() => new SparkConf)
+
   def exit(code: Int): Unit = onExit(code)
 
   def exitOf(runtime: Runtime, code: Int): Unit = onExit(code)
 
-  def stop(): Unit = System.err.println("doyen: stop() has no effect: the context is shared")
+  def addHook(hook: Thread): Unit =
+    if (!application.exists(_.hooks.add(hook))) Runtime.getRuntime.addShutdownHook(hook)
 
-  def configure(conf: SparkConf): Unit = apply(conf.getAll.toMap)
+  /** For a hook that Scala has already given to the JVM. */
+  def moveHook(hook: Thread): Unit = if (removeHook(hook)) addHook(hook)
 
-  def master(master: String): Unit = apply(Map("spark.master" -> master))
+  def removeHook(hook: Thread): Boolean =
+    application.exists(_.hooks.remove(hook)) || Runtime.getRuntime.removeShutdownHook(hook)
 
-  def extensions(): Unit = System.err.println(s"doyen: withExtensions ${Guest.TooLate}")
+  def variable(name: String): String = ownVariables.getOrElse(name, System.getenv(name))
 
-  def context(): AnyRef = SparkContext.getOrCreate()
+  def variables(): java.util.Map[String, String] =
+    if (ownVariables.isEmpty) System.getenv
+    else Collections.unmodifiableMap(scalaVariables().asJava)
 
-  def javaContext(): AnyRef = new JavaSparkContext(SparkContext.getOrCreate())
+  def scalaVariables(): Map[String, String] = sys.env ++ ownVariables
+
+  def stop(): Unit = {
+    System.err.println("doyen: stop() has no effect on the shared context, only on this run's session")
+    Guests.current.foreach(_.stopContext())
+  }
+
+  def checkStopped(): Unit = for (guest <- Guests.current if !guest.isStarted) {
+    guest.differs(s"isStopped is false after stop(), since the context is shared: ${RunScope.Remedy}")
+  }
+
+  def configure(conf: SparkConf): Unit = pending.set(conf.clone)
+
+  def master(master: String): Unit = pending.get.setMaster(master)
+
+  def name(name: String): Unit = pending.get.setAppName(name)
+
+  /** The jars or the environment that a constructor was given. */
+  def ignore(argument: AnyRef): Unit = argument match {
+    case null | Array() =>
+    case items: Iterable[_] if items.isEmpty =>
+    case items: java.util.Map[_, _] if items.isEmpty =>
+    case _ => tooLate("a jar or a variable among the arguments of SparkContext")
+  }
+
+  def tooLate(what: String): Unit = Guests.current.foreach(_.differs(s"$what ${RunSettings.TooLate}"))
+
+  def concernsAll(method: String): Unit =
+    Guests.current.foreach(_.differs(RunScope.concernsAll(method)))
+
+  def context(): AnyRef = {
+    try Guests.current.foreach(_.startContext(pending.get))
+    finally pending.remove()
+    SparkContext.getOrCreate()
+  }
+
+  def existingContext(): AnyRef =
+    if (!Guests.current.exists(_.isStarted)) context()
+    else {
+      pending.remove()
+      SparkContext.getOrCreate()
+    }
+
+  def javaContext(): AnyRef = new JavaSparkContext(context().asInstanceOf[SparkContext])
 
   def session(builder: AnyRef): AnyRef = {
-    val typed = builder.asInstanceOf[SparkSession.Builder]
-    SharedMain.currentGuest.fold[AnyRef](typed.getOrCreate()) { guest =>
-      apply(Internals.options(typed))
-      guest.activate()
-      guest.session
+    def plain = builder.getClass.getMethod("getOrCreate").invoke(builder)
+    Guests.current.fold[AnyRef](plain)(_.session(Internals.options(builder).asJava))
+  }
+
+  /** Spark 4's `create()`. */
+  def newSession(builder: AnyRef): AnyRef = Guests.current match {
+    case Some(guest) => guest.newSession(Internals.options(builder))
+    case None => builder.getClass.getMethod("create").invoke(builder)
+  }
+
+  def activeSession(): Option[SparkSession] =
+    SparkSession.getActiveSession.filter(_ => Guests.current.forall(_.isStarted))
+
+  def defaultSession(): Option[SparkSession] = Guests.current match {
+    case Some(guest) => SparkSession.getDefaultSession.flatMap(_ => guest.scope.defaultSession)
+    case None => SparkSession.getDefaultSession
+  }
+
+  def activeOrDefault(): AnyRef =
+    SparkSession.getActiveSession.orElse(defaultSession()).getOrElse[AnyRef](SparkSession.active)
+
+  def setDefaultSession(session: SparkSession): Unit = Guests.current match {
+    case Some(guest) => guest.scope.defaultSession = Option(session)
+    case None => SparkSession.setDefaultSession(session)
+  }
+
+  /** For the settings of `SparkEnv`. */
+  def ownConf(conf: SparkConf): SparkConf =
+    Guests.current.fold(RunInternals.withSettingsOfTask(conf))(_.scope.conf)
+
+  def checkNotCancelled(): Unit = {
+    Streams.checkNotCancelled()
+    application.foreach(_.checkMain())
+  }
+
+  def beforeStop(query: AnyRef): Unit =
+    if (application.exists(_.stopsForKill())) Streams.failOwn(query.asInstanceOf[StreamingQuery])
+
+  def beforeStreamingStop(): Unit = if (application.exists(_.stopsForKill())) {
+    Guests.currentJob.flatMap(Streams.contextOf).foreach(StreamInternals.fail(_, Streams.JobEnded))
+  }
+
+  /** Typesafe Config reads the system properties once for all jobs. */
+  def checkConfig(): Unit = for (guest <- Guests.current) {
+    for (key <- guest.properties.keys.toList.sorted.find(!_.matches("spark\\.(sql\\..*|app\\.name)"))) {
+      guest.differs(
+        s"ConfigFactory does not see a run's settings, such as $key: read them from a SparkConf, " +
+          s"or ${RunScope.Remedy}")
     }
   }
 
-  private def apply(settings: Map[String, String]): Unit =
-    for (guest <- SharedMain.currentGuest; note <- guest.configure(settings.asJava).asScala) {
-      System.err.println(s"doyen: $note")
-    }
-}
+  def rootDirectory(): String = ownRoot.fold(SparkFiles.getRootDirectory())(_.toString)
 
-/**
- * Rewrites calls to `Redirects`. No JVM has a supported way to intercept an exit, and a constructor
- * cannot return an object that exists.
- *
- * @param sharesSpark
- *   whether to redirect Spark's start and stop too, and not only exits
- */
-private[doyen] final class Redirection(sharesSpark: Boolean) {
-  import Opcodes._
-
-  private val Context = "org/apache/spark/SparkContext"
-  private val JavaContext = "org/apache/spark/api/java/JavaSparkContext"
-  private val Session = "org/apache/spark/sql/SparkSession"
-  private val ClassicSession = "org/apache/spark/sql/classic/SparkSession"
-  private val Builder = Session + "$Builder"
-  private val Conf = "Lorg/apache/spark/SparkConf;"
-  private val Text = "Ljava/lang/String;"
-  private val AnyObject = "Ljava/lang/Object;"
-  private val Signature = """META-INF/[^/]*\.(SF|RSA|DSA|EC)"""
-
-  /** Writes `copy` and returns it, or returns the jar if it has no such call. */
-  def apply(jar: File, copy: File): File = {
-    val zip = new ZipFile(jar)
-    try {
-      val entries = zip.entries.asScala.map(_.getName).toList.distinct
-      def content(name: String) = IOUtils.toByteArray(zip.getInputStream(zip.getEntry(name)))
-      // A class that ASM cannot read stays as it is.
-      val changed = entries.filter(_.endsWith(".class")).flatMap { name =>
-        Try(rewritten(content(name))).getOrElse(None).map(name -> _)
-      }.toMap
-      if (changed.isEmpty) jar
-      else {
-        val partial = new File(copy.getPath + ".partial")
-        val out = new ZipOutputStream(new BufferedOutputStream(new FileOutputStream(partial)))
-        out.setLevel(Deflater.BEST_SPEED)
-        try for (name <- entries if !name.matches(Signature)) {
-          out.putNextEntry(new ZipEntry(name))
-          changed.get(name) match {
-            case Some(bytes) => out.write(bytes)
-            case None => IOUtils.copy(zip.getInputStream(zip.getEntry(name)), out)
-          }
-        } finally out.close()
-        Files.move(partial.toPath, copy.toPath, StandardCopyOption.REPLACE_EXISTING)
-        copy
-      }
-    } finally zip.close()
-  }
-
-  private def rewritten(bytes: Array[Byte]): Option[Array[Byte]] = {
-    val text = new String(bytes, "ISO-8859-1")
-    val ofSpark = Seq(Context, JavaContext, Session, ClassicSession)
-    val words = Seq("exit", "halt") ++ ofSpark.filter(_ => sharesSpark)
-    if (!words.exists(text.contains(_))) None
-    else {
-      val reader = new ClassReader(bytes)
-      val writer = new ClassWriter(reader, ClassWriter.COMPUTE_MAXS)
-      var methods = List.empty[Calls]
-      val visitor = new ClassVisitor(ASM9, writer) {
-        override def visitMethod(
-            access: Int,
-            name: String,
-            descriptor: String,
-            signature: String,
-            exceptions: Array[String]): MethodVisitor = {
-          val next = super.visitMethod(access, name, descriptor, signature, exceptions)
-          methods ::= new Calls(next, reader.getSuperName)
-          methods.head
-        }
-      }
-      reader.accept(visitor, 0)
-      if (methods.exists(_.isChanged)) Some(writer.toByteArray) else None
+  /** Finds the files of other jobs too, unless the run is exact. */
+  def file(name: String): String = {
+    val ofContext = SparkFiles.get(name)
+    ownRoot.map(root => Paths.get(root.toString, name)).fold(ofContext) { own =>
+      val isOfOthers = !Files.exists(own) && Files.exists(Paths.get(ofContext))
+      if (isOfOthers && Guests.current.forall(_.mayBorrow(name))) ofContext else own.toString
     }
   }
 
-  /** Each replacement leaves the stack as the call did, so the method's frames stay valid. */
-  private final class Calls(next: MethodVisitor, parent: String) extends MethodVisitor(ASM9, next) {
-    var isChanged = false
-
-    override def visitMethodInsn(
-        opcode: Int,
-        owner: String,
-        name: String,
-        descriptor: String,
-        isInterface: Boolean): Unit = {
-      val isRedirected = exit(owner, name, descriptor) ||
-        sharesSpark && owner != parent && spark(opcode, owner, name, descriptor)
-      if (!isRedirected) next.visitMethodInsn(opcode, owner, name, descriptor, isInterface)
-    }
-
-    /** A method reference, such as `System::exit`, is a handle among the arguments. */
-    override def visitInvokeDynamicInsn(
-        name: String,
-        descriptor: String,
-        bootstrap: Handle,
-        arguments: AnyRef*): Unit = {
-      val redirected = arguments.map {
-        case handle: Handle => exitHandle(handle)
-        case other => other
-      }
-      next.visitInvokeDynamicInsn(name, descriptor, bootstrap, redirected: _*)
-    }
-
-    private def exitHandle(handle: Handle): Handle = {
-      def own(name: String, descriptor: String) = {
-        isChanged = true
-        new Handle(H_INVOKESTATIC, "doyen/host/Redirects", name, descriptor, false)
-      }
-      (handle.getOwner, handle.getName) match {
-        case ("java/lang/System", "exit") => own("exit", "(I)V")
-        case ("java/lang/Runtime", "exit" | "halt") => own("exitOf", "(Ljava/lang/Runtime;I)V")
-        case _ => handle
-      }
-    }
-
-    private def exit(owner: String, name: String, descriptor: String): Boolean =
-      (owner, name) match {
-        case ("java/lang/System", "exit") => call("exit", "(I)V")
-        case ("java/lang/Runtime", "exit" | "halt") => call("exit", "(I)V") && emit(POP)
-        case ("scala/sys/package$", "exit") =>
-          if (descriptor.startsWith("()")) emit(ICONST_0)
-          call("exit", "(I)V") && emit(POP, ACONST_NULL)
-        case _ => false
-      }
-
-    private def spark(opcode: Int, owner: String, name: String, descriptor: String): Boolean = {
-      val arguments = Type.getArgumentTypes(descriptor).map(_.getDescriptor).toList
-      (owner, name) match {
-        case (Context | JavaContext, "<init>") if arguments != List(s"L$Context;") =>
-          for ((argument, index) <- arguments.zipWithIndex.reverse) {
-            if (argument == Conf) call("configure", s"($Conf)V")
-            else if (argument == Text && index == 0) call("master", s"($Text)V")
-            else emit(POP)
-          }
-          // The object that was never initialised, and its duplicate.
-          emit(POP2)
-          call(if (owner == Context) "context" else "javaContext", s"()$AnyObject") && cast(owner)
-        case (Context | JavaContext | Session | ClassicSession, "stop" | "close")
-            if opcode != INVOKESTATIC =>
-          emit(List.fill(arguments.size + 1)(POP): _*) && call("stop", "()V")
-        case (Builder, "getOrCreate") =>
-          call("session", s"($AnyObject)$AnyObject") &&
-          cast(Type.getReturnType(descriptor).getInternalName)
-        case (Builder, "withExtensions") => emit(POP) && call("extensions", "()V")
-        case (_, "getOrCreate") if owner.stripSuffix("$") == Context && arguments == List(Conf) =>
-          // The call itself stays: it returns the context that runs.
-          emit(DUP)
-          call("configure", s"($Conf)V")
-          false
-        case _ => false
-      }
-    }
-
-    private def call(name: String, descriptor: String): Boolean = {
-      next.visitMethodInsn(INVOKESTATIC, "doyen/host/Redirects", name, descriptor, false)
-      isChanged = true
-      true
-    }
-
-    private def emit(opcodes: Int*): Boolean = {
-      opcodes.foreach(next.visitInsn)
-      true
-    }
-
-    private def cast(to: String): Boolean = {
-      next.visitTypeInsn(CHECKCAST, to)
-      true
-    }
+  /** Leads a relative path to the run's own file, if the working folder has another of its name. */
+  def path(path: String): String = {
+    val name = Option(path).fold("")(_.stripPrefix("./").takeWhile(_ != '/'))
+    def isHidden(own: Path) =
+      Files.exists(own) && !(Files.exists(Paths.get(name)) && Files.isSameFile(own, Paths.get(name)))
+    if (!FileLayout.current.runs.values.exists(_.contains(name))) path
+    else ownRoot.filter(root => isHidden(root.resolve(name))).fold(path)(root => s"$root/$path")
   }
+
+  /** An executor must not initialise `SharedMain`, which takes over exits. */
+  private def application = Guests.current.flatMap(_ => SharedMain.current)
+
+  private def ownRoot = Guests.currentJob.flatMap(FileLayout.rootOfJob)
+
+  private def ownVariables = Guests.current.fold(Map.empty[String, String])(_.variables)
 }

@@ -8,7 +8,7 @@ import scala.collection.mutable
 import scala.util.control.NonFatal
 
 import org.apache.spark.sql.{Dataset, SparkSession}
-import org.apache.spark.sql.doyen.SessionInternals
+import org.apache.spark.sql.doyen.{SessionInternals, StreamInternals}
 
 /** The notebook sessions of a context, by the numbers that the driver gives them. */
 private[doyen] final class Sessions(shared: Shared) {
@@ -82,7 +82,11 @@ final class Session private[host] (shared: Shared, number: Long, isAttached: Boo
 
   private[host] def close(): Unit = Jobs.background(s"close-session-$number") {
     shared.context.cancelJobsWithTag(tag)
-    if (isAttached) spark.streams.active.foreach(_.stop())
+    if (isAttached) {
+      for (query <- StreamInternals.queries(spark) if query.sparkSession eq spark) {
+        Streams.abort(query, "the stream was cancelled, because its session has ended")
+      }
+    }
     shared.caches.release()
   }
 

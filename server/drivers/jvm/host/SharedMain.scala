@@ -1,30 +1,75 @@
 package doyen.host
 
 import java.io.{File, IOException}
-import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.{CancellationException, ConcurrentHashMap}
 import java.util.concurrent.atomic.AtomicReference
 
-import scala.collection.JavaConverters._
 import scala.collection.mutable
-import scala.util.control.ControlThrowable
+import scala.util.control.{ControlThrowable, NonFatal}
+
+import org.apache.spark.sql.doyen.RunScope
 
 /** An application's `main` as a job of a shared context. Make it on the job's thread. */
 private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
   private val thread = Thread.currentThread
   private val exitCode = new AtomicReference[Option[Int]](None)
+  @volatile private var isTerminated = false
+  @volatile private var hasStoppedStream = false
 
-  private val main = {
-    val jars = task.messages("jars").map { jar =>
-      Upload(jar.text("name"), SharedMain.redirected(jar.text("name"), new File(jar.text("path"))))
-    }
-    val name = MainMethod.className(task, new File(jars.head.path))
-    ClassCheck.check(jars.map(jar => new File(jar.path)), name)
-    shared.jobJars.use(job, jars, Some(name), note)
-    shared.jobJars.enter(job)
-    MainMethod.find(name, thread.getContextClassLoader)
+  private val copies = task.messages("jars").map { jar =>
+    jar.text("name") -> SharedMain.redirected(jar.text("name"), new File(jar.text("path")))
   }
-  private val guest = new Guest(shared, task)
-  guest.start().asScala.foreach(note)
+  private val className = MainMethod.className(task, copies.head._2.jar)
+  private val ownPrefix = Jar.ownCode(className)
+  ClassCheck.check(copies.map(_._2.jar), className)
+  private val uploads = copies.map { case (name, copy) => Upload(name, copy.jar.getPath) }
+  shared.jobJars.use(job, uploads, Some(className), job.report)
+  shared.jobJars.enter(job)
+
+  private val inherited = StaticState.inherited(shared.jars, job, ownPrefix, !shared.context.isLocal)
+  private val main = MainMethod.find(className, thread.getContextClassLoader)
+  private val guest = new Guest(shared, job, task, ownPrefix)
+  private val threads = new RunThreads(thread, shared.jars.contains, guest.isOwnCode)
+
+  val hooks = new RunHooks(guest.isOwnCode)
+
+  /** Call `end` afterwards, also if this throws. */
+  def start(): Unit =
+    try {
+      guest.start()
+      if (inherited.nonEmpty) {
+        guest.differs(
+          s"static fields keep what an earlier run has put there: ${SharedMain.some(inherited)}. " +
+            s"Make them local to main, or ${RunScope.Remedy}")
+      }
+      for ((name, copy) <- copies if copy.unreadable.nonEmpty) {
+        guest.differs(
+          s"this Spark cannot read ${SharedMain.some(copy.unreadable)} of $name, so their calls of " +
+            s"System.exit would end the context: compile for an older Java, or ${RunScope.Remedy}")
+      }
+    } catch { case NonFatal(error) => throw Refusal.loading(Errors.messageOf(error)) }
+
+  /** What SIGTERM does to a JVM, before anything is cancelled. */
+  def terminate(): Unit = {
+    isTerminated = true
+    val graceMs = task.number("grace_ms")
+    if (!hooks.runWithin(graceMs)) job.warn(Termination.tooSlow(graceMs))
+  }
+
+  /** The calling thread stops a stream. Returns whether for a kill of which `main` knows nothing. */
+  def stopsForKill(): Boolean = {
+    val isForKill = isTerminated && (Thread.currentThread ne thread)
+    if (isForKill) hasStoppedStream = true
+    isForKill
+  }
+
+  /** Throws if `main` polls its streams after that. */
+  def checkMain(): Unit =
+    if (hasStoppedStream && (Thread.currentThread eq thread)) {
+      throw new CancellationException(Streams.JobEnded)
+    }
+
+  def end(): Unit = guest.end()
 
   /** Returns the job's result. */
   def run(): Any = {
@@ -34,17 +79,24 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
         main.run(task.texts("args"))
         None
       } catch { case error: Throwable => Some(error) }
+    val described = error.filter(_ => exitCode.get.isEmpty).map(Errors.ofJob(_, shared.jars))
+    described.foreach(error => System.err.println(error("stack")))
+    threads.await(() => exitCode.get.isDefined || isTerminated)
+    hooks.run()
     synchronized(SharedMain.running.remove(job.id))
     Thread.interrupted()
-    // The first exit counts, even if the application has caught what that threw.
-    val ending = exitCode.get.map(Ending(_)).getOrElse {
-      val described = error.map(Errors.ofJob(_, shared.jars))
-      described.foreach(error => System.err.println(error("stack")))
-      Ending(described.size, described)
-    }
     // As the end of its process would, this ends its streams.
-    if (!shared.context.isStopped) Jobs.cancel(shared.context, job.id, SharedMain.StreamsStopMs)
-    ending.toJava
+    if (!shared.context.isStopped) Jobs.cancel(shared.context, job.id, Jobs.StreamsStopMs)
+    val left = threads.interruptLeft()
+    if (left.nonEmpty) {
+      guest.record(
+        s"these threads run on after the application: ${SharedMain.some(left)}. " +
+          s"End them in main, or ${RunScope.Remedy}")
+    }
+    // The first exit counts, even if the application has caught what that threw.
+    val ending = exitCode.get.fold(Ending(described.size, described))(Ending(_))
+    val violation = Option(guest.finish()).map(Errors.plain(classOf[NotExactException].getName, _))
+    (if (ending.code == 0 && violation.isDefined) Ending(1, violation) else ending).toJava
   }
 
   private def exit(code: Int): Unit = synchronized {
@@ -52,18 +104,18 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
     val isRunning = SharedMain.running.containsKey(job.id)
     if (isFirst && isRunning && (Thread.currentThread ne thread)) thread.interrupt()
   }
-
-  private def note(text: String): Unit = System.err.println(s"doyen: $text")
 }
 
 private[doyen] object SharedMain {
-  private val StreamsStopMs = 3000L
+  private val ShownMax = 5
   private val CopySuffix = ".redirected.jar"
 
   private val running = new ConcurrentHashMap[String, SharedMain]
 
   /** The jar to load for each of the driver's copies: itself, or its rewritten form. */
-  private val loaded = mutable.Map.empty[File, File]
+  private val loaded = mutable.Map.empty[File, Copy]
+
+  private final case class Copy(jar: File, unreadable: List[String])
 
   /** Unwinds the thread that has called `System.exit`. */
   private final class Exit extends ControlThrowable
@@ -73,20 +125,24 @@ private[doyen] object SharedMain {
     throw new Exit
   }
 
-  def currentGuest: Option[Guest] = current.map(_.guest)
+  def current: Option[SharedMain] = Jobs.current.flatMap(job => Option(running.get(job.id)))
 
-  private def current = Jobs.current.flatMap(job => Option(running.get(job.id)))
+  private def some(names: List[String]): String = {
+    val (shown, more) = names.splitAt(ShownMax)
+    shown.mkString(", ") + (if (more.isEmpty) "" else s" and ${more.size} more")
+  }
 
-  private def redirected(name: String, jar: File): String = synchronized {
+  private def redirected(name: String, jar: File): Copy = synchronized {
     for ((old, copy) <- loaded.toList if !old.exists) {
-      copy.delete()
+      copy.jar.delete()
       loaded -= old
     }
+    val redirection = new Redirection(sharesSpark = true)
     def rewrite() =
-      try new Redirection(sharesSpark = true).apply(jar, new File(jar.getPath + CopySuffix))
+      try Copy(redirection(jar, new File(jar.getPath + CopySuffix)), redirection.unreadable)
       catch {
         case error: IOException => throw Refusal.loading(s"$name is not a complete jar: $error")
       }
-    loaded.getOrElseUpdate(jar, rewrite()).getPath
+    loaded.getOrElseUpdate(jar, rewrite())
   }
 }

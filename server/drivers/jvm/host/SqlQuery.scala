@@ -54,7 +54,8 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
   /** As in `spark-sql`, a variable is a setting. No value is shown, since it may be a secret. */
   private def sessionSettings(): Map[String, String] = {
     val (ofSpark, variables) = requested.map("variables").partition(_._1.startsWith("spark."))
-    val (own, fixed) = (requested.map("conf") ++ ofSpark).partition(pair => Guest.isOfSession(pair._1))
+    val (own, fixed) =
+      (requested.map("conf") ++ ofSpark).partition(pair => RunSettings.isOfSession(pair._1))
     for ((key, value) <- fixed if !shared.context.getConf.getOption(key).contains(value)) {
       throw Refusal.invalid(
         s"a query cannot change the setting $key: leave it out, or create the context with it")

@@ -58,7 +58,9 @@ object SqlVariables {
   }
 
   private def variable(session: SparkSession, name: String): Option[String] =
-    environments.getOrDefault(session, Map.empty).get(name).orElse(Option(System.getenv(name)))
+    environments.getOrDefault(session, Map.empty).get(name)
+      .orElse(RunScope.current.flatMap(_.variables.get(name)))
+      .orElse(Option(System.getenv(name)))
 
   private def bindEnvironment(owner: AnyRef, session: SparkSession): Unit =
     Internals.read[ConfigReader](owner, "reader").bindEnv(new ConfigProvider {

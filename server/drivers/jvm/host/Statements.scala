@@ -66,11 +66,14 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     private var thread = Option.empty[Thread]
     private var hasReturned = false
 
+    job.interrupt = () => interrupt()
+
     /** Goes on for as long as the code does: a thread cannot be forced to end. */
     def kill(): Unit = if (!isKilled) {
       isKilled = true
       Jobs.background(s"kill-${job.id}") {
-        if (cancelInSpark()) Thread.sleep(GraceMs)
+        // Code that polls its stream would take a cancelled one for complete.
+        if (!Jobs.hasStreams(job) && cancelInSpark()) Thread.sleep(GraceMs)
         while (interrupt()) {
           Thread.sleep(GraceMs)
           cancelInSpark()

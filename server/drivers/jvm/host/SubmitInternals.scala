@@ -47,6 +47,16 @@ object SubmitInternals {
 
   /** Whether a session can change the setting. It can change those that Spark does not know. */
   def isOfSession(key: String): Boolean =
-    if (key.startsWith("spark.sql.")) !SQLConf.isStaticConfigKey(key)
-    else ConfigEntry.findEntry(key) == null
+    areDeclared && !SQLConf.isStaticConfigKey(key) &&
+      (key.startsWith("spark.sql.") || SQLConf.containsConfigKey(key) || ConfigEntry.findEntry(key) == null)
+
+  /** Spark learns of a setting when the object that declares it is first used. */
+  private lazy val areDeclared = {
+    val ofCore = Seq("package", "Kryo", "Network", "Python", "R", "Status", "Streaming", "UI")
+    val ofHive = Seq("sql.hive.HiveUtils").filter(_ => SharedSparkContext.hasHive)
+    val owners = ofCore.map("internal.config." + _) ++ ofHive :+ "streaming.StreamingConf"
+    // A Spark that lacks the object lacks its settings too.
+    owners.foreach(name => Try(Class.forName(s"org.apache.spark.$name$$")))
+    true
+  }
 }

@@ -55,9 +55,7 @@ private[doyen] final class Termination(isScript: Boolean, graceMs: Long, output:
       val deadline = System.nanoTime + TimeUnit.MILLISECONDS.toNanos(graceMs)
       val isRunning = if (isScript) signalScript("TERM") else startHooks()
       while (isRunning() && deadline - System.nanoTime > 0) Thread.sleep(LookEveryMs)
-      if (isRunning()) {
-        output.warn(s"the application did not stop within $graceMs ms: raise --grace-period")
-      }
+      if (isRunning()) output.warn(Termination.tooSlow(graceMs))
       abort()
     } finally done.countDown()
 
@@ -121,4 +119,9 @@ private[doyen] final class Termination(isScript: Boolean, graceMs: Long, output:
     for (pid <- scripts) new ProcessBuilder("/bin/sh", "-c", s"kill -$signal $pid").start().waitFor()
     () => scripts.exists(isChild)
   }
+}
+
+private[doyen] object Termination {
+  def tooSlow(graceMs: Long): String =
+    s"the application did not stop within $graceMs ms: raise --grace-period"
 }

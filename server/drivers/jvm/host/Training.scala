@@ -51,6 +51,7 @@ object Training {
       "context_config" -> "{}",
       "class_path" -> libraries,
       "job_api_missing" -> (if (libraries.isEmpty) "not installed" else null),
+      "work" -> ".",
       "packages" -> new File("packages").getAbsolutePath,
       "named_timeout_ms" -> 1000,
       "result_bytes_max" -> 1000)

@@ -10,7 +10,7 @@ import scala.io.{Codec, Source}
 import com.typesafe.config.{Config, ConfigFactory, ConfigParseOptions, ConfigSyntax}
 import com.typesafe.config.ConfigValueFactory
 import doyen.api.{Contexts, LaunchSettings}
-import doyen.host.{Application, Job, Refusal, Setup}
+import doyen.host.{Application, Job, Refusal, Setup, Streams}
 import org.apache.spark.SparkContext
 import org.apache.spark.streaming.{StreamingContext, StreamingContextState}
 import org.scalactic.{Bad, Good}
@@ -110,8 +110,7 @@ final class JobApplication(setup: Setup) extends Application {
         job.isRunning && (isBuiltIn || factory.isInstanceOf[UniversalFactory])
       case _ => false
     }
-    if (isInUse) Some(() => streaming.stop(stopSparkContext = false, stopGracefully = false))
-    else None
+    if (isInUse) Some(() => Streams.abort(streaming)) else None
   }
 
   private def load(name: String): SparkContextFactory =

@@ -1,116 +1,79 @@
-"""Runs a script as ``__main__`` in a shared context."""
+"""Runs a script as ``__main__`` in a shared context, and ends its process as Python does."""
 
 from __future__ import annotations
 
 import atexit
+import builtins
 import gc
-import inspect
-import io
-import logging
+import json
 import os
-import runpy
 import shutil
 import sys
 import tempfile
 import threading
-import traceback
-from contextlib import suppress
-from typing import Any, Iterable, Mapping
+import time
+import types
+from importlib.machinery import SourceFileLoader
+from typing import Any, Mapping
 
-from pyspark import SparkContext
-from pyspark.sql import SparkSession
-
-from sparkjobserver import errors
-
-# The parameters of SparkContext that stand for a setting.
-_SETTINGS = {"master": "spark.master", "appName": "spark.app.name"}
+from sparkjobserver import errors, working_folder
 
 
-def share_spark(attachment: Any, guest: Any) -> None:
-    """``guest`` is the JVM's ``doyen.host.Guest``. This process runs no other job."""
-    context = attachment.context
-    session = SparkSession(context, guest.session())
-    SparkSession._instantiatedSession = SparkSession._activeSession = session
-
-    def configure(settings: Iterable[tuple[str, object]]) -> None:
-        texts = {key: str(value) for key, value in settings if value is not None}
-        for note in guest.configure(texts):
-            print(f"doyen: {note}", file=sys.stderr)
-
-    def get_session(builder: Any) -> Any:
-        configure(builder._options.items())
-        return session
-
-    def get_context(conf: Any = None) -> Any:
-        configure(conf.getAll() if conf is not None else [])
-        return context
-
-    signature = inspect.signature(SparkContext.__init__)
-
-    def start_context(*arguments: Any, **named: Any) -> None:
-        given = signature.bind(*arguments, **named).arguments
-        get_context(given.get("conf"))
-        configure((key, given.get(name)) for name, key in _SETTINGS.items())
-        context.environment.update(given.get("environment") or {})
-        for path in given.get("pyFiles") or []:
-            context.addPyFile(path)
-
-    start_session = SparkSession.__init__
-
-    def wrap_session(self: Any, *arguments: Any, **named: Any) -> None:
-        given = inspect.signature(start_session).bind(self, *arguments, **named).arguments
-        configure(given.pop("options", {}).items())
-        # PySpark's default would be the context's own session.
-        start_session(self, context, given.get("jsparkSession") or guest.session())
-
-    SparkSession.__init__ = wrap_session
-    SparkSession.Builder.getOrCreate = get_session
-    SparkContext.getOrCreate = staticmethod(get_context)
-    SparkContext.__new__ = staticmethod(lambda *_arguments, **_named: context)
-    SparkContext.__init__ = start_context
-
-
-def run(task: Mapping[str, Any], temporary: str) -> dict[str, object]:
-    """Returns the exit code that Python would have, with the exception that caused it."""
-    folder = tempfile.mkdtemp(dir=temporary)
-    script = shutil.copyfile(task["script"]["path"], os.path.join(folder, task["script"]["name"]))
-    for file in task["files"]:
-        name = file["alias"] or file["name"]
-        with suppress(FileExistsError):  # The script itself, or a file that is listed twice.
-            os.symlink(os.path.join(task["work"], name), os.path.join(folder, name))
+def run(task: Mapping[str, Any], guest: Any, temporary: str) -> int:
+    """Returns the code with which Python must now exit. ``guest`` is the JVM's ``Guest``."""
+    script = _place(task, guest.rootDirectory(), temporary)
+    os.environ.update(task.get("env", {}))
+    time.tzset()
+    tempfile.tempdir = None
     sys.argv = [script, *task["args"]]
-    sys.path.insert(0, folder)
-    # The fork server's handlers are not the script's.
-    atexit._clear()
-    atexit.register(logging.shutdown)
-    outcome: dict[str, object] = {"exitCode": 0}
-    try:
-        runpy.run_path(script, run_name="__main__")
-    except SystemExit as exit:
-        outcome = _of_exit(exit.code)
-    except BaseException as error:
-        frames = error.__traceback__
-        while frames is not None and frames.tb_frame.f_code.co_filename != script:
-            frames = frames.tb_next
-        traceback.print_exception(type(error), error, frames)
-        outcome = {"exitCode": 1, "error": errors.describe(error)}
-    # What an interpreter does at its end: it waits for threads, and then calls the handlers.
+    # The context's working folder has the modules of other jobs, so it goes last.
+    sys.path[:] = [os.path.dirname(script), *(at for at in sys.path if at != os.getcwd())]
+    sys.path.append(os.getcwd())
+    process = os.getpid()
+    code, error = _execute(script, task, guest)
+    if os.getpid() != process:
+        return code
+    # The interpreter would do this later, but both may still use Spark.
     threading._shutdown()  # type: ignore[attr-defined]
     atexit._run_exitfuncs()
-    _flush_files()
-    return outcome
+    violation = guest.finish()
+    if violation is not None and code == 0:
+        code = 1
+        error = {"message": violation, "errorClass": "doyen.host.NotExactException", "stack": ""}
+    descriptor = os.open(task["result"], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with open(descriptor, "w", encoding="utf-8") as file:
+        json.dump({"exitCode": code, "error": error}, file)
+    # An object of the fork server may hold one of the script's, whose finalizer must run.
+    gc.unfreeze()
+    return code
 
 
-def _flush_files() -> None:
-    """This process ends without finalizers, which would write what open files have buffered."""
-    for found in gc.get_objects():
-        if issubclass(type(found), (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)):
-            with suppress(ValueError, OSError):  # As a finalizer does.
-                found.flush()
+def _place(task: Mapping[str, Any], root: str, temporary: str) -> str:
+    """Copies the script into a folder that has its files too."""
+    folder = tempfile.mkdtemp(dir=temporary)
+    script: str = os.path.join(folder, task["script"]["name"])
+    shutil.copyfile(task["script"]["path"], script)
+    for name in set(os.listdir(root)) - {task["script"]["name"]}:
+        os.symlink(os.path.realpath(os.path.join(root, name)), os.path.join(folder, name))
+    return script
 
 
-def _of_exit(code: object) -> dict[str, object]:
-    if code is None or isinstance(code, int):
-        return {"exitCode": (code or 0) % 256}
-    print(code, file=sys.stderr)
-    return {"exitCode": 1, "error": errors.describe(SystemExit(code))}
+def _execute(script: str, task: Mapping[str, Any], guest: Any) -> tuple[int, dict[str, str] | None]:
+    """The exit code, and the exception that caused it."""
+    loader = SourceFileLoader("__main__", script)
+    main = sys.modules["__main__"] = types.ModuleType("__main__")
+    vars(main).update(__file__=script, __cached__=None, __loader__=loader, __builtins__=builtins)
+    try:
+        code = compile(loader.get_data(script), script, "exec", dont_inherit=True)
+        working_folder.enter(task, guest, code)
+        exec(code, vars(main))
+    except SystemExit as exit:
+        if exit.code is None or isinstance(exit.code, int):
+            return (exit.code or 0) % 256, None
+        print(exit.code, file=sys.stderr)
+        return 1, errors.describe(SystemExit(exit.code))
+    except BaseException as error:
+        frames = error.__traceback__.tb_next if error.__traceback__ else None
+        sys.excepthook(type(error), error.with_traceback(frames), frames)
+        return (130 if isinstance(error, KeyboardInterrupt) else 1), errors.describe(error)
+    return 0, None

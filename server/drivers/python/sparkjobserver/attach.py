@@ -15,6 +15,7 @@ from py4j.java_gateway import JavaClass, JavaPackage
 from pyspark import SparkConf, SparkContext
 from pyspark.java_gateway import launch_gateway
 from pyspark.sql import SparkSession
+from pyspark.sql.streaming import StreamingQuery, StreamingQueryManager
 from pyspark.streaming import StreamingContext
 
 _CALLERS = ("__main__", "sparkjobserver.job", "pyspark.traceback_utils")
@@ -54,20 +55,21 @@ class Attachment:
             self.session: Any = SparkSession(self.context, self.entry.session())
         # PySpark's handler would cancel the Spark jobs of the whole context.
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        self._track_broadcasts()
+        self.track_broadcasts(self.context)
+        _check_polls(self.entry)
 
-    def _track_broadcasts(self) -> None:
+    def track_broadcasts(self, context: Any) -> None:
         """A view or function outlives its job with all that it closes over, which PySpark keeps in
         files if it is large. So the JVM deletes them, once Spark has dropped the broadcasts."""
-        self.entry.setTemporaryFolder(self.context._temp_dir)
-        make = self.context.broadcast
+        self.entry.addTemporaryFolder(context._temp_dir)
+        make = context.broadcast
 
         def broadcast(value: object) -> Any:
             made = make(value)
             self.entry.addBroadcast(made._jbroadcast.id())
             return made
 
-        self.context.broadcast = broadcast
+        context.broadcast = broadcast
 
 
 class _Settings(SparkConf):  # type: ignore[misc]
@@ -111,6 +113,23 @@ def _known_names(jvm: Any) -> Iterator[None]:
     finally:
         for name in names:
             del vars(jvm)[name]
+
+
+def _check_polls(entry: Any) -> None:
+    """A loop that waits while its stream is active must not take a cancelled one for complete."""
+
+    def checked(read: Any) -> Any:
+        def poll(*arguments: Any, **named: Any) -> Any:
+            value = read(*arguments, **named)
+            entry.checkNotCancelled()
+            return value
+
+        return poll
+
+    StreamingQuery.isActive = property(checked(StreamingQuery.isActive.fget))
+    StreamingQuery.status = property(checked(StreamingQuery.status.fget))
+    StreamingQueryManager.active = property(checked(StreamingQueryManager.active.fget))
+    StreamingQueryManager.get = checked(StreamingQueryManager.get)
 
 
 def _disarm_stop() -> None:

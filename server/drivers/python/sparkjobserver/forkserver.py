@@ -143,6 +143,7 @@ def _reap(processes: dict[int, int], events: Events) -> None:
 
 def _become_job(request: dict[str, Any], inherited: list[int]) -> NoReturn:
     code = 1
+    of_application: int | None = None
     try:
         os.setpgid(0, 0)
         signal.set_wakeup_fd(-1)
@@ -157,13 +158,15 @@ def _become_job(request: dict[str, Any], inherited: list[int]) -> NoReturn:
         # Python seeds its own generator again after a fork; NumPy does not.
         if "numpy.random" in sys.modules:
             sys.modules["numpy.random"].seed()
-        job.main(request)
+        of_application = job.main(request)
         code = 0
     except BaseException:
         traceback.print_exc()
     finally:
-        # Neither threads of the job nor Spark's exit hooks may hold or stop anything.
-        os._exit(code)
+        if of_application is None:
+            # Neither threads of the job nor Spark's exit hooks may hold or stop anything.
+            os._exit(code)
+    sys.exit(of_application)
 
 
 def _redirect(path: str, mode: int, descriptors: list[int]) -> None:

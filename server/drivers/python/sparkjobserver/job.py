@@ -16,7 +16,7 @@ from collections import abc
 from contextlib import suppress
 from functools import partial
 
-from sparkjobserver import errors, packages, script_site, wheels
+from sparkjobserver import errors, packages, script_site, shipping, wheels
 from sparkjobserver.api import JobEnvironment, ValidationProblem
 from sparkjobserver.config import ConfigTree
 from sparkjobserver.events import Events
@@ -42,6 +42,7 @@ class ResultRefused(Exception):
 
 
 def main(request):
+    """Returns an exit code if the job is an application, whose end is that of its process."""
     from sparkjobserver.attach import Attachment
 
     events = Events(os.open(request["events"], os.O_WRONLY))
@@ -59,7 +60,9 @@ def main(request):
             join_threads = partial(let_threads_join, attachment.gateway._gateway_client)
             return Session(task, attachment, join_threads).serve(task, driver, events)
         _end_with(driver)
-        _run(task, request, attachment, events)
+        exit_code = _run(task, request, attachment, events)
+        if exit_code is not None:
+            return exit_code
         event, fields = "finished", {}
     except Refused as refused:
         event, fields = "refused", {"refusal": refused.refusal}
@@ -85,8 +88,7 @@ def _run(task, request, attachment, events):
             raise Refused(_loading_failed(why))
         entry.join(task["job"])
     if task.get("application"):
-        _keep(_run_application(task, attachment, events), task)
-        return
+        return _run_application(task, attachment, events)
     job = _load(task, attachment)
     data = _validate(job, session, _tree_of_file(task["config"]))
     events.send("running")
@@ -100,22 +102,21 @@ def _run_application(task, attachment, events):
     from py4j.protocol import Py4JJavaError
 
     from sparkjobserver import application
+    from sparkjobserver.guest import share_spark
 
     try:
         class_path, _ = packages.prepare(task["packages"], "")
         guest = attachment.entry.host(json.dumps(task))
-        for note in guest.start():
-            print("doyen: " + note, file=sys.stderr)
+        guest.start()
     except packages.BadPackageError as error:
         raise Refused(_loading_failed(str(error)))
     except Py4JJavaError as error:
         raise Refused(_loading_failed(str(error.java_exception.getMessage())))
     if class_path:
-        _ship(class_path, attachment)
         wheels.activate_in_job([package.folder or package.archive for package in class_path])
-    application.share_spark(attachment, guest)
+    share_spark(attachment, guest, task, class_path)
     events.send("running")
-    return application.run(task, attachment.context._temp_dir)
+    return application.run(task, guest, attachment.context._temp_dir)
 
 
 def _end_with(driver):
@@ -151,7 +152,8 @@ def _load(task, attachment):
     if not module_name or not class_name:
         raise Refused({"reason": "class-not-found"})
     try:
-        _ship(class_path, attachment)
+        folder = os.path.dirname(class_path[0].archive)
+        shipping.ship(class_path, folder, attachment.context, attachment.entry)
         wheels.activate_in_job([package.folder or package.archive for package in class_path])
         module = importlib.import_module(module_name)
     except ImportError as error:
@@ -177,29 +179,6 @@ def _load(task, attachment):
     except Exception as error:
         traceback.print_exc()
         raise Refused(_loading_failed(str(error), error))
-
-
-def _ship(class_path, attachment):
-    """As ``addPyFile`` does, with fewer calls of the JVM."""
-    context, environment = attachment.context, attachment.context.environment
-    archives = [package.archive for package in class_path]
-    folder = os.path.dirname(archives[0])
-    own = packages.own_archive(folder)
-    # Spark keeps Python workers for others of the same environment, with all that they imported.
-    environment["DOYEN_PACKAGE"] = ",".join(map(os.path.basename, archives))
-    unpacked = [os.path.basename(package.archive) for package in class_path if package.folder]
-    if unpacked:
-        environment[wheels.NAMES_VARIABLE] = ",".join(unpacked)
-        environment[wheels.FOLDER_VARIABLE] = folder
-        # For its `sitecustomize`: in an executor's working folder, or else the driver's own.
-        paths = [os.path.basename(own), own, environment.get("PYTHONPATH")]
-        environment["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
-    if not context.master.startswith("local") or context.master.startswith("local-cluster"):
-        archives.append(own)
-    # A worker puts each one before those that it has.
-    for path in reversed(archives):
-        attachment.entry.addPackage(path)
-        context._python_includes.append(os.path.basename(path))
 
 
 def _validate(job, session, config):

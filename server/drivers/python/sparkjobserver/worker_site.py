@@ -4,11 +4,18 @@ import importlib.machinery
 import importlib.util
 import os
 import sys
+import traceback
 
-from sparkjobserver import wheels
+from sparkjobserver import run_files, wheels
 
 if __name__ == "sitecustomize":
-    wheels.activate_in_worker()
+    try:
+        wheels.activate_in_worker()
+        run_files.activate_in_worker()
+    except Exception:
+        # Python would go on, and tasks would get the files of other jobs.
+        traceback.print_exc()
+        os._exit(1)
     # This module hides the installation's own.
     _own = os.path.basename(os.path.dirname(__file__))
     _others = [path for path in sys.path if os.path.basename(path) != _own]

@@ -27,7 +27,8 @@ pub const HIDDEN: &str =
     "HOCON drops it, because a longer or shorter key follows: remove or rename one of the two";
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 6] = [
+const FLAGS: [&str; 7] = [
+    "doyen.application.exact",
     "doyen.class-data-sharing",
     "doyen.link-files",
     "doyen.sql.keep-caches",

@@ -184,6 +184,7 @@ impl Submission<'_> {
             restarts: base.context.restart_policy().is_some(),
             keeps_caches: settings.flag("doyen.sql.keep-caches"),
             packages: base.folder.packages(),
+            work: base.folder.work(),
             link_folder: settings.flag(LINK_FILES).then(|| base.folder.work()),
             program: base.environment.get(PROGRAM).cloned(),
             data_files: base.environment.get(DATA_FILES).cloned(),

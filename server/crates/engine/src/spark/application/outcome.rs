@@ -43,6 +43,15 @@ pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
     }
 }
 
+/// Of a script in a shared context. Its result file is missing after `os._exit` or a signal, and
+/// has another code if the interpreter's own exit has failed.
+pub(in crate::spark) fn of_script(exit: &Exit, files: &JobFiles) -> JobEnd {
+    match serde_json::from_str::<Outcome>(&tail_of(&files.result, RESULT_BYTES_MAX)) {
+        Ok(outcome) if exit.code == Some(outcome.exit_code) => JobEnd::Returned,
+        _ => of_exit(exit, files),
+    }
+}
+
 /// Of an application that has returned to its host.
 pub(super) fn of_result(files: &JobFiles) -> JobEnd {
     match serde_json::from_str(&tail_of(&files.result, RESULT_BYTES_MAX)) {

@@ -70,6 +70,9 @@ async fn end_work(engine: &SparkEngine, job: &JobRecord, files: &JobFiles) {
     }
 }
 
+/// Fails a run that would differ from one under `spark-submit`. A run's own value wins.
+const EXACT: &str = "doyen.application.exact";
+
 /// The copies of one application's files, which stay until this is dropped.
 struct Copies<'a> {
     base: &'a EngineBase,
@@ -105,6 +108,10 @@ impl Copies<'_> {
         for package in &spec.py_files {
             packages.push(self.code(package, &PACKAGE).await?);
         }
+        let mut conf = spec.conf.clone();
+        if self.base.settings.flag(EXACT) {
+            conf.entry(EXACT.to_owned()).or_insert("true".to_owned());
+        }
         Ok(SharedTask {
             application: true,
             attempt: Attempt::of(self.job),
@@ -112,7 +119,7 @@ impl Copies<'_> {
             class: spec.class.clone(),
             script,
             args: spec.args.clone(),
-            conf: spec.conf.clone(),
+            conf,
             env: spec.env.clone(),
             grace_ms: control.grace_ms(),
             jars,

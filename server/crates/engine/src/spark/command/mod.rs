@@ -248,6 +248,8 @@ pub(super) struct Start {
     /// Whether the context has a restart policy.
     pub(super) restarts: bool,
     pub(super) packages: PathBuf,
+    /// The context's working folder.
+    pub(super) work: PathBuf,
     /// Where all files of the context are linked.
     pub(super) link_folder: Option<PathBuf>,
     /// With `data_files`, how a job runs `doyen data-file`.

@@ -9,6 +9,7 @@ mod session;
 pub(super) use interpreter::Python;
 pub(super) use session::PythonSession;
 
+use super::application::of_script;
 use super::command::Command;
 use super::host::{Host, JobEvent, Ready};
 use super::installation::Installation;
@@ -96,7 +97,12 @@ impl PythonJobs {
         if held(&self.spares).is_empty() {
             self.refill();
         }
-        let mut following = pin!(follow(JobChild { handle, control }, running));
+        let end_of = |exit: Exit| match task {
+            // Neither is known if the fork server has died.
+            Command::RunShared(_) if exit.code.or(exit.signal).is_some() => of_script(&exit, files),
+            _ => ended_silently(exit),
+        };
+        let mut following = pin!(follow(JobChild { handle, control }, running, end_of));
         let end = tokio::select! {
             biased;
             end = &mut following => end,
@@ -183,7 +189,11 @@ impl PythonJobs {
 }
 
 /// The process is killed when it is dropped, with all that it has left running in Spark.
-async fn follow(mut child: JobChild<PythonProcess>, running: impl AsyncFnOnce()) -> JobEnd {
+async fn follow(
+    mut child: JobChild<PythonProcess>,
+    running: impl AsyncFnOnce(),
+    end_of: impl FnOnce(Exit) -> JobEnd,
+) -> JobEnd {
     let mut running = Some(running);
     loop {
         match child.step().await {
@@ -201,7 +211,7 @@ async fn follow(mut child: JobChild<PythonProcess>, running: impl AsyncFnOnce())
                     tracing::warn!("cannot read an event of a Python job");
                 }
             },
-            Step::Exited(exit) => return ended_silently(exit),
+            Step::Exited(exit) => return end_of(exit),
             Step::Ended(end) => return end,
         }
     }

@@ -25,14 +25,20 @@ const FILES: &[(&str, &str)] = files![
     "data.py",
     "errors.py",
     "events.py",
+    "file_hooks.py",
     "forkserver.py",
+    "guest.py",
     "job.py",
     "named.py",
     "packages.py",
+    "run_files.py",
     "script_site.py",
     "session.py",
+    "shipping.py",
+    "stream_paths.py",
     "wheels.py",
     "worker_site.py",
+    "working_folder.py",
 ];
 
 /// Unpacks the package under `data-dir/python/<hash>` unless it is there; gives that folder, for
