@@ -15,11 +15,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import cache_lifetimes
+import cancellations
 import catalog_plugins
+import pyspark
 import run_generator
 import runs
 import sequences
 import submitted
+import surface
 import values
 from doors import Doyen
 from plain import Plain
@@ -48,6 +51,7 @@ DELTA = {
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     checks = ["caches", "iceberg", "sequences", "values", "submit", "jdbc", "runs"]
+    checks += ["surface", "cancellations"]
     parser.add_argument("checks", nargs="+", choices=checks)
     parser.add_argument("--url", required=True)
     parser.add_argument("--gateway", help="HOST:PORT of Spark Connect, for all checks but runs")
@@ -106,10 +110,11 @@ def main() -> None:
         return
     with ThreadPoolExecutor() as pool:
         starting = pool.submit(Doyen, options.url, options.gateway, settings)
-        plain = Plain(settings)
+        if {"sequences", "values"} & set(options.checks):
+            plain = Plain(settings)
         doyen = starting.result()
     functions = sequences.HIVE_FUNCTIONS if options.hive else []
-    if not plain.spark.version.startswith("3."):
+    if not pyspark.__version__.startswith("3."):
         functions = functions + sequences.SQL_FUNCTIONS
     count, steps = (1, 20) if options.short else (2, 30) if options.delta else (5, 60)
     for check in options.checks:
@@ -128,6 +133,10 @@ def main() -> None:
             catalog_plugins.check_instances(doyen)
         elif check == "iceberg":
             catalog_plugins.check_iceberg(doyen)
+        elif check == "surface":
+            surface.check(doyen, options.doyen, settings)
+        elif check == "cancellations":
+            cancellations.check(doyen)
         elif check == "submit":
             submitted.check(options.doyen, options.url, SETTINGS)
         else:

@@ -113,6 +113,30 @@ async fn whole_runs_agree_on_spark_4_1() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_table_of_methods_holds() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["surface"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_wait_returns_after_a_cancellation() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["cancellations"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn methods_and_cancellations_hold_on_spark_4_1() {
+    needs!(Connect4);
+    compare(options(Need::Connect4), &["surface", "cancellations"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn methods_and_cancellations_hold_on_spark_4_3() {
+    needs!(Connect4_3);
+    compare(options(Need::Connect4_3), &["surface", "cancellations"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spark_4_1_agrees() {
     needs!(Connect4, Jdk);
     let checks = ["--short", "caches", "sequences", "values", "jdbc"];
