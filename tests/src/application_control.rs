@@ -20,7 +20,7 @@ def stop(*_):
 signal.signal(signal.SIGTERM, stop)
 packed = lambda _: os.environ.get('PACKED')
 print('packed', packed(0), sc.range(1, numSlices=1).map(packed).first())
-print('day', os.environ['DAY'], 'waits')
+print('day', os.environ['DELIM'], 'waits')
 time.sleep(3600)
 ";
 
@@ -94,7 +94,8 @@ pub async fn check_class_stop(api: &Api, job_api: &JobApi) -> Outcome<()> {
 }
 
 async fn check_stop(api: &Api, mut application: Value) -> Outcome<String> {
-    application["env"] = json!({"DAY": "a=$b 'c"});
+    // Spark's scripts have a variable `DELIM` too.
+    application["env"] = json!({"DAY": "a=$b 'c", "DELIM": "a=$b 'c"});
     application["gracePeriod"] = json!("10m");
     let job = submit(api, &application).await?;
     logged(api, &job, "day a=$b 'c waits", 1).await?;

@@ -81,6 +81,12 @@ impl Attempt {
             Some(Stage::Waiting | Stage::Numbering | Stage::Refusing(_) | Stage::Ending(_))
             | None => return,
         }
+        // J8: the outage that has failed an application may also keep its files from loading.
+        if let JobRefusal::LoadingFailed { error } = &refusal
+            && self.supervise(id, error, env)
+        {
+            return;
+        }
         if let JobRefusal::ValidationFailed { error } = &refusal
             && self.stop_on_error
         {

@@ -18,6 +18,8 @@ object Agent {
     val output = new RunOutput(task.text("report"))
     task.texts("warnings").foreach(output.warn)
     sys.props ++= task.map("settings")
+    val lost = task.map("env").filter { case (name, value) => System.getenv(name) != value }
+    if (lost.nonEmpty) OwnJvm.addVariables(lost)
     // The application's builder may turn the UI on, so it cannot be turned off instead.
     SparkSettings.confineUi(
       new SparkConf(false).setMaster("local"),

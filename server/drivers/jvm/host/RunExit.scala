@@ -66,8 +66,8 @@ private[doyen] final class RunThreads(
     }
   }
 
-  /** Interrupts those in the application's own code. Returns the names of those that go on. */
-  def interruptLeft(): List[String] = {
+  /** Interrupts those in the application's own code. Returns those that go on. */
+  def interruptLeft(): List[Thread] = {
     def left = all.filter { thread =>
       val classes = classesOf(thread)
       // The thread of a pool or of Spark may work for another run by now.
@@ -79,7 +79,7 @@ private[doyen] final class RunThreads(
       !thread.isDaemon && thread.getState == Thread.State.TIMED_WAITING &&
       classesOf(thread).exists(_.matches("java.util.(TimerThread|.*DelayedWorkQueue)"))
     }
-    (left ++ scheduling).map(_.getName)
+    left ++ scheduling
   }
 
   private def classesOf(thread: Thread) = thread.getStackTrace.toList.map(_.getClassName)

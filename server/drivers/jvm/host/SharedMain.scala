@@ -36,6 +36,11 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
   /** Call `end` afterwards, also if this throws. */
   def start(): Unit =
     try {
+      SharedMain.leftThreads.values.removeIf(!_.exists(_.isAlive))
+      if (SharedMain.leftThreads.containsKey(job.id)) {
+        throw new IllegalStateException(
+          s"threads of the last attempt would work beside this one: end them in main, or ${RunScope.Remedy}")
+      }
       guest.start()
       if (inherited.nonEmpty) {
         guest.differs(
@@ -89,8 +94,9 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
     if (!shared.context.isStopped) Jobs.cancel(shared.context, job.id, Jobs.StreamsStopMs)
     val left = threads.interruptLeft()
     if (left.nonEmpty) {
+      SharedMain.leftThreads.put(job.id, left)
       guest.record(
-        s"these threads run on after the application: ${SharedMain.some(left)}. " +
+        s"these threads run on after the application: ${SharedMain.some(left.map(_.getName))}. " +
           s"End them in main, or ${RunScope.Remedy}")
     }
     // The first exit counts, even if the application has caught what that threw.
@@ -111,6 +117,9 @@ private[doyen] object SharedMain {
   private val CopySuffix = ".redirected.jar"
 
   private val running = new ConcurrentHashMap[String, SharedMain]
+
+  /** The threads that ended runs have left, by their job. */
+  private val leftThreads = new ConcurrentHashMap[String, List[Thread]]
 
   /** The jar to load for each of the driver's copies: itself, or its rewritten form. */
   private val loaded = mutable.Map.empty[File, Copy]

@@ -15,7 +15,9 @@ def get_data_file(name: str) -> str:
     if program is None:
         raise OSError("data files can be read only by a job, on the host of its driver")
     command = [program, "data-file", "-"]
-    done = subprocess.run(command, input=name.encode("utf-8"), capture_output=True, check=False)
+    # An application's own variables may be secrets.
+    own = {key: value for key, value in os.environ.items() if key.startswith(("DOYEN_", "LD_"))}
+    done = subprocess.run(command, input=name.encode(), env=own, capture_output=True, check=False)
     if done.returncode != 0:
         raise OSError(done.stderr.decode("utf-8", "replace").strip())
     return os.fsdecode(done.stdout.rstrip(b"\n"))

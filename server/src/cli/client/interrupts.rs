@@ -11,17 +11,32 @@ pub(super) enum Interrupt {
 }
 
 /// Once it exists, these signals no longer end the process.
-pub(super) struct Interrupts([Signal; 2]);
+pub(super) struct Interrupts {
+    ctrl_c: Option<Signal>,
+    terminate: Signal,
+}
 
 impl Interrupts {
     pub(super) fn listen() -> Result<Self, Error> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| Error::Failed(format!("cannot handle signals: {error}")))
-        };
-        Ok(Self([
-            listen(SignalKind::interrupt())?,
-            listen(SignalKind::terminate())?,
-        ]))
+        Ok(Self {
+            ctrl_c: Some(listen(SignalKind::interrupt())?),
+            terminate: listen(SignalKind::terminate())?,
+        })
+    }
+
+    /// Leaves Ctrl-C ignored if it is, as a shell script has it for a command in the background.
+    pub(super) fn listen_unless_ignored() -> Result<Self, Error> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        let bit = 1 << (SignalKind::interrupt().as_raw_value() - 1);
+        if mask.is_none_or(|mask| mask & bit == 0) {
+            return Self::listen();
+        }
+        Ok(Self {
+            ctrl_c: None,
+            terminate: listen(SignalKind::terminate())?,
+        })
     }
 
     pub(super) async fn next(&mut self) {
@@ -35,10 +50,10 @@ impl Interrupts {
 
     /// The result of `work`, or the signal that comes first.
     pub(super) async fn until<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Interrupt> {
-        let [interrupt, terminate] = &mut self.0;
+        let Self { ctrl_c, terminate } = self;
         tokio::select! {
             biased;
-            _ = interrupt.recv() => Err(Interrupt::CtrlC),
+            Some(()) = async { ctrl_c.as_mut()?.recv().await } => Err(Interrupt::CtrlC),
             _ = terminate.recv() => Err(Interrupt::Terminate),
             done = work => Ok(done),
         }
@@ -60,4 +75,8 @@ impl Interrupts {
             std::process::exit(exit::INTERRUPTED.into());
         });
     }
+}
+
+fn listen(kind: SignalKind) -> Result<Signal, Error> {
+    signal(kind).map_err(|error| Error::Failed(format!("cannot handle signals: {error}")))
 }

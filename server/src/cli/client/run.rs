@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         tokio::select! {
             biased;
             ended = followed => ended,
-            Err(error) = kill(client, &id) => Err(error),
+            Err(error) = kill_patiently(client, &id) => Err(error),
         }
     };
     tokio::select! {
@@ -88,6 +88,16 @@ pub(super) async fn run(client: &Client, args: &RunArgs, grammar: &Command) -> R
         () = interrupts.next() => client.progress.note(&format!("job {id} may still run")),
     }
     Ok(exit::INTERRUPTED)
+}
+
+/// A grace period may outlast the retries. If no server answers, following the job fails too.
+async fn kill_patiently(client: &Client, id: &str) -> Result<(), Error> {
+    loop {
+        match kill(client, id).await {
+            Err(Error::Unavailable(_)) => tokio::time::sleep(POLL_INTERVAL).await,
+            other => return other,
+        }
+    }
 }
 
 pub(super) async fn kill(client: &Client, id: &str) -> Result<(), Error> {

@@ -2,7 +2,7 @@
 
 use super::world::{World, context, job};
 use crate::input::EffectReport;
-use crate::records::job::{JobError, JobRecord, JobState, Payload};
+use crate::records::job::{JobError, JobRecord, JobRefusal, JobState, Payload};
 use crate::records::restart::{RestartPolicy, RestartWhen};
 use std::time::Duration;
 
@@ -45,6 +45,20 @@ fn each_restart_waits_for_its_backoff_and_the_last_failure_ends_the_job() {
     fail(&mut world);
     let ended = world.done(1).unwrap();
     assert_eq!((ended.attempt(), ended.exit_code()), (Some(4), Some(7)));
+}
+
+#[test]
+fn a_restart_that_cannot_load_is_a_failed_attempt() {
+    let mut world = with_application(2);
+    fail(&mut world);
+    world.pass(Duration::from_secs(1));
+    let error = JobError::new("doyen.LoadingFailed", "HDFS is unavailable");
+    world.report(EffectReport::JobRefused {
+        job: job(1).id,
+        refusal: JobRefusal::LoadingFailed { error },
+    });
+    world.pass(Duration::from_secs(4));
+    assert_eq!(world.started().len(), 3);
 }
 
 #[test]

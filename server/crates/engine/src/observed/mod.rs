@@ -32,7 +32,7 @@ use files::{ChildOutput, ContextOutput, Source};
 use publisher::Publisher;
 use relay::Relay;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -77,6 +77,8 @@ struct Shared {
     jobs: watch::Sender<BTreeMap<JobId, Reports>>,
     /// Applications, until a kill or the engine's end makes their report urgent.
     unhurried: watch::Sender<BTreeSet<JobId>>,
+    /// The attempts of a supervised application take turns to write its log.
+    log_locks: Mutex<BTreeMap<JobId, Weak<tokio::sync::Mutex<()>>>>,
     /// Each task that ships a log holds a receiver.
     shippers: watch::Sender<()>,
 }
@@ -99,6 +101,7 @@ impl ObservedLauncher {
             has_spark: OnceLock::new(),
             jobs: watch::Sender::default(),
             unhurried: watch::Sender::default(),
+            log_locks: Mutex::default(),
             shippers: watch::Sender::default(),
             launcher,
             publication,
@@ -214,7 +217,11 @@ impl Shared {
             }
             let queue = self.launcher.view().expect_output(&job);
             let output = ApplicationOutput::new(queue, path, self.publication.log_bytes_max);
-            Some(self.spawn_shipper(name, |writer, over| output.ship(writer, over)))
+            let lock = self.log_lock(&job);
+            Some(self.spawn_shipper(name, |writer, over| async move {
+                let _turn = lock.lock().await;
+                output.ship(writer, over).await;
+            }))
         });
         let (this, (sender, mut received)) = (Arc::clone(self), mpsc::channel(REPORTS_MAX));
         (self.jobs).send_modify(|jobs| drop(jobs.insert(job.clone(), sender.clone())));
@@ -240,6 +247,14 @@ impl Shared {
             }
         });
         sender
+    }
+
+    fn log_lock(&self, job: &JobId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = held(&self.log_locks);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(job).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(job.clone(), Arc::downgrade(&lock));
+        lock
     }
 
     /// Returns true when the log is stored, or false when the report of the job's end can wait no longer.

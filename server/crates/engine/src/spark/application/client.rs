@@ -134,6 +134,7 @@ impl Submitter {
                 grace_ms: control.grace_ms(),
                 terminated: &terminated,
                 archives: &archives,
+                env: &launch.spec.env,
                 settings: &Properties::new(),
             };
             let spec = match self.child(base, files, &launch, &setup) {

@@ -274,6 +274,8 @@ pub(super) struct AgentSetup<'a> {
     pub(super) terminated: &'a Path,
     /// The URIs of archives on this host, to unpack before the application starts.
     pub(super) archives: &'a [String],
+    /// The application's variables, since Spark's scripts overwrite some, such as `COUNT`.
+    pub(super) env: &'a Properties,
     pub(super) settings: &'a Properties,
 }
 

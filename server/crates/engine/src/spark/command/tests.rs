@@ -227,6 +227,7 @@ fn the_start_of_a_jvm() {
         grace_ms: 8,
         terminated: Path::new("/terminated"),
         archives: &[],
+        env: &Properties::new(),
         proxies_ui: false,
         report: Path::new("/report"),
         warnings: &[],
@@ -235,7 +236,7 @@ fn the_start_of_a_jvm() {
     check(
         &agent,
         &json!({
-            "report": "/report", "warnings": [], "settings": {},
+            "report": "/report", "warnings": [], "settings": {}, "env": {},
             "is_python": true, "grace_ms": 8, "terminated": "/terminated", "archives": [],
         }),
     );
