@@ -5,11 +5,10 @@ use super::keeper::log::BoundedLog;
 use super::keeper::protocol::{Exit, Rung};
 use super::keeper_client::{ChildEvent, ChildHandle};
 use super::output::{Capture, JobLog};
-use super::paths::{DriverFolder, make_private, plain_name};
+use super::paths::{DriverFolder, make_private, plain_name, write_private};
 use doyen_auth::engine_user;
 use doyen_auth::engine_user::{Access, share};
 use doyen_core::records::job::{JobError, JobRecord, JobRefusal, Payload};
-use doyen_support::errors::named;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -212,19 +211,6 @@ fn share_folders(folder: &DriverFolder) -> io::Result<()> {
     writable
         .iter()
         .try_for_each(|path| share(path, Access::Create))
-}
-
-pub(super) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    use std::io::Write;
-    use std::os::unix::fs::OpenOptionsExt;
-    fs::File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)
-        .and_then(|mut file| file.write_all(bytes))
-        .map_err(|e| named(&e, "cannot write", path))
 }
 
 fn prune_logs(jobs: &Path) {

@@ -9,9 +9,8 @@
 
 use super::OutputQueue;
 use crate::held;
-use crate::job::write_private;
 use crate::keeper::log::{BoundedLog, pipes_beside};
-use crate::paths::{make_fifo, make_private};
+use crate::paths::{make_fifo, make_private, write_private};
 use doyen_auth::engine_user::{Access, share};
 use doyen_stores::logs::streams::{Loss, Stream};
 use serde::Deserialize;

@@ -269,7 +269,12 @@ impl SparkEngine {
             _ if class_path.packages.is_empty() => {
                 jvm_job::run(&self.host, &job.id, &task, files, control, running).await
             }
-            Some(python) => python.run(&job.id, &task, files, control, running).await,
+            Some(python) => {
+                let end_of = python::ended_silently;
+                python
+                    .run(&job.id, &task, files, control, running, end_of)
+                    .await
+            }
             None => JobEnd::Refused(JobRefusal::WrongType),
         }
     }

@@ -13,7 +13,6 @@ mod own;
 mod shared;
 
 pub(crate) use client::Submitter;
-pub(super) use outcome::of_script;
 pub(super) use own::OwnContext;
 
 use super::application_files::spec_of;

@@ -4,6 +4,7 @@ use crate::job::{JobEnd, JobFiles};
 use crate::keeper::log::newest_of;
 use crate::keeper::protocol::Exit;
 use crate::paths::tail_of;
+use crate::spark::python::ended_silently;
 use doyen_core::records::job::JobError;
 use doyen_support::text::cut;
 use serde::Deserialize;
@@ -45,10 +46,12 @@ pub(super) fn of_exit(exit: &Exit, files: &JobFiles) -> JobEnd {
 
 /// Of a script in a shared context. Its result file is missing after `os._exit` or a signal, and
 /// has another code if the interpreter's own exit has failed.
-pub(in crate::spark) fn of_script(exit: &Exit, files: &JobFiles) -> JobEnd {
+pub(super) fn of_script(exit: Exit, files: &JobFiles) -> JobEnd {
     match serde_json::from_str::<Outcome>(&tail_of(&files.result, RESULT_BYTES_MAX)) {
         Ok(outcome) if exit.code == Some(outcome.exit_code) => JobEnd::Returned,
-        _ => of_exit(exit, files),
+        // Neither is known if the fork server has died.
+        _ if exit.code.or(exit.signal).is_none() => ended_silently(exit),
+        _ => of_exit(&exit, files),
     }
 }
 

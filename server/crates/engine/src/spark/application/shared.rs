@@ -43,7 +43,12 @@ pub(super) async fn run(
         _ if !is_python => {
             jvm_job::run(&engine.host, &job.id, &task, files, control, running).await
         }
-        Some(python) => python.run(&job.id, &task, files, control, running).await,
+        Some(python) => {
+            let end_of = |exit| super::outcome::of_script(exit, files);
+            python
+                .run(&job.id, &task, files, control, running, end_of)
+                .await
+        }
         None => JobEnd::Refused(JobRefusal::WrongType),
     };
     if matches!(end, JobEnd::Killed(_)) || job.supervision().is_some() {

@@ -9,7 +9,6 @@ mod session;
 pub(super) use interpreter::Python;
 pub(super) use session::PythonSession;
 
-use super::application::of_script;
 use super::command::Command;
 use super::host::{Host, JobEvent, Ready};
 use super::installation::Installation;
@@ -75,7 +74,7 @@ impl PythonJobs {
         Ok(PythonSession::new(self.take().await?))
     }
 
-    /// One job, until it has reported its end or its process is gone.
+    /// One job, until it has reported its end or its process is gone, which `end_of` then judges.
     pub(super) async fn run(
         self: &Arc<Self>,
         job: &JobId,
@@ -83,6 +82,7 @@ impl PythonJobs {
         files: &JobFiles,
         control: JobControl,
         running: impl AsyncFnOnce(),
+        end_of: impl FnOnce(Exit) -> JobEnd,
     ) -> JobEnd {
         let started = async {
             let mut process = self.take().await?;
@@ -97,11 +97,6 @@ impl PythonJobs {
         if held(&self.spares).is_empty() {
             self.refill();
         }
-        let end_of = |exit: Exit| match task {
-            // Neither is known if the fork server has died.
-            Command::RunShared(_) if exit.code.or(exit.signal).is_some() => of_script(&exit, files),
-            _ => ended_silently(exit),
-        };
         let mut following = pin!(follow(JobChild { handle, control }, running, end_of));
         let end = tokio::select! {
             biased;
@@ -217,7 +212,7 @@ async fn follow(
     }
 }
 
-fn ended_silently(exit: Exit) -> JobEnd {
+pub(super) fn ended_silently(exit: Exit) -> JobEnd {
     let message = format!(
         "the job's Python process {} without a result",
         exit.in_words()
