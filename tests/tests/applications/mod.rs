@@ -183,7 +183,7 @@ async fn scripts_in_a_shared_context(site: &Site) {
     let mut application = json!({"file": file, "context": SHARED});
     let raised = run(api, &application).await.unwrap();
     raised.has(1, &["exit code 1: KeyError: 'k'", "Traceback"]);
-    application["conf"] = json!({"doyen.application.exact": true, "spark.executor.memory": "9g"});
+    application["conf"] = json!({"doyen.application.exact": "true", "spark.executor.memory": "9g"});
     let refusal = submit(api, &application).await.unwrap_err().to_string();
     let why = "exact is set, and the setting spark.executor.memory has no effect";
     assert!(refusal.contains(why), "{refusal}");

@@ -1,10 +1,11 @@
 //! Compares every way into a context with plain Spark. `compare.py` has the checks and their options.
 
+mod runs;
+
 use crate::connect::start_servers;
 use crate::jvm::libraries::fetch;
 use doyen_tests::cluster::Options;
 use doyen_tests::fixtures::stop_clean;
-use doyen_tests::hosts::Host;
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
@@ -86,54 +87,6 @@ async fn queries_share_the_connections_of_iceberg_but_not_its_cache() {
 async fn applications_see_what_they_see_under_spark_submit() {
     needs!(Heavy, Connect);
     compare(options(Need::Connect), &["submit"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree() {
-    needs!(Heavy, Connect);
-    compare(options(Need::Connect), &["runs"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_with_executors_and_delta() {
-    needs!(Heavy, Connect);
-    let (python, folder) = (Need::Connect.python(), tempfile::tempdir().unwrap());
-    let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
-    let standalone = standalone.unwrap();
-    let master = format!("--master={}", standalone.address());
-    let delta = delta_option();
-    let arguments = ["--short", &master, &delta, "runs"];
-    compare(options(Need::Connect), &arguments).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_on_spark_4_1() {
-    needs!(Connect4);
-    compare(options(Need::Connect4), &["--short", "runs"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_table_of_methods_holds() {
-    needs!(Heavy, Connect);
-    compare(options(Need::Connect), &["surface"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_wait_returns_after_a_cancellation() {
-    needs!(Heavy, Connect);
-    compare(options(Need::Connect), &["cancellations"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn methods_and_cancellations_hold_on_spark_4_1() {
-    needs!(Connect4);
-    compare(options(Need::Connect4), &["surface", "cancellations"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn methods_and_cancellations_hold_on_spark_4_3() {
-    needs!(Connect4_3);
-    compare(options(Need::Connect4_3), &["surface", "cancellations"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -49,6 +49,8 @@ pub(super) enum Part {
     Heavy,
     /// Heavy tests on Spark 3.5 in client mode
     HeavySpark,
+    /// Heavy tests of applications on Spark 3.5 in client mode
+    Applications,
     /// Heavy tests in cluster mode on Spark standalone
     ClusterMode,
     /// Cluster mode on YARN and Kubernetes
@@ -78,6 +80,8 @@ pub(super) enum Part {
     Spark4,
     /// Long comparisons with plain Spark, on each supported version
     PlainSpark,
+    /// Comparisons of whole runs, methods and cancellations with spark-submit
+    SparkSubmit,
     /// Rolling upgrades from release 0.1.0, and back
     #[value(name = "upgrade-0.1.0")]
     Upgrade0_1_0,
@@ -118,11 +122,13 @@ impl Part {
             (true, _) if needs(Need::Release0_3_0) => Self::Upgrade0_3_0,
             (true, _) if needs(Need::Release1b809747) => Self::Upgrade1b809747,
             (true, _) if needs(Need::Optimised) => Self::LargeSite,
+            (true, _) if is_in("plain_spark") && is_in("runs") => Self::SparkSubmit,
             (true, _) if is_in("plain_spark") => Self::PlainSpark,
             (true, _) if needs(Need::Spark4) => Self::Spark4,
             (true, _) if needs(Need::Kerberos) => Self::Kerberos,
             (true, _) if is_in("cluster_managers") => Self::ClusterManagers,
             (true, _) if is_in("cluster_mode") => Self::ClusterMode,
+            (true, true) if is_in("applications") => Self::Applications,
             (true, true) => Self::HeavySpark,
             (true, false) => Self::Heavy,
         }
@@ -153,6 +159,8 @@ impl Part {
             | Self::LargeSite
             | Self::Spark4
             | Self::PlainSpark
+            | Self::SparkSubmit
+            | Self::Applications
             | Self::Upgrade0_1_0
             | Self::Upgrade0_2_0
             | Self::Upgrade0_3_0

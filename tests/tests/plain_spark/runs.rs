@@ -1,0 +1,54 @@
+//! Compares applications in a shared context with the same under `spark-submit`.
+
+use super::{compare, delta_option, options};
+use doyen_tests::hosts::Host;
+use doyen_tests::needs::Need;
+use doyen_tests::services::spark;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["runs"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree_with_executors_and_delta() {
+    needs!(Heavy, Connect);
+    let (python, folder) = (Need::Connect.python(), tempfile::tempdir().unwrap());
+    let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
+    let standalone = standalone.unwrap();
+    let master = format!("--master={}", standalone.address());
+    let delta = delta_option();
+    let arguments = ["--short", &master, &delta, "runs"];
+    compare(options(Need::Connect), &arguments).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whole_runs_agree_on_spark_4_1() {
+    needs!(Connect4);
+    compare(options(Need::Connect4), &["--short", "runs"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_table_of_methods_holds() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["surface"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_wait_returns_after_a_cancellation() {
+    needs!(Heavy, Connect);
+    compare(options(Need::Connect), &["cancellations"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn methods_and_cancellations_hold_on_spark_4_1() {
+    needs!(Connect4);
+    compare(options(Need::Connect4), &["surface", "cancellations"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn methods_and_cancellations_hold_on_spark_4_3() {
+    needs!(Connect4_3);
+    compare(options(Need::Connect4_3), &["surface", "cancellations"]).await;
+}
