@@ -29,6 +29,9 @@ def check(doyen: Doyen) -> None:
     def main_with_hook(folder: str) -> str:
         return main(folder, "hook")
 
+    def main_that_catches(folder: str) -> str:
+        return main(folder, "swallow")
+
     def job(folder: str) -> str:
         return client.submit("waits", "waits.Job", {"input": folder}, context=CONTEXT)
 
@@ -54,7 +57,7 @@ def check(doyen: Doyen) -> None:
     def becomes(path: str, field: str, value: str) -> None:
         until(f"{path} is {value}", lambda: json.loads(doyen.call(path))[field] == value)
 
-    for door in (script, main, main_with_hook, job):
+    for door in (script, main, main_with_hook, main_that_catches, job):
         path = f"/jobs/{waiting(door)}"
         doyen.call(path, method="DELETE")
         becomes(path, "status", "KILLED")

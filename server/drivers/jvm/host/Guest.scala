@@ -194,6 +194,9 @@ final class Guest private[host] (
         "a job has changed the JVM's default time zone or locale, which all jobs share: set " +
           s"spark.sql.session.timeZone instead, or ${RunScope.Remedy}")
     }
+    for (own <- folder; name <- own.changedForBoth) {
+      record(s"$name has changed while this run shared it with another: give each run a file of its own")
+    }
     for (own <- folder; name <- own.conflicts) {
       // The run itself has done what it does under spark-submit.
       job.warn(

@@ -8,7 +8,7 @@ import scala.collection.JavaConverters._
 import scala.util.Try
 
 import org.apache.commons.io.IOUtils
-import org.apache.xbean.asm9.{ClassReader, ClassVisitor, ClassWriter, Handle}
+import org.apache.xbean.asm9.{ClassReader, ClassVisitor, ClassWriter, Handle, Label}
 import org.apache.xbean.asm9.{MethodVisitor, Opcodes, Type}
 
 /**
@@ -30,6 +30,11 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
   private val Query = "org/apache/spark/sql/(?:streaming|classic)/StreamingQuery(?:Manager)?".r
   private val Streaming = "org/apache/spark/streaming/(?:api/java/Java)?StreamingContext".r
   private val FileClass = "java/io/(?:File|FileInputStream|FileReader)".r
+  private val Cancellations = Set(
+    "java/lang/Exception",
+    "java/lang/InterruptedException",
+    "org/apache/spark/SparkException",
+    "org/apache/spark/sql/streaming/StreamingQueryException")
   private val Hook = "Ljava/lang/Thread;"
   private val Conf = "Lorg/apache/spark/SparkConf;"
   private val Text = "Ljava/lang/String;"
@@ -41,6 +46,8 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
     "org/apache/spark/",
     "ShutdownHook",
     "getenv",
+    "InterruptedException",
+    "sleep",
     "ConfigFactory",
     "scala/sys/package",
     "scala/io/Source",
@@ -119,6 +126,32 @@ private[doyen] final class Redirection(sharesSpark: Boolean) {
   /** Each replacement leaves the stack as the call did, so the method's frames stay valid. */
   private final class Calls(next: MethodVisitor, parent: String) extends MethodVisitor(ASM9, next) {
     var isChanged = false
+
+    /** Those that can catch what a kill makes a wait throw. */
+    private var handlers = Set.empty[Label]
+    private var isAtHandler = false
+
+    override def visitTryCatchBlock(start: Label, end: Label, handler: Label, kind: String): Unit = {
+      if (sharesSpark && Cancellations(kind)) handlers += handler
+      next.visitTryCatchBlock(start, end, handler, kind)
+    }
+
+    override def visitLabel(label: Label): Unit = {
+      isAtHandler = handlers(label)
+      next.visitLabel(label)
+    }
+
+    /** Each handler has a frame, which comes just before its first instruction. */
+    override def visitFrame(
+        kind: Int,
+        localCount: Int,
+        locals: Array[AnyRef],
+        stackCount: Int,
+        stack: Array[AnyRef]): Unit = {
+      next.visitFrame(kind, localCount, locals, stackCount, stack)
+      if (isAtHandler) call("caught", "()V")
+      isAtHandler = false
+    }
 
     override def visitMethodInsn(
         opcode: Int,

@@ -123,6 +123,8 @@ object Redirects {
     application.foreach(_.checkMain())
   }
 
+  def caught(): Unit = application.foreach(_.unwindIfKilled())
+
   def beforeStop(query: AnyRef): Unit =
     if (application.exists(_.stopsForKill())) Streams.failOwn(query.asInstanceOf[StreamingQuery])
 

@@ -16,7 +16,9 @@ private[doyen] object RunSettings {
   /** Families of settings that are read once for a context, and not declared one by one. */
   private val OfContext = ("spark\\.(master|remote|jars|files|hive|driver|executor|executorEnv|" +
     "hadoop|task|yarn|kubernetes|submit|ui|local|metrics|ssl|connect|" +
-    "delta\\.logStore|kafka\\.clusters)(\\..*)?|" +
+    "default\\.parallelism|logConf|logging\\.exceptionPrintInterval|port\\.maxRetries|repl|" +
+    "resultGetter|shuffle|stage\\.maxConsecutiveAttempts|starvation|streaming\\.blockQueueSize|" +
+    "streaming\\.receiver(RestartDelay)?|delta\\.logStore|kafka\\.clusters)(\\..*)?|" +
     "(doyen|python|hadoop|launcher|passthrough|avro\\.schema)\\..*|" +
     "num-cpu-cores|mem(ory)?-per-node|cp|dependent-jar-uris|context-factory").r.pattern
 

@@ -14,6 +14,7 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
   private val thread = Thread.currentThread
   private val exitCode = new AtomicReference[Option[Int]](None)
   @volatile private var isTerminated = false
+  @volatile private var isHalted = false
   @volatile private var hasStoppedStream = false
 
   private val copies = task.messages("jars").map { jar =>
@@ -59,6 +60,13 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
     isTerminated = true
     val graceMs = task.number("grace_ms")
     if (!hooks.runWithin(graceMs)) job.warn(Termination.tooSlow(graceMs))
+    isHalted = true
+  }
+
+  /** A JVM would have halted by now, so `main` must not catch the end of its wait and go on. */
+  def unwindIfKilled(): Unit = {
+    val isKilled = (isHalted || hasStoppedStream) && (Thread.currentThread eq thread)
+    if (isKilled && guest.isOwnCode(RunProperties.caller)) Redirects.exit(SharedMain.KilledCode)
   }
 
   /** The calling thread stops a stream. Returns whether for a kill of which `main` knows nothing. */
@@ -113,6 +121,7 @@ private[doyen] final class SharedMain(shared: Shared, job: Job, task: Message) {
 }
 
 private[doyen] object SharedMain {
+  private val KilledCode = 143
   private val ShownMax = 5
   private val CopySuffix = ".redirected.jar"
 

@@ -25,6 +25,12 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
   /** Has `borrowed`, for the next JVM if this one dies. */
   private val journal = path.resolveSibling(s"$job.borrowed")
 
+  /** The borrowed files whose names are in the script's text, with when they were last changed. */
+  private val mentioned = mutable.Map.empty[String, Long]
+
+  /** Those of them that another script has mentioned while this one ran. */
+  private val contested = mutable.Set.empty[String]
+
   override def toString: String = path.toString
 
   /** @param files the script's own, by their names */
@@ -41,6 +47,23 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
   def borrow(name: String): Unit = WorkingFolder.synchronized {
     link(name)
     save()
+  }
+
+  def mention(name: String): Unit = WorkingFolder.synchronized {
+    val file = path.resolve(name).toFile
+    if (borrowed.contains(name) && file.isFile) {
+      mentioned(name) = file.lastModified
+      val users = Guests.all.flatMap(_.folder).filter(_.mentioned.contains(name))
+      if (users.size > 1) users.foreach(_.contested += name)
+    }
+  }
+
+  /** The files that two scripts have used at once, and that one has changed in place. */
+  private[host] def changedForBoth: List[String] = WorkingFolder.synchronized {
+    contested.toList.sorted.filter { name =>
+      val own = path.resolve(name)
+      identity(own) == borrowed.get(name) && own.toFile.lastModified != mentioned(name)
+    }
   }
 
   private def link(name: String): Unit = {

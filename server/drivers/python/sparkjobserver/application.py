@@ -16,13 +16,13 @@ import types
 from importlib.machinery import SourceFileLoader
 from typing import Any, Mapping
 
-from sparkjobserver import errors, working_folder
+from sparkjobserver import errors, java_calls, working_folder
 
 
 def run(task: Mapping[str, Any], guest: Any, temporary: str) -> int:
     """Returns the code with which Python must now exit. ``guest`` is the JVM's ``Guest``."""
     script = _place(task, guest.rootDirectory(), temporary)
-    os.environ.update(task.get("env", {}))
+    os.environ.update(task["env"])
     time.tzset()
     tempfile.tempdir = None
     sys.argv = [script, *task["args"]]
@@ -66,6 +66,7 @@ def _execute(script: str, task: Mapping[str, Any], guest: Any) -> tuple[int, dic
     try:
         code = compile(loader.get_data(script), script, "exec", dont_inherit=True)
         working_folder.enter(task, guest, code)
+        java_calls.install(task["env"])
         exec(code, vars(main))
     except SystemExit as exit:
         if exit.code is None or isinstance(exit.code, int):

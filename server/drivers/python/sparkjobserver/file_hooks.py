@@ -7,9 +7,12 @@ import os
 import pathlib
 import sys
 import threading
+from stat import S_ISLNK
 from typing import Any, Callable, Iterator
 
 MOVES = ("os.rename", "os.rmdir", "shutil.move", "shutil.rmtree")
+# In place of the event, for a change inside a folder.
+WRITES_BELOW = "writes below"
 
 _state = threading.local()
 
@@ -41,10 +44,12 @@ def watch(
                     on_missing(name)
             elif name and not slash:
                 before(name, event, arguments)
+            elif name and (event in ("os.mkdir", *MOVES) or _writes(event, arguments)):
+                before(name, WRITES_BELOW, arguments)
         finally:
             _state.is_busy = False
 
-    events = {"open", "stat", "os.mkdir", "os.listdir", "os.scandir", *MOVES}
+    events = {"open", "stat", "lstat", "os.mkdir", "os.listdir", "os.scandir", *MOVES}
     sys.addaudithook(audit)
     plain = os.stat
 
@@ -57,7 +62,19 @@ def watch(
         audit("stat", (path,))
         return plain(path, **options)
 
+    def lstat(path: Any, *, dir_fd: int | None = None) -> os.stat_result:
+        found = plain(path, dir_fd=dir_fd, follow_symlinks=False)
+        if dir_fd is not None or not S_ISLNK(found.st_mode):
+            return found
+        audit("lstat", (path,))
+        return plain(path, follow_symlinks=False)
+
     _replace(stat)
+    _replace(lstat)
+
+
+def _writes(event: str, arguments: tuple[Any, ...]) -> bool:
+    return event == "open" and bool(arguments[2] & (os.O_WRONLY | os.O_RDWR))
 
 
 def hide(is_hidden: Callable[[str], bool]) -> None:

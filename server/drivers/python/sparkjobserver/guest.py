@@ -47,7 +47,7 @@ def share_spark(
         sys.path[:] = [path for path in sys.path if path not in again]
         context._python_includes.append(run_files.relative(root))
         # The workers of a local master inherit the driver's environment.
-        inherited = task.get("env", {}) if shipping.is_local(context) else {}
+        inherited = task["env"] if shipping.is_local(context) else {}
         context.environment = {**inherited, **context.environment, **_of_workers(guest, task)}
         shipping.ship(class_path, copies, context, attachment.entry)
         shipping.customize_workers(copies, context)

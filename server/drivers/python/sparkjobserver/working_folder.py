@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posix
 import re
 import sys
 import threading
@@ -26,12 +27,14 @@ def enter(task: Mapping[str, Any], guest: Any, script: types.CodeType) -> None:
     os.chdir(folder.toString())
     os.environ["PWD"] = os.getcwd()
     own = _Folder(task["work"], guest, folder)
-    # Spark and native code pass no hook, so a shipped file that the script names is prepared.
-    if not task["files"] and not task["archives"]:
-        names = set(os.listdir(task["work"]))
-        for name, slash, _ in _paths([*_constants(script), *task["args"], *task["conf"].values()]):
-            if name in names and (slash or "." in name):
+    # Spark and native code pass no hook, so what the script names is prepared.
+    names = set(os.listdir(task["work"]))
+    for name, slash, _ in _paths([*_constants(script), *task["args"], *task["conf"].values()]):
+        if name in names:
+            folder.mention(name)
+            if (slash or "." in name) and not task["files"] and not task["archives"]:
                 own.borrow(name)
+    sys.addaudithook(own.before_lock)
     sys.addaudithook(own.before_command)
     file_hooks.hide(own.is_hidden)
     file_hooks.watch(own.borrow, own.before)
@@ -71,14 +74,21 @@ class _Folder:
         own = os.path.join(self._own, name)
         is_lent = os.path.islink(own) and os.path.isdir(own) and self._has_gateway()
         if is_lent and not self._call(self._folder.take, name):
-            how = f"another job holds the folder {name}, so this run cannot delete or move it"
-            self._call(self._guest.differs, f"{how}: use an absolute path")
+            how = f"another job works in the folder {name}, so this run has only a link to it"
+            self._call(self._guest.differs, f"{how}: give each run a folder of its own")
 
     def before_command(self, event: str, arguments: tuple[Any, ...]) -> None:
         """A child process may delete, move or pack the folders that its command names."""
         if event in ("os.system", "subprocess.Popen"):
             for name in self._seen & {name for name, _, _ in _paths([repr(arguments[:2])])}:
                 self.take(name)
+
+    def before_lock(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event in ("fcntl.flock", "fcntl.lockf") and self._has_gateway():
+            folder, name = os.path.split(os.readlink(f"/proc/self/fd/{arguments[0]}"))
+            if folder == self._own and os.fstat(arguments[0]).st_nlink == 1:
+                how = f"a lock on {name} keeps no other run out, since the file is this run's own"
+                self._call(self._guest.differs, f"{how}: use an absolute path")
 
     def share(self, path: str, creates: bool) -> str:
         """The same place in the context's working folder, if Spark would find it in this one."""
@@ -97,7 +107,8 @@ class _Folder:
         own = os.path.join(self._own, name)
         self._seen.add(name)
         self._hidden.pop(name, None)
-        if event in file_hooks.MOVES:
+        # Code that packs, walks or resolves a folder would treat a link differently.
+        if event in (*file_hooks.MOVES, file_hooks.WRITES_BELOW, "lstat"):
             self.take(name)
         elif event == "open" and arguments[2] & os.O_TRUNC and self._is_shared(own):
             # New content must not reach the runs that have the same file.
@@ -105,7 +116,7 @@ class _Folder:
 
     def _version(self, name: str) -> tuple[int, int] | None:
         try:
-            found = os.lstat(os.path.realpath(os.path.join(self._own, name)))
+            found = posix.stat(os.path.join(self._own, name))
         except OSError:  # Its link leads nowhere.
             return None
         return found.st_ino, found.st_mtime_ns

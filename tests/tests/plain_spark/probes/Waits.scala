@@ -39,7 +39,10 @@ object Waits {
       streaming.stop(stopSparkContext = false)
     }
     mark("waiting")
-    while (query.isActive) Thread.sleep(20)
+    def poll(): Unit = while (query.isActive) Thread.sleep(20)
+    if (!arguments.contains("swallow")) poll()
+    else try poll()
+    catch { case _: InterruptedException => }
     mark("returned-from-polling")
   }
 }

@@ -4,6 +4,7 @@ import importlib
 import os
 import shutil
 import sys
+import tarfile
 import threading
 import time
 from pathlib import Path
@@ -110,8 +111,15 @@ def streams(spark: Any) -> None:
 
 def leftovers(spark: Any) -> None:
     spark.sql(f"select '{WORD}'").write.mode("overwrite").text("replaced")
-    shutil.rmtree("scratch".upper(), ignore_errors=True)
-    os.mkdir("scratch".upper())
+    shutil.rmtree(Path("scratch").resolve(), ignore_errors=True)
+    os.mkdir("scratch")
+    os.makedirs("model", exist_ok=True)
+    Path("model", WORD).touch()
+    with tarfile.open("model.tar", "w") as archive:
+        archive.add("model")
+        see("packed", archive.getnames())
+    Path("for-java").write_text(WORD)
+    see("Java reads", spark._jvm.java.io.FileReader("for-java").read())
     with open("history", "a") as history:
         history.write(WORD)
     see("left", spark.read.text(["replaced", "history"]).sort("value").collect())

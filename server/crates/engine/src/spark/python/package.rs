@@ -28,6 +28,7 @@ const FILES: &[(&str, &str)] = files![
     "file_hooks.py",
     "forkserver.py",
     "guest.py",
+    "java_calls.py",
     "job.py",
     "named.py",
     "packages.py",
