@@ -195,7 +195,7 @@ final class Guest private[host] (
           s"spark.sql.session.timeZone instead, or ${RunScope.Remedy}")
     }
     for (own <- folder; name <- own.changedForBoth) {
-      record(s"$name has changed while this run shared it with another: give each run a file of its own")
+      record(s"$name has changed while this run shared it with another: give each run its own")
     }
     for (own <- folder; name <- own.conflicts) {
       // The run itself has done what it does under spark-submit.

@@ -31,6 +31,9 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
   /** Those of them that another script has mentioned while this one ran. */
   private val contested = mutable.Set.empty[String]
 
+  /** The folders that it has taken, and that another script has wanted too. */
+  private val entered = mutable.Set.empty[String]
+
   override def toString: String = path.toString
 
   /** @param files the script's own, by their names */
@@ -58,9 +61,9 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
     }
   }
 
-  /** The files that two scripts have used at once, and that one has changed in place. */
+  /** What two scripts have used at once, while one of them changed it. */
   private[host] def changedForBoth: List[String] = WorkingFolder.synchronized {
-    contested.toList.sorted.filter { name =>
+    entered.toList.sorted ++ contested.toList.sorted.filter { name =>
       val own = path.resolve(name)
       identity(own) == borrowed.get(name) && own.toFile.lastModified != mentioned(name)
     }
@@ -90,7 +93,10 @@ final class WorkingFolder private[host] (shared: Path, job: String) {
       borrowed -= name
       save()
     }
-    !Folders.targetOf(own).contains(source)
+    val isLink = Folders.targetOf(own).contains(source)
+    val holders = Guests.all.flatMap(_.folder).filter(isLink && _.isTaken(name))
+    holders.foreach(_.entered += name)
+    holders.isEmpty
   }
 
   /** Makes the name lead to one folder in both places. False if it does not. */
