@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::unix::pipe::{OpenOptions, Receiver};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -29,6 +29,9 @@ const SITE_ARCHIVE: &str = "site.zip";
 /// An unfinished line waits within these limits, so that the other stream does not split it.
 const LINE_TIMEOUT: Duration = Duration::from_millis(200);
 const LINE_BYTES_MAX: usize = 64 * 1024;
+/// How long standard error waits for earlier standard output, which may be an unfinished line.
+const ORDER_TIMEOUT: Duration = Duration::from_millis(500);
+const ORDER_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Reads the pipes until it is dropped, and then what is left in them.
 pub(crate) struct Capture {
@@ -86,9 +89,10 @@ impl Capture {
                 unfinished: Mutex::new((Vec::new(), Instant::now())),
                 sink: Arc::clone(&capture.sink),
             });
+            let stdout = capture.pipes.first().cloned();
             capture.pipes.push(Arc::clone(&pipe));
             capture.readers.spawn(async move {
-                let Err(error) = pipe.follow().await;
+                let Err(error) = pipe.follow(stdout.as_deref()).await;
                 pipe.sink.fail(&error);
             });
         }
@@ -130,12 +134,16 @@ impl Drop for Capture {
 }
 
 impl Pipe {
-    async fn follow(&self) -> io::Result<std::convert::Infallible> {
+    /// What waits in `ahead` is logged first.
+    async fn follow(&self, ahead: Option<&Self>) -> io::Result<std::convert::Infallible> {
         loop {
             if held(&self.unfinished).0.is_empty() {
                 self.receiver.readable().await?;
             } else if let Ok(ready) = timeout(LINE_TIMEOUT, self.receiver.readable()).await {
                 ready?;
+            }
+            if let Some(ahead) = ahead {
+                ahead.emptied().await?;
             }
             if self.stream.is_some() {
                 self.sink.queue.room().await;
@@ -144,6 +152,18 @@ impl Pipe {
             let _ = (self.receiver).try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
             self.read(LINE_TIMEOUT)?;
         }
+    }
+
+    /// Returns when all that was written is logged, or after [`ORDER_TIMEOUT`].
+    async fn emptied(&self) -> io::Result<()> {
+        let start = Instant::now();
+        while start.elapsed() < ORDER_TIMEOUT
+            && (rustix::io::ioctl_fionread(&self.receiver)? > 0
+                || !held(&self.unfinished).0.is_empty())
+        {
+            sleep(ORDER_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Takes all that the pipe holds. An unfinished line stays until it has waited for `patience`.
