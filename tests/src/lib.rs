@@ -1,6 +1,10 @@
 //! Whole-program tests on real parts, and what they share with the demo and the benches:
 //! clusters of real `doyen` processes on loopback, calls over HTTP, faults, and what is left over.
 
+// `needs` names this crate, also in its own tests.
+#[cfg(test)]
+extern crate self as doyen_tests;
+
 pub mod api;
 pub mod application_control;
 pub mod applications;
@@ -26,6 +30,8 @@ pub mod services;
 pub mod site;
 pub mod wait;
 pub mod wheel;
+
+pub use doyen_test_macros::needs;
 
 /// The text that every harness failure is told with.
 pub type Outcome<T> = std::io::Result<T>;

@@ -1,8 +1,8 @@
 //! What a test needs beside Rust, Python 3 and the `doyen` program.
 //!
-//! A test states it once, in its first line: `needs!(Spark, Postgres);`. `cargo xtask ci` and
-//! `cargo xtask test` read that line to provide the prerequisites, or to leave the test out and
-//! count it as skipped. When the test runs, the same line fails it if something is missing.
+//! A test states it once, above `#[test]`: `#[needs(Spark, Postgres)]`. A plain `cargo test` shows such
+//! a test as ignored. `cargo xtask` reads the attribute to provide the prerequisites, or to leave the
+//! test out and count it as skipped. A test that is run without them fails.
 
 use crate::hosts::Network;
 use crate::program::Release;
@@ -11,14 +11,6 @@ use crate::services::{conda, debian, java, java_program, kerberos, kubernetes, m
 use crate::{Outcome, browser, trouble};
 use std::path::PathBuf;
 use std::process::Command;
-
-/// States the [`Need`]s of a test, and panics with the remedy if one is missing.
-#[macro_export]
-macro_rules! needs {
-    ($($need:ident),+ $(,)?) => {
-        $($crate::needs::Need::$need.require();)+
-    };
-}
 
 /// Defines the enum and the list of its variants together.
 macro_rules! define {
@@ -204,7 +196,7 @@ impl Need {
         }
     }
 
-    /// What [`needs!`](crate::needs!) calls.
+    /// What `#[needs]` calls.
     ///
     /// # Panics
     /// The machine lacks it.

@@ -170,9 +170,9 @@ async fn migrate_through(stores: &[String]) {
     stop_clean(site, &[CONTEXT]).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_to_postgres_with_its_binaries_and_back() {
-    needs!(Postgres);
     let server = Postgres::start().await.unwrap();
     let url = server.url(server.port);
     let settings =
@@ -180,9 +180,9 @@ async fn a_site_moves_to_postgres_with_its_binaries_and_back() {
     migrate_through(&[settings]).await;
 }
 
+#[needs(Heavy, Java, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_to_zookeeper_and_s3_and_back() {
-    needs!(Heavy, Java, Minio);
     let options = zookeeper::Options {
         servers: 1,
         ..Default::default()

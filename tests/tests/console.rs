@@ -138,9 +138,9 @@ impl Visitor {
     }
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_is_uploaded_run_and_followed_with_hostile_names_on_every_page() {
-    needs!(Browser);
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let (api, folder) = (&visitor.api, visitor.folder.path());
@@ -235,9 +235,9 @@ async fn long_job() -> (Cluster, String) {
     (cluster, format!("/console/jobs/{}", job.unwrap()))
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_streams() {
-    needs!(Browser);
     let (cluster, job_page) = long_job().await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = cluster.api(0);
@@ -281,9 +281,9 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
     stop_clean(cluster, &["etl"]).await;
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_pages_report_a_dead_driver_a_dead_server_and_their_own_outage() {
-    needs!(Browser);
     let mut cluster = cluster(2).await;
     let holder = cluster.holder().await.unwrap();
     let (other, dead) = (1 - holder, cluster.server(holder).address());
@@ -357,9 +357,9 @@ class Waits(SparkJob):
         return context.sparkContext.parallelize([0, 0, 3600], 3).foreach(lambda n: time.sleep(n))
 "#;
 
+#[needs(Heavy, Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_the_spark_ui() {
-    needs!(Heavy, Spark, Browser);
     let mut options = Options::new(find_doyen(), 1);
     options.extra = "spark.context-settings.context-init-timeout = 300s".to_owned();
     options.python = Some(Need::Spark.python());
@@ -391,9 +391,9 @@ async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_th
     stop_clean(cluster, &["etl"]).await;
 }
 
+#[needs(Heavy, Browser, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_is_run_paged_and_downloaded() {
-    needs!(Heavy, Browser, Spark);
     let cluster = cluster_with(1, "spark.context-settings.context-init-timeout = 300s").await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let created = fixtures::create_spark_context(&visitor.api, "etl", &[], SOON * 3);
@@ -426,9 +426,9 @@ async fn a_query_is_run_paged_and_downloaded() {
     stop_clean(cluster, &["etl"]).await;
 }
 
+#[needs(Heavy, Browser, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_shows_its_sessions_and_their_statements() {
-    needs!(Heavy, Browser, Spark);
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let created = fixtures::create_spark_context(&api, "sales", &[], SOON);

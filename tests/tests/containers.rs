@@ -56,9 +56,9 @@ fn the_images_variable_is_checked_with_the_configuration() {
     }
 }
 
+#[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_free_lock_of_an_earlier_attempt_does_not_prove_the_death_of_a_driver_next_door() {
-    needs!(Java, Hosts, Containers);
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(holder);
@@ -85,9 +85,9 @@ async fn the_free_lock_of_an_earlier_attempt_does_not_prove_the_death_of_a_drive
     api.wait_attempt(ORDERS, "RUNNING", 2, SOON).await.unwrap();
 }
 
+#[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_container_records_the_end_of_its_drivers_and_they_restart_elsewhere() {
-    needs!(Java, Hosts, Containers);
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(1 - holder);
@@ -105,9 +105,9 @@ async fn a_stopped_container_records_the_end_of_its_drivers_and_they_restart_els
     ended.unwrap();
 }
 
+#[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_volume_of_a_killed_container_proves_that_its_drivers_are_gone() {
-    needs!(Java, Hosts, Containers);
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(1 - holder);

@@ -26,9 +26,9 @@ use std::time::{Duration, Instant};
 /// The interval of each of three kinds of requests: 60 a second, so the test runs alone.
 const EVERY: Duration = Duration::from_millis(50);
 
+#[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn behind_haproxy_nobody_notices_that_the_oldest_server_is_killed() {
-    needs!(HaProxy);
     let slots = "spark.jobserver.max-jobs-per-context = 500";
     let mut cluster = cluster_with(3, slots).await;
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
@@ -89,9 +89,9 @@ fn dying(posts: &Arc<AtomicUsize>) -> SocketAddr {
     address
 }
 
+#[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn haproxy_repeats_a_post_only_if_it_has_a_key() {
-    needs!(HaProxy);
     let posts = Arc::default();
     let servers = [dying(&posts), dying(&posts)];
     let folder = tempfile::tempdir().unwrap();
@@ -161,9 +161,9 @@ async fn server_driver_and_store_survive_sighup() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
-    needs!(Monit);
     let mut cluster = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
     fs::create_dir(cluster.path().join("conf.d")).unwrap();
     let server = cluster.server(0);
@@ -206,9 +206,9 @@ async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
     assert_eq!(cluster.stop_all().await.unwrap(), []);
 }
 
+#[needs(Systemd)]
 #[test]
 fn systemd_finds_nothing_wrong_with_the_unit() {
-    needs!(Systemd);
     let unit = fs::read_to_string(root().join("docs/deploy/doyen@.service")).unwrap();
     let program = "/usr/local/bin/doyen";
     assert!(unit.contains(program), "{unit}");

@@ -117,9 +117,9 @@ fn only_a_setting_without_effect_is_to_be_removed() {
     }
 }
 
+#[needs(Spark)]
 #[test]
 fn spark_java_and_python_are_found() {
-    needs!(Spark);
     let (site, python) = (site(2), Need::Spark.python());
     let python = python.display();
     let python = format!("spark.context-settings.python.executable=\"{python}\"");
@@ -270,9 +270,9 @@ fn what_keeps_a_server_from_working_fails_with_its_evidence() {
         .has("python", "warn", "cannot run /no/python");
 }
 
+#[needs(Root)]
 #[test]
 fn a_store_of_another_user_is_reported() {
-    needs!(Root);
     let site = site(1);
     let store = site.data_dir().join("store");
     fs::create_dir_all(&store).unwrap();
@@ -325,9 +325,9 @@ fn it_ends_whatever_hangs() {
     Report::of_file(&pipe, &["--timeout=1"], &[]).has("config", "fail", "");
 }
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn postgresql_is_checked_without_creating_tables() {
-    needs!(Postgres);
     let (site, mut server) = (site(1), Postgres::start().await.unwrap());
     let url = format!("doyen.postgres.url=\"{}\"", server.url(server.port));
     let settings = ["doyen.store=postgres", "doyen.binary-store=postgres", &url];
@@ -341,9 +341,9 @@ async fn postgresql_is_checked_without_creating_tables() {
     Report::of(&site, &[], &settings).has("store", "fail", "PostgreSQL at");
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn zookeeper_is_checked_without_creating_nodes() {
-    needs!(Java);
     let server = ZooKeeper::start(zookeeper::Options::default(), &mut |_| ()).await;
     let (site, server) = (site(1), server.unwrap());
     let report = |servers: &str| {
@@ -359,9 +359,9 @@ async fn zookeeper_is_checked_without_creating_nodes() {
     report(&closed).has("store", "fail", "no ZooKeeper server");
 }
 
+#[needs(Minio)]
 #[tokio::test]
 async fn a_bucket_is_listed() {
-    needs!(Minio);
     let (site, server) = (site(1), Minio::start().await.unwrap());
     let endpoint = format!("doyen.s3.endpoint=\"http://{}\"", server.address);
     let keys = server.credentials_file();

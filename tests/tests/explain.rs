@@ -42,9 +42,9 @@ async fn text(browser: &Browser, selector: &str) -> String {
     found.as_str().unwrap().to_owned()
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_is_read_filtered_zoomed_and_followed_to_a_cause_without_a_network() {
-    needs!(Browser);
     let folder = tempfile::tempdir().unwrap();
     let picture = picture();
     let file = folder.path().join("page.html");
@@ -180,9 +180,9 @@ async fn causes_are_followed(browser: &Browser) {
     assert_eq!(browser.eval("doyen.selected()").await.unwrap(), json!(null));
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browser_that_is_not_closed_ends_when_its_test_does() {
-    needs!(Browser);
     let folder = tempfile::tempdir().unwrap();
     let browser = Browser::start(folder.path()).await.unwrap();
     let pid = browser.pid().expect("chromedriver tells the browser's pid");

@@ -16,9 +16,9 @@ use doyen_runtime::store::conformance::check_binaries;
 use std::sync::Arc;
 use support::{servers, store};
 
+#[needs(Java)]
 #[tokio::test]
 async fn it_keeps_what_a_store_of_binaries_promises() {
-    needs!(Java);
     let servers = servers(2, false).await;
     check_binaries(|| Arc::new(store(&servers, "/promises"))).await;
 }

@@ -102,15 +102,15 @@ async fn results_outgrow_zookeeper(jobs: usize, budget_mib: u64, heap_mib: Optio
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_beyond_the_budget_move_to_the_binary_store() {
-    needs!(Java);
     results_outgrow_zookeeper(80, 1, None).await;
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_survives_more_results_than_its_heap_holds() {
-    needs!(Heavy, Java);
     results_outgrow_zookeeper(3_000, 16, Some(80)).await;
 }
 
@@ -206,9 +206,9 @@ async fn a_job_says_why_its_result_is_not_stored_and_finishes_once_it_is() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_snapshot_in_postgresql_is_reported_with_its_process() {
-    needs!(Postgres);
     let store = Postgres::start().await.unwrap();
     let url = store.url(store.port);
     let (dump, socket) = tokio_postgres::connect(&url, tokio_postgres::NoTls)

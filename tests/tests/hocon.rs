@@ -96,9 +96,9 @@ fn verdict(ours: &Answer, theirs: &Answer, has_substitutions: bool) -> Option<&'
     }
 }
 
+#[needs(Jdk)]
 #[test]
 fn generated_documents_and_slips_in_them_mean_the_same() {
-    needs!(Jdk);
     let seeds = std::env::var("DOYEN_HOCON_SEEDS").unwrap_or_else(|_| "0..6000".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
@@ -189,9 +189,9 @@ fn includes(folder: &Path) -> Vec<String> {
     ]
 }
 
+#[needs(Jdk)]
 #[test]
 fn every_form_of_include_finds_the_same_files() {
-    needs!(Jdk);
     let folder = tempfile::tempdir().unwrap();
     let texts = includes(folder.path());
     let write = |(index, text)| {

@@ -90,9 +90,9 @@ fn check_against_the_shipped_files(scrape: &str) {
     promtool(&["check", "metrics"], file.reopen().unwrap().into());
 }
 
+#[needs(Promtool)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scrape_shows_jobs_and_restarts_and_has_all_that_the_shipped_files_name() {
-    needs!(Promtool);
     let limits = "spark.jobserver.max-jobs-per-context = 1\ndoyen.max-queued-jobs-per-context = 4";
     let quota = "doyen.quotas.default.jobs = 4, doyen.access.protect-metrics = off";
     let tokens = TokenFile::new();
@@ -181,9 +181,9 @@ async fn a_server_without_its_store_can_be_scraped() {
     cluster.kill(0).await.unwrap();
 }
 
+#[needs(Promtool)]
 #[test]
 fn the_rules_fire_and_each_has_its_troubleshooting_entry() {
-    needs!(Promtool);
     promtool(&["check", "rules", RULES], Stdio::null());
     promtool(
         &["test", "rules", "tests/prometheus/alerts.yml"],
@@ -202,9 +202,9 @@ fn the_rules_fire_and_each_has_its_troubleshooting_entry() {
     }
 }
 
+#[needs(Promtool)]
 #[test]
 fn the_queries_of_the_dashboard_are_valid() {
-    needs!(Promtool);
     let dashboard: Value = serde_json::from_str(&read(DASHBOARD)).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());

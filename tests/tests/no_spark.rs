@@ -50,17 +50,17 @@ async fn java_is_missing(path: &str, java_home: &str, place: &str) {
     spark_is_refused_and_process_works(cluster, &parts).await;
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_java_in_path_the_answer_says_to_install_it() {
-    needs!(Spark);
     let empty = tempfile::tempdir().unwrap();
     let path = empty.path().to_str().unwrap();
     java_is_missing(path, "", "no `java` is in PATH").await;
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_java_home_without_java_is_named() {
-    needs!(Spark);
     let empty = tempfile::tempdir().unwrap();
     let home = empty.path().to_str().unwrap();
     java_is_missing(home, home, &format!("JAVA_HOME is {home}")).await;

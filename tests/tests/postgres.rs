@@ -78,9 +78,9 @@ async fn has(server: &Postgres, name: &str) {
         .unwrap();
 }
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn it_passes_the_conformance_suite() {
-    needs!(Postgres);
     let server = server().await;
     // Promises hold on the busiest machine, so answers are waited for.
     check_metadata(|| Arc::new(store(&server, server.port, SOON))).await;
@@ -91,9 +91,9 @@ async fn it_passes_the_conformance_suite() {
     check_faults(|| Arc::new(store(&server, port, bound)), proxy.disturb()).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn calls_are_bounded_while_it_hangs_and_answered_after_its_death() {
-    needs!(Postgres);
     let mut server = server().await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into()).await;
     let proxy = proxy.unwrap();
@@ -122,9 +122,9 @@ async fn calls_are_bounded_while_it_hangs_and_answered_after_its_death() {
 }
 
 /// The clock of its host was a day ahead for a moment, under an older release.
+#[needs(Postgres)]
 #[tokio::test]
 async fn its_time_goes_on_after_a_leap_also_in_a_database_of_an_older_release() {
-    needs!(Postgres);
     let server = server().await;
     let commit = async |id: &str| {
         let store = store(&server, server.port, SOON);
@@ -141,9 +141,9 @@ async fn its_time_goes_on_after_a_leap_also_in_a_database_of_an_older_release() 
     assert!((before..before + 3_600_000).contains(&after), "{after}");
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_run_jobs_with_it() {
-    needs!(Postgres);
     let server = server().await;
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&server.url(server.port));

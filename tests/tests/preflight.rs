@@ -106,9 +106,9 @@ async fn folders_that_a_server_creates_pass_the_check() {
     site.wait_up(&[0]).await.unwrap();
 }
 
+#[needs(Root)]
 #[tokio::test]
 async fn the_jobs_account_must_be_able_to_enter_the_data_directory() {
-    needs!(Root);
     let site = site("doyen.engine-user = nobody");
     fs::set_permissions(site.path(), Permissions::from_mode(0o700)).unwrap();
     assert_all_refuse(&site, "nobody cannot enter", 2).await;

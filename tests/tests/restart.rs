@@ -152,9 +152,9 @@ async fn the_keeper_ends_the_jobs_of_a_paused_driver_before_they_start_again() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_awaits_the_kill_of_a_driver_that_is_paused_with_its_keeper() {
-    needs!(Heavy);
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let policy = [

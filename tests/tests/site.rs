@@ -32,9 +32,9 @@ async fn site(servers: usize, extra: &str, with_hdfs: bool) -> Site {
     Site::start(options, 1, with_hdfs).await.unwrap()
 }
 
+#[needs(Java, Hosts, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_breaks_no_job_is_lost_or_doubled_no_call_fails_and_all_come_back() {
-    needs!(Java, Hosts, HaProxy);
     let mut site = site(3, "", true).await;
     let proxy = site.proxy().await.unwrap();
     let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
@@ -75,9 +75,9 @@ async fn whatever_breaks_no_job_is_lost_or_doubled_no_call_fails_and_all_come_ba
     assert_eq!((account.lost, account.doubled), (vec![], vec![]));
 }
 
+#[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_servers_that_are_cut_apart_one_stays_and_the_other_comes_back_after_the_heal() {
-    needs!(Java, Hosts);
     let mut site = site(2, "", false).await;
     let oldest = site.cluster.holder().await.unwrap();
     let younger = 1 - oldest;
@@ -116,9 +116,9 @@ async fn of_two_servers_that_are_cut_apart_one_stays_and_the_other_comes_back_af
     assert_eq!(summary.failed, 0, "{summary:#?}");
 }
 
+#[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_ends_with_the_host_of_its_driver_and_its_name_is_free() {
-    needs!(Java, Hosts);
     let mut site = site(3, LOST_SOON, false).await;
     let api = site.cluster.api(0);
     prepare_process_context(&api).await.unwrap();

@@ -33,9 +33,9 @@ async fn prepare(api: &Api) {
         .unwrap();
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_word_count_runs_through_each_server_and_a_long_job_outlives_the_oldest() {
-    needs!(Spark);
     let mut cluster = cluster(3).await;
     prepare(&cluster.api(0)).await;
     let class = "example_jobs.word_count.WordCountSparkSessionJob";
@@ -132,9 +132,9 @@ class Exits(Base):
         os._exit(9)
 "#;
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_jobs_are_told_the_context_serves_on_and_spark_ends_with_its_driver() {
-    needs!(Spark);
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let jar = wheel::zip(&[("greeting.txt".into(), b"hello from a JAR".to_vec())]).unwrap();

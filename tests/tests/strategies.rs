@@ -52,9 +52,9 @@ async fn partition(site: &mut Site, losers: &[usize], winners: &[usize]) {
     site.cluster.wait_up(&all).await.unwrap();
 }
 
+#[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_servers_keep_majority_keeps_the_lower_address_and_downs_the_oldest() {
-    needs!(Java, Hosts);
     let mut site = site(2, "active-strategy = keep-majority").await;
     site.cluster.stop(0).await.unwrap();
     site.cluster.start_server(0).unwrap();
@@ -66,9 +66,9 @@ async fn of_two_servers_keep_majority_keeps_the_lower_address_and_downs_the_olde
     partition(&mut site, &[1], &[0]).await;
 }
 
+#[needs(Heavy, Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_servers_with_a_quorum_down_the_oldest_and_its_neighbour() {
-    needs!(Heavy, Java, Hosts);
     let resolver = "active-strategy = static-quorum, static-quorum.quorum-size = 3";
     let mut site = site(5, resolver).await;
     assert_eq!(

@@ -167,9 +167,9 @@ fn unusable_certificates_are_refused_with_the_remedy() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_jks_keystore_works_after_the_conversion_that_its_error_names() {
-    needs!(Java);
     const PASSWORD: &str = "not-to-be-shown";
     let folder = tempfile::tempdir().unwrap();
     let keytool = |line: &str| {

@@ -99,9 +99,9 @@ pub(crate) fn main() -> Outcome<Verdict> {
 mod tests {
     use super::*;
 
+    #[doyen_tests::needs(BookTools)]
     #[test]
     fn a_dead_link_or_anchor_in_the_built_book_fails_the_check() {
-        doyen_tests::needs!(BookTools);
         let tools = Tools::find().unwrap().unwrap();
         let folder = tempfile::tempdir().unwrap();
         let (source, built) = (folder.path().join("docs"), folder.path().join("out/html"));

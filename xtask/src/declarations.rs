@@ -1,35 +1,39 @@
-//! Finds the test functions of a source file, and the needs that their first lines state.
+//! Finds the test functions of a source file, and the needs that their attributes state.
 //!
 //! `ci` checks the result against the tests that were compiled.
 
 use doyen_tests::needs::Need;
 use doyen_tests::{Outcome, trouble};
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
-use syn::{Attribute, File, Item, Macro};
+use syn::{Attribute, Expr, ExprLit, File, Item, Lit, Macro, Meta};
 
 /// A function with `#[test]` or `#[tokio::test]`.
 pub(crate) struct TestFunction<'a> {
     /// Its path from the root of the file: `tests::name` in an inline module.
     pub(crate) name: String,
+    /// The line of its first attribute, from 1.
+    pub(crate) first_line: usize,
     /// The line of its first statement, from 1.
     pub(crate) line: usize,
     /// The lines between its braces.
     pub(crate) body: Vec<&'a str>,
+    /// The list of its needs, as it is written.
+    declared: Option<String>,
 }
 
 impl TestFunction<'_> {
-    /// Its needs; none if its first line states none.
+    /// Its needs; none if it states none.
     ///
     /// # Errors
     /// A word that names no need.
     pub(crate) fn needs(&self) -> Outcome<Vec<Need>> {
-        let Some(list) = self.body.first().and_then(|line| declaration(line)) else {
+        let Some(list) = &self.declared else {
             return Ok(Vec::new());
         };
         let need = |name: &str| {
             Need::named(name.trim()).ok_or_else(|| {
                 trouble(format!(
-                    "`{name}` is no need: use one line, and names from tests/src/needs.rs"
+                    "`{name}` is no need: use names from tests/src/needs.rs"
                 ))
             })
         };
@@ -37,13 +41,19 @@ impl TestFunction<'_> {
     }
 }
 
-/// The list in `needs!(A, B);`, or in `// needs: A, B` where a crate cannot use `doyen-tests`.
-pub(crate) fn declaration(line: &str) -> Option<&str> {
-    let line = line.trim();
-    let line = line.strip_prefix("doyen_tests::").unwrap_or(line);
-    let list = line.strip_prefix("needs!(");
-    let list = list.or_else(|| line.strip_prefix("// needs: "))?;
-    Some(list.trim_end_matches(");"))
+/// The list in `#[needs(A, B)]`, or in `#[ignore = "needs A, B"]` where a crate cannot use `doyen-tests`.
+fn declaration(attribute: &Attribute) -> Option<String> {
+    match &attribute.meta {
+        Meta::List(list) if is_named(attribute, "needs") => Some(list.tokens.to_string()),
+        Meta::NameValue(pair) if is_named(attribute, "ignore") => match &pair.value {
+            Expr::Lit(ExprLit {
+                lit: Lit::Str(reason),
+                ..
+            }) => reason.value().strip_prefix("needs ").map(str::to_owned),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// The tests in the text of a Rust file. One that does not parse has none; the compiler reports it.
@@ -62,14 +72,16 @@ pub(crate) fn test_functions(text: &str) -> Vec<TestFunction<'_>> {
 fn collect<'a>(items: &[Item], module: &str, lines: &[&'a str], found: &mut Vec<TestFunction<'a>>) {
     for item in items {
         match item {
-            Item::Fn(function) if function.attrs.iter().any(marks_a_test) => {
+            Item::Fn(function) if function.attrs.iter().any(|it| is_named(it, "test")) => {
                 let braces = function.block.brace_token.span;
                 let opening = braces.open().start().line;
                 let body = lines.get(opening..braces.close().start().line - 1);
                 found.push(TestFunction {
                     name: format!("{module}{}", function.sig.ident),
+                    first_line: function.attrs[0].pound_token.span.start().line,
                     line: opening + 1,
                     body: body.unwrap_or_default().to_vec(),
+                    declared: function.attrs.iter().find_map(declaration),
                 });
             }
             Item::Mod(inner) => {
@@ -83,9 +95,9 @@ fn collect<'a>(items: &[Item], module: &str, lines: &[&'a str], found: &mut Vec<
     }
 }
 
-fn marks_a_test(attribute: &Attribute) -> bool {
+fn is_named(attribute: &Attribute, name: &str) -> bool {
     let last = attribute.path().segments.last();
-    last.is_some_and(|segment| segment.ident == "test")
+    last.is_some_and(|segment| segment.ident == name)
 }
 
 /// The items in a macro such as `proptest!`, without their parameters: `x in strategy` is not Rust.
@@ -105,15 +117,15 @@ mod tests {
 
     #[test]
     fn tests_are_found_with_their_modules_and_needs() {
-        let text = "fn helper() {\n}\n\
-            #[tokio::test(flavor = \"x\")]\nasync fn long()\n{\n    needs!(Heavy, Spark);\n}\n\
-            mod tests {\n    #[test]\n    #[ignore]\n    fn inner() {\n        // needs: Root\n    }\n}\n\
-            #[test]\nfn empty() {}\n\
-            #[test]\nfn wrong() {\n    needs!(Sprak);\n}\n";
+        let text = "fn helper() {\n}\n#[needs(Heavy, Spark)]\n\
+            #[tokio::test(flavor = \"x\")]\nasync fn long()\n{\n}\n\
+            mod tests {\n    #[test]\n    #[ignore = \"needs Root\"]\n    fn inner() {}\n}\n\
+            #[test]\n#[ignore = \"a child\"]\nfn empty() {}\n\
+            #[doyen_tests::needs(Sprak)]\n#[test]\nfn wrong() {}\n";
         let found = test_functions(text);
         let names: Vec<_> = found.iter().map(|test| test.name.as_str()).collect();
         assert_eq!(names, ["long", "tests::inner", "empty", "wrong"]);
-        assert_eq!(found[0].line, 6);
+        assert_eq!(found[0].line, 7);
         assert_eq!(found[0].needs().unwrap(), [Need::Heavy, Need::Spark]);
         assert_eq!(found[1].needs().unwrap(), [Need::Root]);
         assert_eq!(found[2].needs().unwrap(), []);

@@ -7,9 +7,9 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
+#[doyen_tests::needs(Java)]
 #[test]
 fn a_service_is_started_once_and_stopped_by_its_own_pid() {
-    doyen_tests::needs!(Java);
     // A folder of its own, so that a developer's services go on; what was fetched is shared.
     let own = tempfile::tempdir().unwrap();
     let (jars, linked) = (target().join("services/jars"), own.path().join("services"));

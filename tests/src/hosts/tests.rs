@@ -80,9 +80,9 @@ fn ask(from: &Host, to: &Host) -> String {
     said.trim().to_owned()
 }
 
+#[needs(Hosts)]
 #[tokio::test]
 async fn hosts_reach_each_other_unless_a_way_is_cut_or_refused() {
-    needs!(Hosts);
     let mut network = Network::create(3).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let [a, b, c] = [0, 1, 2].map(|index| network.host(index).clone());
@@ -126,9 +126,9 @@ async fn hosts_reach_each_other_unless_a_way_is_cut_or_refused() {
     );
 }
 
+#[needs(Hosts)]
 #[tokio::test]
 async fn a_lossy_way_loses_some() {
-    needs!(Hosts);
     let mut network = Network::create(2).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let [a, b] = [0, 1].map(|index| network.host(index).clone());
@@ -144,9 +144,9 @@ async fn a_lossy_way_loses_some() {
     assert!((60..240).contains(&came), "{came} of 300 came back");
 }
 
+#[needs(Hosts)]
 #[tokio::test]
 async fn what_goes_over_a_slow_cable_is_late_until_it_is_healed() {
-    needs!(Hosts);
     let mut network = Network::create(2).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let [a, b] = [0, 1].map(|index| network.host(index).clone());
@@ -169,9 +169,9 @@ async fn what_goes_over_a_slow_cable_is_late_until_it_is_healed() {
     assert!(!ip("link show").unwrap().contains(&detour));
 }
 
+#[needs(Hosts)]
 #[test]
 fn hosts_have_names_and_ids_of_their_own_and_nothing_is_left_of_them() {
-    needs!(Hosts);
     let network = Network::create(2).unwrap();
     let [a, b] = [0, 1].map(|index| network.host(index).clone());
     let id = |host: &Host| run(host.command(Path::new("cat")).arg("/etc/machine-id")).unwrap();

@@ -90,9 +90,9 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
     alice.delete_context("private").await.unwrap();
 }
 
+#[needs(Browser)]
 #[tokio::test]
 async fn a_browser_logs_in_with_a_token_and_its_actions_are_audited() {
-    needs!(Browser);
     let tokens = TokenFile::new();
     let server = Server::start(&tokens.settings()).await;
     let token = tokens.add("<b>alice", &["*"]);
@@ -210,9 +210,9 @@ async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]
     bob.delete_context("etl").await.unwrap();
 }
 
+#[needs(Browser)]
 #[tokio::test]
 async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() {
-    needs!(Browser);
     let tokens = TokenFile::new();
     let server = Server::start(&tokens.settings()).await;
     let groups = ["contexts", "jobs", "binaries", "data"];

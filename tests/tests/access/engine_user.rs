@@ -33,9 +33,9 @@ async fn isolated(options: Options) -> Cluster {
     cluster
 }
 
+#[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_cannot_read_what_the_server_can() {
-    needs!(Root);
     let cluster = isolated(Options::new(find_doyen(), 1)).await;
     let api = cluster.api(0);
     api.upload_executable("reader", READER).await.unwrap();
@@ -90,9 +90,9 @@ async fn a_job_cannot_read_what_the_server_can() {
     stop_clean(cluster, &["c"]).await;
 }
 
+#[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
-    needs!(Root);
     let mut options = Options::new(find_doyen(), 1);
     options.extra = "spark.context-settings.python.executable = /usr/bin/python3".to_owned();
     let cluster = isolated(options).await;
@@ -112,9 +112,9 @@ async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_is_killed() {
-    needs!(Root);
     let cluster = isolated(Options::new(find_doyen(), 1)).await;
     let (api, data) = (cluster.api(0), cluster.data_dir());
     api.create_process_context("c").await.unwrap();
@@ -145,9 +145,9 @@ async fn a_job_of_another_account_is_killed() {
     stop_clean(cluster, &["c"]).await;
 }
 
+#[needs(Spark, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_run_under_the_account() {
-    needs!(Spark, Root);
     let python = Need::Spark.python();
     let jar = JobApi::install(find_doyen(), &python)
         .unwrap()
@@ -184,9 +184,9 @@ async fn scala_and_python_jobs_run_under_the_account() {
     stop_clean(cluster, &["c"]).await;
 }
 
+#[needs(Heavy, Spark, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_under_the_account() {
-    needs!(Heavy, Spark, Root);
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
     let (options, _public) = with_public_spark(&python);

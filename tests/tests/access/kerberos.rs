@@ -61,9 +61,9 @@ impl Site {
     }
 }
 
+#[needs(Kerberos, Curl)]
 #[tokio::test]
 async fn a_ticket_logs_in_its_principal_once() {
-    needs!(Kerberos, Curl);
     let tokens = TokenFile::new();
     let site = Site::start(&tokens.settings()).await;
     let server = &site.server;
@@ -99,9 +99,9 @@ async fn a_ticket_logs_in_its_principal_once() {
     }
 }
 
+#[needs(Kerberos, Curl)]
 #[tokio::test]
 async fn only_the_current_keys_of_http_in_the_keytab_count() {
-    needs!(Kerberos, Curl);
     let site = Site::start("").await;
     let alice = site.log_in("alice", HOUR);
     let other = site.kerberos.keytab("host/localhost", HOUR).unwrap();
@@ -127,9 +127,9 @@ async fn only_the_current_keys_of_http_in_the_keytab_count() {
     site.assert_refused_for("host/localhost");
 }
 
+#[needs(Heavy, Kerberos, Curl)]
 #[tokio::test]
 async fn a_stream_lasts_as_long_as_its_ticket() {
-    needs!(Heavy, Kerberos, Curl);
     let site = Site::start("").await;
     // The library adds the allowed skew to a ticket's lifetime.
     let config = fs::read_to_string(site.kerberos.config()).unwrap();

@@ -81,9 +81,9 @@ fn plain_realm(url: &str) -> String {
     )
 }
 
+#[needs(OpenLdap)]
 #[tokio::test]
 async fn the_group_realm_admits_members_and_takes_names_as_text() {
-    needs!(OpenLdap);
     let (ldap, authority, folder) = directory().await;
     let ini = format!(
         "realm = spark.jobserver.auth.LdapGroupRealm\n\
@@ -127,9 +127,9 @@ async fn the_group_realm_admits_members_and_takes_names_as_text() {
     server.assert_nowhere(&["hunter2"]);
 }
 
+#[needs(OpenLdap)]
 #[tokio::test]
 async fn a_directory_that_is_untrusted_hangs_or_is_down_gives_503() {
-    needs!(OpenLdap);
     let (mut ldap, _, folder) = directory().await;
     let settings = "access-control.auth-timeout = 3s\n\
                     doyen.access { default-roles = [\"jobs:read\"], cache-ttl = 1h }";
@@ -167,9 +167,9 @@ fn realm(class: &str, url: &str, template: &str) -> String {
 
 const PLAIN: &str = "org.apache.shiro.realm.ldap.JndiLdapRealm";
 
+#[needs(OpenLdap)]
 #[tokio::test]
 async fn a_namesake_lends_no_groups() {
-    needs!(OpenLdap);
     let (ldap, _, folder) = directory().await;
     let relay = |answers| active_directory::start(&ldap.url, ACCOUNTS, answers);
     for (url, template) in [
@@ -194,9 +194,9 @@ async fn a_namesake_lends_no_groups() {
     }
 }
 
+#[needs(OpenLdap)]
 #[tokio::test]
 async fn every_spelling_of_a_bind_name_is_one_user() {
-    needs!(OpenLdap);
     let (ldap, _, folder) = directory().await;
     for (template, answers, expected) in [
         ("{0}@corp.example", true, "Dora"),
@@ -222,9 +222,9 @@ async fn submit(api: &Api) -> Value {
     api.call(call).await.unwrap().expect(&[202]).unwrap().json()["jobId"].clone()
 }
 
+#[needs(OpenLdap)]
 #[tokio::test]
 async fn what_was_stored_under_another_spelling_stays_with_its_user() {
-    needs!(OpenLdap);
     let (ldap, _, folder) = directory().await;
     let url = active_directory::start(&ldap.url, ACCOUNTS, true);
     let ini = realm(PLAIN, &url, "{0}@corp.example") + "[users]\nALICE = local, data";

@@ -450,9 +450,9 @@ async fn the_users_of_a_context_take_turns_without_any_quota() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_statements_count_as_jobs() {
-    needs!(Heavy, Spark);
     let mut options = Options::new(find_doyen(), 2);
     options.python = Some(Need::Spark.python());
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();

@@ -103,9 +103,9 @@ async fn logins_from_pipes_outlast_the_next_look_at_their_files() {
     wait_for_status(&site.stranger(), 401).await;
 }
 
+#[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_does_not_inherit_the_configurations_descriptor() {
-    needs!(Root);
     let site = site("doyen.engine-user = nobody\n".to_owned());
     fs::set_permissions(site.cluster.path(), Permissions::from_mode(0o755)).unwrap();
     let _running = started(&site, r#"exec "$0" server --config /dev/fd/8 8<"$1""#).await;

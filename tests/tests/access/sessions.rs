@@ -7,9 +7,9 @@ use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use serde_json::json;
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_users_with_one_session_id_have_two_sessions() {
-    needs!(Heavy, Spark);
     let tokens = TokenFile::new();
     let mut options = Options::new(find_doyen(), 1);
     (options.python, options.extra) = (Some(Need::Spark.python()), tokens.settings());

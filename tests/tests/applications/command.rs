@@ -82,9 +82,9 @@ pub(super) async fn end(mut running: Running) -> (i32, String) {
     (status.code().unwrap(), running.stdout() + &running.stderr())
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
-    needs!(Heavy, Spark);
     let restarts = "doyen.restart.policy = on-failure";
     let mut site = Site::start(&Need::Spark.python(), 3, restarts).await;
     let holder = site.cluster.holder().await.unwrap();
@@ -124,9 +124,9 @@ async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
     assert!(site.cluster.stop_all().await.unwrap().is_empty());
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
-    needs!(Heavy, Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let folder = user.folder.path().display();
@@ -154,9 +154,9 @@ async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
     site.stop(&[]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
-    needs!(Heavy, Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let script = "import time\nfrom pyspark.sql import SparkSession\n\

@@ -235,9 +235,9 @@ async fn in_a_shared_context(site: &Site) {
         .has(0, &["Pi is roughly 3.1"]);
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_alone_and_in_a_shared_context() {
-    needs!(Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let user = command::User::of(&site.cluster, &[0]);
     let pi = site.example("pi.py").display().to_string();
@@ -251,26 +251,26 @@ async fn applications_run_alone_and_in_a_shared_context() {
     site.stop(&["shared"]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_starts_spark_itself_and_its_exit_code_decides() {
-    needs!(Heavy, Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     in_contexts_of_their_own(&site).await;
     site.stop(&[]).await;
 }
 
+#[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_on_spark_4() {
-    needs!(Spark4);
     let site = Site::start(&Need::Spark4.python(), 1, "").await;
     in_contexts_of_their_own(&site).await;
     in_a_shared_context(&site).await;
     site.stop(&["shared"]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_of_pyspark_run_unchanged_in_a_shared_context() {
-    needs!(Heavy, Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let api = &site.api;
     create_spark_context(api, "shared", &[], SOON)

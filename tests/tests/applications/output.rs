@@ -253,21 +253,21 @@ async fn in_both_kinds_of_context(python: &Path) {
     site.stop(&["shared"]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_is_exact_in_both_kinds_of_context() {
-    needs!(Heavy, Spark);
     in_both_kinds_of_context(&Need::Spark.python()).await;
 }
 
+#[needs(Spark, Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_is_exact_on_spark_4() {
-    needs!(Spark, Spark4);
     in_both_kinds_of_context(&Need::Spark4.python()).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
-    needs!(Heavy, Spark);
     let mut site = Site::start(&Need::Spark.python(), 3, "").await;
     let holder = site.cluster.holder().await.unwrap();
     let others = site.cluster.others(holder);
@@ -285,9 +285,9 @@ async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
     stop(site.cluster).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_stored_logs_only_an_application_that_prints_fails() {
-    needs!(Heavy, Spark);
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let mut options = Options::new(find_doyen(), 1);
     options.python = Some(Need::Spark.python());

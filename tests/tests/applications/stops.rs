@@ -28,9 +28,9 @@ enum Stop {
     Signal(usize, Fault),
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
-    needs!(Heavy, Spark);
     let site = Site::start(
         &Need::Spark.python(),
         1,
@@ -85,9 +85,9 @@ async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
     site.stop(&[]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_grace_and_supervision_work_in_client_mode() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let site = Site::start(&python, 1, "").await;
     check_script_stop(&site.api, None, Some(&python))
@@ -98,9 +98,9 @@ async fn variables_grace_and_supervision_work_in_client_mode() {
     site.stop(&[]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_grace_and_supervision_work_in_a_shared_context() {
-    needs!(Heavy, Spark);
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     create_spark_context(&site.api, "shared", &[], SOON)
         .await

@@ -100,14 +100,14 @@ async fn each_row_is_written_once(contexts: &[&str]) {
     site.stop(contexts).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_in_its_own_context_writes_each_row_once() {
-    needs!(Heavy, Spark);
     each_row_is_written_once(&[]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_in_a_shared_context_writes_each_row_once() {
-    needs!(Heavy, Spark);
     each_row_is_written_once(&["shared"]).await;
 }

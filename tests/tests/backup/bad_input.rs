@@ -89,9 +89,9 @@ async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks(
         .assert(3, &problems);
 }
 
+#[needs(Root)]
 #[tokio::test]
 async fn nobody_writes_to_the_data_folder_of_another_user() {
-    needs!(Root);
     let site = empty_site(1, "");
     let (data, file) = (site.data_dir(), site.path().join("a.backup"));
     fs::create_dir(&data).unwrap();

@@ -62,9 +62,9 @@ impl Drop for Disk {
     }
 }
 
+#[needs(Mounts)]
 #[tokio::test]
 async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeated() {
-    needs!(Mounts);
     if !has_own_mounts("a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeated")
     {
         return; // Not a skip: it has run in a child process.
@@ -101,9 +101,9 @@ async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeat
     );
 }
 
+#[needs(Mounts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowledged() {
-    needs!(Mounts);
     if !has_own_mounts("a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowledged")
     {
         return; // Not a skip: it has run in a child process.

@@ -236,9 +236,9 @@ async fn callbacks_survive_the_death_of_servers() {
     survive(Options::new(find_doyen(), 2)).await;
 }
 
+#[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn so_they_do_on_postgres() {
-    needs!(Heavy, Postgres);
     let postgres = Postgres::start().await.unwrap();
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&postgres.url(postgres.port));

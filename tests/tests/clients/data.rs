@@ -82,9 +82,9 @@ async fn cutting_relay(server: SocketAddr) -> (String, Arc<AtomicU32>) {
     (url, cuts)
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_that_is_cut_goes_on_at_another_server_or_leaves_no_file() {
-    needs!(Clients);
     let (cluster, python) = (cluster(1).await, Need::Clients.python());
     let (relay, cuts) = cutting_relay(cluster.server(0).http_address()).await;
     let stored = cluster.api(0).call(Call::post("/data/f", content())).await;

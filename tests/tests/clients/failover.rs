@@ -24,9 +24,9 @@ fn runs(user: &User) -> String {
     std::fs::read_to_string(user.path("gate.runs")).unwrap()
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_and_following_survive_kill_9() {
-    needs!(Clients);
     let (mut cluster, holder, user) = holder_first().await;
     let gate = user.path("gate");
     let submit = user.start(&format!("submit gated {gate} --context work --wait"));
@@ -146,9 +146,9 @@ async fn a_command_whose_response_is_lost_takes_effect_once() {
     stop_clean(cluster, &["work"]).await;
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_python_call_whose_response_is_lost_takes_effect_once() {
-    needs!(Clients);
     let python = Need::Clients.python();
     let cluster = cluster(1).await;
     let lossy = Lossy::new(&cluster).await;

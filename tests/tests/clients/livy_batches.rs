@@ -182,9 +182,9 @@ async fn a_site_without_batches_answers_as_livy_does() {
     assert!(version["version"].as_str() >= Some("0.5.0") && version["url"].is_null());
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_succeed_fail_and_are_deleted_and_their_lines_keep_their_numbers() {
-    needs!(Spark);
     let (cluster, user) = site(1).await;
     let api = cluster.api(0);
     let created = start(&api, &user, "good", 250, 0).await;
@@ -308,9 +308,9 @@ async fn restart(cluster: &mut Cluster, index: usize) {
     cluster.wait_up(&[0, 1, 2]).await.unwrap();
 }
 
+#[needs(Heavy, Spark, Airflow, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn airflow_does_not_notice_that_the_server_of_its_batch_is_killed() {
-    needs!(Heavy, Spark, Airflow, HaProxy);
     let (mut cluster, user) = site(3).await;
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();

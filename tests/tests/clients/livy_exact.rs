@@ -139,9 +139,9 @@ async fn nifi_uses_an_idle_session(api: &Api, conf: &Value) {
     session.delete().await.unwrap();
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zeppelin_hue_and_nifi_get_the_responses_that_they_match() {
-    needs!(Spark);
     let cluster = cluster_with(1, &format!("{QUICK}{EXACT}")).await;
     let api = cluster.api(0);
     let hue = hue_browses_tables(&api).await;
@@ -167,9 +167,9 @@ async fn zeppelin_hue_and_nifi_get_the_responses_that_they_match() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark, Sparklyr)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sparklyr_copies_aggregates_and_collects_a_frame() {
-    needs!(Heavy, Spark, Sparklyr);
     let rscript = conda::program(conda::SPARKLYR, "Rscript", &mut |_| ()).unwrap();
     let jars = rscript
         .ancestors()

@@ -12,9 +12,9 @@ use doyen_tests::services::spark;
 use std::process::Command;
 use std::time::Duration;
 
+#[needs(Heavy, Spark, Notebook, Kerberos, KerberosPython)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_notebook_logs_in_with_its_ticket() {
-    needs!(Heavy, Spark, Notebook, Kerberos, KerberosPython);
     let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
     let mut options = Options::new(find_doyen(), 1);
     options.use_spark(&Need::Spark.python()).unwrap();

@@ -221,14 +221,14 @@ async fn all_cells(python: &Path) {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cells_have_their_files_and_whole_outputs_on_spark_3() {
-    needs!(Heavy, Spark, Jdk);
     all_cells(&Need::Spark.python()).await;
 }
 
+#[needs(Heavy, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cells_have_their_files_and_whole_outputs_on_spark_4() {
-    needs!(Heavy, Spark4, Jdk);
     all_cells(&Need::Spark4.python()).await;
 }

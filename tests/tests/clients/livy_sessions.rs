@@ -162,9 +162,9 @@ async fn a_cancel_keeps_the_session(session: &Session) {
     }
 }
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
-    needs!(Spark);
     let user = User::new(&[]);
     user.write("helper.py", "def add(n): return n + 40");
     user.write("my table.txt", "a table");
@@ -232,9 +232,9 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark, Notebook, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_notebook_keeps_its_variables_when_servers_are_killed() {
-    needs!(Heavy, Spark, Notebook, HaProxy);
     let (mut cluster, user) = (cluster_with(3, QUICK).await, User::new(&[]));
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
@@ -290,9 +290,9 @@ const PROJECT: [(&str, &str); 4] = [
     ),
 ];
 
+#[needs(Heavy, Spark, Dbt)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dbt_builds_a_seed_a_model_and_a_test() {
-    needs!(Heavy, Spark, Dbt);
     let (cluster, user) = (cluster_with(1, QUICK).await, User::new(&[]));
     for folder in ["seeds", "models"] {
         fs::create_dir(user.path(folder)).unwrap();

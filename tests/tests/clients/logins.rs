@@ -58,9 +58,9 @@ async fn check(user: &User, url: &str, cases: &[Case<'_>]) {
     }
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_verified_in_both_directions() {
-    needs!(Clients);
     let user = User::new(&[]);
     let ca = user.path("ca.crt");
     let settings =
@@ -105,9 +105,9 @@ async fn certificates_are_verified_in_both_directions() {
     assert_eq!(status.unwrap().code(), Some(0));
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_and_passwords_come_from_files_or_the_environment() {
-    needs!(Clients);
     let user = User::new(&[]);
     let file = TokenFile::new();
     let tokens = file.path().display().to_string();

@@ -42,14 +42,14 @@ async fn schemathesis(arguments: &str) {
     assert!(cluster.stop_all().await.unwrap().is_empty());
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schemathesis_finds_nothing() {
-    needs!(Clients);
     schemathesis("--max-examples 5 --seed 1 --no-shrink").await;
 }
 
+#[needs(Heavy, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schemathesis_finds_nothing_in_a_long_run() {
-    needs!(Heavy, Clients);
     schemathesis("--max-examples 100").await;
 }

@@ -131,9 +131,9 @@ async fn the_command_line_backs_off() {
     backs_off(delete, 69).await;
 }
 
+#[needs(Clients)]
 #[tokio::test]
 async fn the_python_client_backs_off() {
-    needs!(Clients);
     let delete = |user: &User, seconds| {
         let mut python = user.command(&Need::Clients.python());
         python.env("PYTHONPATH", root().join("server/clients/python"));
@@ -145,9 +145,9 @@ async fn the_python_client_backs_off() {
     backs_off(delete, 1).await;
 }
 
+#[needs(Heavy, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_console_backs_off() {
-    needs!(Heavy, Browser);
     let mock = Mock::start(usize::MAX, 8).await;
     let folder = tempfile::tempdir().unwrap();
     let browser = Browser::start(folder.path()).await.unwrap();
@@ -165,9 +165,9 @@ async fn the_console_backs_off() {
     browser.close().await.unwrap();
 }
 
+#[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn haproxy_stops_repeating_the_requests_of_a_refused_client() {
-    needs!(HaProxy);
     let mock = Mock::start(usize::MAX, 1).await;
     let folder = tempfile::tempdir().unwrap();
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();

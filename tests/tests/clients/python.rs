@@ -7,9 +7,9 @@ use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_of_the_client_works() {
-    needs!(Clients);
     let python = Need::Clients.python();
     let cluster = cluster_with(1, "akka.http.server.parsing.max-content-length = 1m").await;
     let user = User::new(&[url(&cluster, 0)]);
@@ -19,9 +19,9 @@ async fn every_call_of_the_client_works() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Clients, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_runs_an_application() {
-    needs!(Heavy, Clients, Spark);
     let python = Need::Clients.python();
     let mut options = Options::new(find_doyen(), 1);
     options.python = Some(Need::Spark.python());
@@ -34,9 +34,9 @@ async fn the_client_runs_an_application() {
     cluster.stop_all().await.unwrap();
 }
 
+#[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_of_python_sjsclient_works() {
-    needs!(Clients);
     let python = Need::Clients.python();
     // The client cannot choose the engine of an ad-hoc context.
     let cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;

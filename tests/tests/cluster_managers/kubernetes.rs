@@ -175,9 +175,9 @@ fn path_of(pod: &Value) -> String {
     format!("{NAMESPACE}/pods/{name}")
 }
 
+#[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drivers_pod_is_created_once_followed_and_deleted() {
-    needs!(Heavy, Spark, Kubernetes);
     let site = Site::start().await;
     let api = &site.api;
     site.refuse_bad_settings().await;
@@ -204,9 +204,9 @@ async fn a_drivers_pod_is_created_once_followed_and_deleted() {
     assert_eq!(&left[0]["metadata"]["name"], name);
 }
 
+#[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_that_outlives_its_driver_is_deleted() {
-    needs!(Heavy, Spark, Kubernetes);
     let site = Site::start().await;
     site.grant_the_books_role().await;
     begin_creation(&site.api, "proxied", &[IMAGE]);
@@ -221,9 +221,9 @@ async fn a_pod_that_outlives_its_driver_is_deleted() {
 }
 
 /// In client mode the driver runs here, and creates the pods of its executors.
+#[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_waits_for_the_kubelet_to_end_the_old_executors() {
-    needs!(Heavy, Spark, Kubernetes);
     let site = Site::start().await;
     let api = &site.api;
     let ca = site.kubernetes.ca_file().display().to_string();

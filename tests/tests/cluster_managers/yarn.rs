@@ -132,9 +132,9 @@ impl Site {
     }
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_in_client_mode_kills_the_old_application_first() {
-    needs!(Heavy, Spark);
     let site = Site::start().await;
     let settings = [
         ("spark.submit.deployMode", "client"),
@@ -166,9 +166,9 @@ async fn a_restart_in_client_mode_kills_the_old_application_first() {
     site.wait_until_nothing_runs().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was_killed() {
-    needs!(Heavy, Spark);
     let site = Site::start().await;
     let flag = lose_next_answer(site.folder.path());
     let settings = [SECRET, ("spark.yarn.appMasterEnv.DB_PASSWORD", SECRET.1)];
@@ -206,9 +206,9 @@ async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was
     site.wait_until_nothing_runs().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgotten() {
-    needs!(Heavy, Spark);
     let site = Site::start().await;
     let (api, name) = (&site.api, "supervised");
     let queue = [("spark.yarn.queue", "nowhere")];
@@ -249,9 +249,9 @@ async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgo
     site.wait_until_nothing_runs().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_runs_once_in_the_application_master() {
-    needs!(Heavy, Spark);
     let site = Site::start().await;
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let jar = applications::upload_jar(&site.api, &job_api).await.unwrap();

@@ -51,21 +51,21 @@ async fn applications_run(python: &Path) {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_starts_spark_on_a_worker_and_its_exit_code_decides() {
-    needs!(Heavy, Spark);
     applications_run(&Need::Spark.python()).await;
 }
 
+#[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_starts_spark_4_on_a_worker() {
-    needs!(Spark4);
     applications_run(&Need::Spark4.python()).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_is_exact_on_a_worker() {
-    needs!(Heavy, Spark);
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let site = Site::start(&Need::Spark.python(), 1, "").await;
     let shell = Shell::of(&site.cluster, &[site.server]);
@@ -74,9 +74,9 @@ async fn standard_output_is_exact_on_a_worker() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_grace_and_supervision_work_on_a_worker() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
     let site = Site::start(&python, 1, "").await;

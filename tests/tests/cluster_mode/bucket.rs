@@ -41,9 +41,9 @@ async fn site(python: &Path, extra: &str, of_server: Variables, of_worker: &Vari
 }
 
 /// The stub is also the metadata service, so a driver without a role asks nobody else.
+#[needs(Heavy, Spark, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
-    needs!(Heavy, Spark, Minio);
     let python = Need::Spark.python();
     let (minio, folder) = (Minio::start().await.unwrap(), tempfile::tempdir().unwrap());
     let agent = Stub::start(|_| async {
@@ -84,9 +84,9 @@ async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_follows_the_workers_own_file_of_keys_and_takes_the_servers_proxy() {
-    needs!(Heavy, Spark, Minio);
     let python = Need::Spark.python();
     let (minio, folder) = (Minio::start().await.unwrap(), tempfile::tempdir().unwrap());
     // MinIO accepts requests that are meant for a proxy.

@@ -18,9 +18,9 @@ fn on_zookeeper(servers: &str) -> String {
     )
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whichever_process_is_killed_the_others_end_and_the_context_says_why() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let zookeeper = zookeeper().await;
     let site = Site::start(&python, 1, &on_zookeeper(&zookeeper.connection_string())).await;
@@ -125,14 +125,14 @@ async fn restarts(python: &Path) {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doyen_and_not_spark_restarts_a_supervised_context() {
-    needs!(Heavy, Spark, Jdk);
     restarts(&Need::Spark.python()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_holds_on_spark_4() {
-    needs!(Spark4, Jdk);
     restarts(&Need::Spark4.python()).await;
 }

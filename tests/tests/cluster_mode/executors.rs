@@ -124,21 +124,21 @@ async fn executors_end_with_their_attempt(python: &Path, mode: &str) {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_task_of_a_silent_driver_outlives_its_attempt_in_client_mode() {
-    needs!(Heavy, Spark);
     executors_end_with_their_attempt(&Need::Spark.python(), "client").await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_task_of_a_silent_driver_outlives_its_attempt_in_cluster_mode() {
-    needs!(Heavy, Spark);
     executors_end_with_their_attempt(&Need::Spark.python(), "cluster").await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_without_a_confirmation_goes_on_and_says_so() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let site = Site::start(&python, 1, "").await;
     let api = site.api();

@@ -25,9 +25,9 @@ async fn fails(api: &Api, name: &str, settings: Query<'_>, words: &str) {
     has(&reports(api, name, "state", "ERROR").await["error"], words);
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let site = Site::start(&python, 1, IMPATIENT).await;
     let options = "spark.driver.extraJavaOptions";
@@ -69,9 +69,9 @@ async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_launch_that_times_out_says_what_it_waited_for() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let extra = "spark.context-settings.forked-jvm-init-timeout = 20s\n";
     let site = Site::start(&python, 1, extra).await;
@@ -97,9 +97,9 @@ async fn a_launch_that_times_out_says_what_it_waited_for() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let mut site = Site::start(&python, 2, IMPATIENT).await;
     let proxy = Proxy::start(site.spark.master.rest_address())
@@ -141,9 +141,9 @@ async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
     assert_eq!(site.no_driver_is_left().await.len(), 3);
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contexts_run_and_start_while_the_active_master_is_replaced() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let (folder, zookeeper) = (tempfile::tempdir().unwrap(), zookeeper().await);
     let (host, ports, servers) = (
@@ -197,9 +197,9 @@ async fn contexts_run_and_start_while_the_active_master_is_replaced() {
     drivers(&standby, 0).await;
 }
 
+#[needs(Heavy, Spark, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_embedded_store_is_refused_for_workers_on_other_hosts() {
-    needs!(Heavy, Spark, Hosts);
     let python = Need::Spark.python();
     let network = Network::create(2).unwrap();
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::free().unwrap());

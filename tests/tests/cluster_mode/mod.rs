@@ -18,9 +18,9 @@ use doyen_tests::{leftovers, ports, procfs};
 use serde_json::{Value, json};
 use support::{PYTHON_COUNT, Site, has};
 
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
-    needs!(Spark);
     let python = Need::Spark.python();
     let site = Site::start(&python, 1, "").await;
     let api = site.api();
@@ -67,9 +67,9 @@ async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_spark_ui_is_reached_through_the_server() {
-    needs!(Heavy, Spark);
     let port = ports::free(1).unwrap()[0];
     let settings = format!("doyen.spark-ui.port = {port}");
     let site = Site::start(&Need::Spark.python(), 1, &settings).await;

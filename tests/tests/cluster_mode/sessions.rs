@@ -7,9 +7,9 @@ use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use serde_json::json;
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_and_their_files_reach_the_worker() {
-    needs!(Heavy, Spark);
     let python = Need::Spark.python();
     let jar = JobApi::install(find_doyen(), &python)
         .unwrap()

@@ -76,9 +76,9 @@ async fn site(extra: &str) -> (Site, Detour) {
     (site, detour)
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_altered_program_library_or_package_fails_the_launch() {
-    needs!(Heavy, Spark);
     let (site, detour) = site("").await;
     for (name, altered, words) in [
         ("program", &["doyen?"], "the program has another SHA-256"),
@@ -92,9 +92,9 @@ async fn an_altered_program_library_or_package_fails_the_launch() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_a_shared_directory_no_jar_of_doyen_crosses_the_staging_port() {
-    needs!(Heavy, Spark);
     let folder = tempfile::tempdir().unwrap();
     let extra = format!("doyen.cluster-mode.jar-dir = {:?}", folder.path());
     let (site, detour) = site(&extra).await;

@@ -388,9 +388,9 @@ async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
     stop_clean(cluster, &["old"]).await;
 }
 
+#[needs(Heavy, Hosts, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_server_reaches_a_driver_on_another_host() {
-    needs!(Heavy, Hosts, Java);
     let folder = tempfile::tempdir().unwrap();
     let mut options = mock::options(folder.path(), 2);
     options.extra += "doyen.connect.port = 15002\n";

@@ -201,26 +201,26 @@ async fn on_a_worker_with_tls(python: PathBuf) {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Heavy, Connect, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_3_outlives_its_server_and_waits_for_a_restart() {
-    needs!(Heavy, Connect, HaProxy);
     behind_haproxy(Need::Connect.python()).await;
 }
 
+#[needs(Connect4, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_4_outlives_its_server_and_waits_for_a_restart() {
-    needs!(Connect4, HaProxy);
     behind_haproxy(Need::Connect4.python()).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_3_reaches_a_driver_in_cluster_mode_with_tls() {
-    needs!(Heavy, Connect);
     on_a_worker_with_tls(Need::Connect.python()).await;
 }
 
+#[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_spark_4_reaches_a_driver_in_cluster_mode_with_tls() {
-    needs!(Connect4);
     on_a_worker_with_tls(Need::Connect4.python()).await;
 }

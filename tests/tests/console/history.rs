@@ -33,9 +33,9 @@ impl Visitor {
     }
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end() {
-    needs!(Browser);
     let cluster = cluster_with(1, ONE_SLOT).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let (api, gate) = (&visitor.api, visitor.folder.path().join("gate"));
@@ -102,9 +102,9 @@ async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end()
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminal_output_is_readable_and_a_job_is_found_counted_and_run_again() {
-    needs!(Browser);
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let (api, gate) = (&visitor.api, visitor.folder.path().join("gate"));
@@ -191,9 +191,9 @@ async fn count_and_find_jobs(visitor: &Visitor, started: &str) {
     );
 }
 
+#[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_files_are_uploaded_found_and_deleted_and_an_upload_shows_its_warning() {
-    needs!(Browser);
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let file = visitor.folder.path().join("prices.csv");

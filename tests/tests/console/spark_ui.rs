@@ -211,15 +211,15 @@ async fn owner_and_guest(python: &Path) {
     stop_clean(cluster, &["etl"]).await;
 }
 
+#[needs(Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guests_look_and_only_the_owner_kills_in_a_ui_that_cannot_reach_the_api() {
-    needs!(Spark, Browser);
     owner_and_guest(&Need::Spark.python()).await;
 }
 
+#[needs(Spark4, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ui_of_spark_4_works_in_the_sandbox() {
-    needs!(Spark4, Browser);
     owner_and_guest(&Need::Spark4.python()).await;
 }
 
@@ -264,9 +264,9 @@ async fn failed_batch(visitor: &Visitor) {
     visitor.reload_until(url, "Completed Jobs").await;
 }
 
+#[needs(Heavy, Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() {
-    needs!(Heavy, Spark, Browser);
     let [folder, events] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let port = ports::free(1).unwrap()[0];
     let _history = history_server(folder.path(), events.path(), port);
@@ -318,9 +318,9 @@ async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() 
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_summary_of_10_000_stages_has_the_skewed_and_the_failed_one() {
-    needs!(Heavy, Spark);
     let mut options = Options::new(find_doyen(), 1);
     options.python = Some(Need::Spark.python());
     let cluster = start(options).await;

@@ -73,9 +73,9 @@ async fn a_uri_that_names_no_server_is_malformed() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_binary_comes_from_hdfs() {
-    needs!(Heavy, Java);
     let hdfs = Hdfs::start(hdfs::Options::default(), &mut |_| ()).await;
     let hdfs = hdfs.unwrap();
     let program = root().join("demo/jobs/quick_job").display().to_string();

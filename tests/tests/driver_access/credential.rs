@@ -255,9 +255,9 @@ impl Intruder {
     }
 }
 
+#[needs(Root, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_with_its_drivers_credential_reaches_nothing_of_a_neighbour() {
-    needs!(Root, Postgres);
     let database = Postgres::start().await.unwrap();
     let url = database.url(database.port);
     let folder = tempfile::tempdir().unwrap();

@@ -93,9 +93,9 @@ async fn a_job_ends_while_no_server_runs_and_its_result_waits() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_job_is_to_be_repeated_while_the_binary_store_is_down() {
-    needs!(Postgres);
     let mut store = Postgres::start().await.unwrap();
     let url = store.url(store.port);
     let site =

@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 const CONTEXTS: usize = 500;
 const AT_ONCE: usize = 4;
 
+#[needs(Heavy, Postgres, Optimised)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server() {
-    needs!(Heavy, Postgres, Optimised);
     let database = Postgres::start().await.unwrap();
     // So many idle drivers of a debug build take all of two cores.
     let mut options = Options::new(&Need::Optimised.find_program().unwrap(), 3);
@@ -55,9 +55,9 @@ async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server(
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hundred_contexts_restart_after_their_drivers_died_with_the_server() {
-    needs!(Heavy);
     let mut cluster = cluster_with(1, THROUGH_SERVERS).await;
     let api = cluster.api(0);
     let names: Vec<_> = (0..100).map(|number| format!("c{number}")).collect();

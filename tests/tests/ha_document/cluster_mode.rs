@@ -250,9 +250,9 @@ fn assert_none_failed(samples: &[Sample]) {
     assert!(summary.calls > 0 && summary.failed == 0, "{summary:#?}");
 }
 
+#[needs(Heavy, Spark, Hosts, HaProxy, Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contexts_and_jobs_outlive_servers_and_their_own_host() {
-    needs!(Heavy, Spark, Hosts, HaProxy, Monit);
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());
     let mut scene = Scene::start().await;

@@ -95,9 +95,9 @@ impl Secured {
     }
 }
 
+#[needs(Java, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_and_drivers_are_who_their_keytab_says() {
-    needs!(Java, Kerberos);
     let mut secured = Secured::start().await;
     secured.wrong_logins_are_told();
     let address = secured.hdfs.url().trim_start_matches("hdfs://").parse();
@@ -172,9 +172,9 @@ class RoundTrip(SparkJob):
         return spark.textFile(data["path"], 1).collect()
 "#;
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spark_job_reads_and_writes_the_secured_hdfs_with_the_servers_keytab() {
-    needs!(Heavy, Spark, Kerberos);
     let python = Need::Spark.python();
     let secured = Secured::start().await;
     let mut options = Options::new(find_doyen(), 1);

@@ -27,9 +27,9 @@ async fn with_small_folders() -> Hdfs {
     hdfs
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test]
 async fn objects_are_stored_found_and_deleted_beyond_the_limit_of_a_folder() {
-    needs!(Heavy, Java);
     let hdfs = with_small_folders().await;
     let (one, other) = (store(&hdfs, "/full"), store(&hdfs, "/full"));
     let names: Vec<String> = (10..70).map(|number| format!("object-{number}")).collect();

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 /// was not held.
 const HELD: Duration = Duration::from_secs(15);
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
-    needs!(Java);
     let mut hdfs = support::servers(1, false).await;
     let mut options = Options::new(find_doyen(), 2);
     options.use_hdfs(&hdfs);
@@ -113,9 +113,9 @@ async fn upload_late(api: &Api) {
     uploaded.await.unwrap();
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_is_not_ready_in_an_encryption_zone() {
-    needs!(Heavy, Java);
     let mut hdfs = support::servers(1, false).await;
     hdfs.create_zone("/jobserver").await.unwrap();
     let mut options = Options::new(find_doyen(), 1);

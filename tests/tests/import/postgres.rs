@@ -85,9 +85,9 @@ async fn assert_history_arrived(cluster: &Cluster) {
 }
 
 /// One file configures both sites, so Doyen's tables lie beside spark-jobserver's.
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
-    needs!(Postgres);
     let server = Postgres::start().await.unwrap();
     let (client, connection) = tokio_postgres::connect(&server.url(server.port), NoTls)
         .await

@@ -145,9 +145,9 @@ async fn interrupt_the_servers_training(site: &mut Site) {
     assert!(!jvm.join(".archive-build/table").exists(), "it went on");
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn classes_come_from_the_archive_and_a_damaged_one_is_harmless() {
-    needs!(Heavy, Spark);
     let mut site = Site::start(&Spark::three()).await;
     assert!(site.doctor().contains("not in use"));
     interrupt_the_servers_training(&mut site).await;

@@ -302,9 +302,9 @@ async fn on_a_cluster(spark: Spark) {
     probes.context.stop(cluster).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_gets_its_own_files_and_no_old_code() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let cluster = server(&spark).await;
     let probes = Probes::create(&spark, &cluster, &[]).await;
@@ -312,20 +312,20 @@ async fn a_job_gets_its_own_files_and_no_old_code() {
     probes.context.stop(cluster).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn also_in_sql_with_a_local_master() {
-    needs!(Heavy, Spark, Jdk);
     locally(Spark::three()).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn also_on_a_standalone_cluster() {
-    needs!(Heavy, Spark, Jdk);
     on_a_cluster(Spark::three()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn also_on_a_standalone_cluster_of_spark_4() {
-    needs!(Spark4, Jdk);
     on_a_cluster(Spark::four()).await;
 }

@@ -19,9 +19,9 @@ class Lines:
         return [data["myapp.title"]] + [line.value for line in lines]
 "#;
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_read_a_data_file_with_spark() {
-    needs!(Heavy, Spark, Jdk);
     let spark = Spark::three();
     let mut options = spark.options(1);
     options.extra += "doyen.job-config-roots = [myapp], myapp.title = lines\n";

@@ -32,15 +32,15 @@ async fn ends_the_context(kind: &str, words: &[&str]) {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_stopping_spark() {
-    needs!(Spark, Jdk);
     ends_the_context("stop", &["was stopped by job ", "at trials.Ends$.runJob"]).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_system_exit() {
-    needs!(Spark, Jdk);
     ends_the_context(
         "exit",
         &["System.exit", "called by job ", "at trials.Ends$.runJob"],
@@ -48,9 +48,9 @@ async fn by_system_exit() {
     .await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn by_exhausting_the_heap() {
-    needs!(Spark, Jdk);
     ends_the_context(
         "heap",
         &["OutOfMemoryError: Java heap space", "spark.driver.memory"],

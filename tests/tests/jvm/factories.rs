@@ -18,9 +18,9 @@ const JOBS: [(&str, (&str, &str)); 6] = [
     ("python.PythonSession", PYTHON),
 ];
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_factory_of_the_site_makes_its_own_context() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     let factory = ("context-factory", "trials.TaggedFactory");
@@ -89,9 +89,9 @@ async fn check_session_factory(spark: &Spark) -> Cluster {
     cluster
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn factories_that_were_compiled_for_spark_jobserver_keep_their_members() {
-    needs!(Heavy, Spark);
     let cluster = check_session_factory(&Spark::three()).await;
     let context = create_with(&cluster, "site.JavaSession").await;
     let conf = context.config().await["sparkConf"].take();
@@ -105,9 +105,9 @@ async fn factories_that_were_compiled_for_spark_jobserver_keep_their_members() {
     context.stop(cluster).await;
 }
 
+#[needs(Heavy, Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_factory_has_the_same_members_on_spark_4() {
-    needs!(Heavy, Spark4);
     stop_clean(check_session_factory(&Spark::four()).await, &[]).await;
 }
 
@@ -122,9 +122,9 @@ class Job:
         return [context.conf.get("spark.site.hook"), context._jvm.Greeter.greet(), settings]
 "#;
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_python_factory_of_the_site_works_or_is_told_what_does_not() {
-    needs!(Heavy, Spark);
     let cluster = server_with_factories(&Spark::three()).await;
     let api = cluster.api(0);
     let uploaded = api.upload("job", "text/x-python", PYTHON_REPORT).await;
@@ -161,9 +161,9 @@ async fn a_python_factory_of_the_site_works_or_is_told_what_does_not() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_built_in_factory_admits_its_own_kind_only() {
-    needs!(Heavy, Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     let config = json!({"input": {"strings": ["a"]}, "sql": "SELECT 1"});
@@ -191,9 +191,9 @@ async fn each_built_in_factory_admits_its_own_kind_only() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_factories_have_hive_and_its_tables_outlive_the_context() {
-    needs!(Heavy, Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     let factory = [(
@@ -219,9 +219,9 @@ async fn session_factories_have_hive_and_its_tables_outlive_the_context() {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Spark, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_server_runs_both_sparks_and_names_a_jar_of_the_wrong_scala() {
-    needs!(Spark, Spark4, Jdk);
     let (three, four) = (Spark::three(), Spark::four());
     let cluster = three.server().await;
     let old = Context::create(&cluster, "three", &[]).await;

@@ -5,9 +5,9 @@ use doyen_tests::program::find_doyen;
 use serde_json::json;
 use std::process::Command;
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     let empty = tempfile::tempdir().unwrap();
@@ -29,9 +29,9 @@ async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
     context.stop(cluster).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jvm_jobs_need_no_python_and_run_in_an_ad_hoc_context() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let mut options = spark.options(1);
     options.use_spark(&spark.python).unwrap();
@@ -58,9 +58,9 @@ async fn jvm_jobs_need_no_python_and_run_in_an_ad_hoc_context() {
     );
 }
 
+#[needs(Spark)]
 #[test]
 fn a_mirror_that_serves_other_bytes_is_refused() {
-    needs!(Spark);
     let spark = Spark::three();
     let folder = tempfile::tempdir().unwrap();
     let served = folder.path().join("com/typesafe/config/1.4.1");

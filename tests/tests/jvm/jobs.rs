@@ -5,15 +5,15 @@ use doyen_tests::http::Call;
 use doyen_tests::wheel;
 use serde_json::json;
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_context_runs_every_kind_of_job_and_survives_bad_ones() {
-    needs!(Spark, Jdk);
     all(&Spark::three()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_sources_run_on_spark_4() {
-    needs!(Spark4, Jdk);
     all(&Spark::four()).await;
 }
 

@@ -103,9 +103,9 @@ impl Site {
 
 /// Delta is on the context's `cp`, since it extends the session. Iceberg comes with the jobs, and
 /// is upgraded.
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_reads_the_delta_and_iceberg_tables_that_scala_writes() {
-    needs!(Heavy, Spark, Jdk);
     let folder = tempfile::tempdir().unwrap();
     let delta_catalog = "org.apache.spark.sql.delta.catalog.DeltaCatalog";
     let site = Site::start(&[
@@ -156,9 +156,9 @@ async fn python_reads_the_delta_and_iceberg_tables_that_scala_writes() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark, Jdk, Postgres, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_read_postgresql_and_s3() {
-    needs!(Heavy, Spark, Jdk, Postgres, Minio);
     let (postgres, s3) = (
         Postgres::start().await.unwrap(),
         Minio::start().await.unwrap(),

@@ -6,9 +6,9 @@ use doyen_tests::services::java_program;
 use std::collections::BTreeSet;
 use std::process::Command;
 
+#[needs(Spark, Jdk)]
 #[test]
 fn compiled_jobs_find_every_member_that_they_link_against() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let mut types: Vec<(Vec<&str>, BTreeSet<String>)> = Vec::new();
     for line in include_str!("linkage.txt").lines() {

@@ -24,9 +24,9 @@ class Listeners:
                 "ui": spark.uiWebUrl}
 "#;
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_local_context_of_a_server_on_loopback_listens_on_loopback_only() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let cluster = Cluster::start(spark.options(1)).await.unwrap();
     let upload = Call::post("/binaries/ports", LISTENERS);

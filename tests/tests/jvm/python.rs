@@ -35,15 +35,15 @@ fn zip(name: &str, text: &str) -> Vec<u8> {
     wheel::zip(&[(name.to_owned(), text.into())]).unwrap()
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_jobs_come_in_every_form_and_harm_no_neighbour() {
-    needs!(Spark, Jdk);
     all(Spark::three()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn so_do_those_on_spark_4() {
-    needs!(Spark4, Jdk);
     all(Spark::four()).await;
 }
 

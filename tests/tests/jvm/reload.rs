@@ -122,33 +122,33 @@ async fn on_a_standalone_cluster(spark: Spark) {
     context.stop(cluster).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_a_local_master_and_kryo() {
-    needs!(Spark, Jdk);
     locally(Spark::three(), "Kryo").await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_a_local_master_of_spark_4() {
-    needs!(Spark4, Jdk);
     locally(Spark::four(), "Java").await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_a_standalone_cluster_whose_server_is_killed() {
-    needs!(Spark, Jdk);
     on_a_standalone_cluster(Spark::three()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_a_standalone_cluster_of_spark_4() {
-    needs!(Spark4, Jdk);
     on_a_standalone_cluster(Spark::four()).await;
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metaspace_and_threads_level_off_over_300_uploads() {
-    needs!(Heavy, Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     let context = Context::create(&cluster, "uploads", &[]).await;

@@ -25,9 +25,9 @@ class Reads:
         return spark.parallelize([0], 1).map(on_executor).first() + [secret, option]
 "#;
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explicit_settings_beat_sparks_files_which_beat_the_defaults() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let site = tempfile::tempdir().unwrap();
     let folder = text(site.path());
@@ -106,9 +106,9 @@ fn command_lines(cluster: &Cluster) -> String {
     lines
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spark_gets_keys_that_are_prefixes_and_its_defaults_in_utf_16() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let site = tempfile::tempdir().unwrap();
     let defaults =
@@ -144,9 +144,9 @@ async fn spark_gets_keys_that_are_prefixes_and_its_defaults_in_utf_16() {
     context.stop(cluster).await;
 }
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_spark_setting_is_named() {
-    needs!(Spark, Jdk);
     let spark = Spark::three();
     let cluster = spark.server().await;
     for (setting, value) in [

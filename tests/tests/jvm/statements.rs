@@ -257,9 +257,9 @@ async fn all_languages(context: &Context) {
     gone.await.unwrap();
 }
 
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_share_variables_and_a_lost_session_says_so() {
-    needs!(Heavy, Spark, Jdk);
     let cluster = Spark::three().server().await;
     let restarts = [("doyen.restart.policy", "on-failure")];
     let context = &Context::create(&cluster, "notes", &restarts).await;
@@ -299,9 +299,9 @@ async fn statements_share_variables_and_a_lost_session_says_so() {
     stop_clean(cluster, &["notes"]).await;
 }
 
+#[needs(Heavy, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_run_on_the_executors_of_spark_4() {
-    needs!(Heavy, Spark4, Jdk);
     let (spark, folder) = (Spark::four(), tempfile::tempdir().unwrap());
     let workers = Standalone::start(&spark.python, &Host::local(), folder.path()).await;
     let workers = workers.unwrap();

@@ -9,15 +9,15 @@ use std::path::PathBuf;
 
 const ACTS: &str = "com.logs.jobs.Acts";
 
+#[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_and_logs_follow_a_jobs_threads_and_wheels_are_unpacked() {
-    needs!(Spark, Jdk);
     all(&Spark::three()).await;
 }
 
+#[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn so_they_do_on_spark_4() {
-    needs!(Spark4, Jdk);
     all(&Spark::four()).await;
 }
 

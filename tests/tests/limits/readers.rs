@@ -49,9 +49,9 @@ pub(super) async fn query(site: &Site) -> String {
     id.to_owned()
 }
 
+#[needs(Spark)]
 #[tokio::test]
 async fn a_long_log_of_a_batch_arrives_whole() {
-    needs!(Spark);
     let site = Site::with_spark("").await;
     batch_with_log(&site, 20_000).await;
     let read = async |query: &str| {
@@ -73,9 +73,9 @@ async fn a_long_log_of_a_batch_arrives_whole() {
     assert!(read("size=15000").await == all[all.len() - 15_000..]);
 }
 
+#[needs(Spark)]
 #[tokio::test]
 async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
-    needs!(Spark);
     let site = Site::with_spark("").await;
     let session = Session::create(&site.alice, &json!({})).await.unwrap();
     let text = "\"é\"\n".repeat(300_000);
@@ -104,9 +104,9 @@ async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
     session.delete().await.unwrap();
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test]
 async fn a_statement_has_50_mib_and_stalled_readers_of_rows_leave_room_for_others() {
-    needs!(Heavy, Spark);
     let site = Site::with_spark("doyen.request-memory = 160m").await;
     let rows = format!("/jobs/{}/rows?format=arrow", query(&site).await);
     let session = Session::create(&site.alice, &json!({"conf": {"doyen.context": "sql"}}))

@@ -191,9 +191,9 @@ async fn every_route_has_a_row() {
     assert_eq!(routes, documented(&site.bob).await);
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_requests_of_every_route_fit_into_256_mib() {
-    needs!(Heavy, Spark);
     let site = Site::with_spark(SETTINGS).await;
     let objects = objects(&site).await;
     let epoch = site.bob.cluster().await.unwrap().epoch;

@@ -51,18 +51,18 @@ async fn wait_for_no_chunks(server: &Postgres) {
     wait::until("no chunk is left", SOON, check).await.unwrap();
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_passes_the_conformance_suite() {
-    needs!(Postgres);
     let server = server().await;
     check_binaries(|| Arc::new(store(&server))).await;
     wait_for_no_chunks(&server).await;
     check_a_put_outlives_a_concurrent_sweep(&store(&server), &store(&server)).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_survives_a_lost_connection_and_notices_lost_chunks() {
-    needs!(Postgres);
     let server = server().await;
     let server = Arc::new(server);
     let store = store(&server);
@@ -103,9 +103,9 @@ async fn an_upload_survives_a_lost_connection_and_notices_lost_chunks() {
     wait_for_no_chunks(&server).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_database_serves_a_cluster_with_the_sql_classes_of_spark_jobserver() {
-    needs!(Postgres);
     let server = server().await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into())
         .await

@@ -34,17 +34,17 @@ fn store_at(address: std::net::SocketAddr, server: &Minio, bucket: &str) -> S3Bi
     S3Binaries::open(&options).unwrap()
 }
 
+#[needs(Heavy, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_passes_the_conformance_suite() {
-    needs!(Heavy, Minio);
     // The suite's thousand objects take fifteen thousand signed requests.
     let server = Minio::start().await.unwrap();
     check_binaries(|| Arc::new(store(&server, BUCKET))).await;
 }
 
+#[needs(Minio)]
 #[tokio::test]
 async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
-    needs!(Minio);
     let server = Minio::start().await.unwrap();
     let (one, other) = (store(&server, BUCKET), store(&server, BUCKET));
     check_a_put_outlives_a_concurrent_sweep(&one, &other).await;
@@ -93,9 +93,9 @@ async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
     one.put("a", content("x")).await.unwrap();
 }
 
+#[needs(Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see() {
-    needs!(Minio);
     let server = Minio::start().await.unwrap();
     let proxy = Proxy::start(server.address).await.unwrap();
     let mut options = Options::new(find_doyen(), 2);
@@ -121,9 +121,9 @@ async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drivers_take_the_servers_proxy_whose_password_nobody_sees() {
-    needs!(Minio);
     let server = Minio::start().await.unwrap();
     // MinIO accepts requests that are meant for a proxy.
     let proxy = Proxy::start(server.address).await.unwrap();
@@ -150,9 +150,9 @@ async fn drivers_take_the_servers_proxy_whose_password_nobody_sees() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Heavy, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_upload_outlasts_the_read_timeout_and_one_that_hangs_fails() {
-    needs!(Heavy, Minio);
     let server = Minio::start().await.unwrap();
     let upload = async |name: &str, way: Way| {
         let proxy = Proxy::start(server.address).await.unwrap();

@@ -71,9 +71,9 @@ async fn live_jobs_are_listed_among_many_contexts_of_the_embedded_store() {
     live_jobs_are_listed_among_many_contexts(cluster).await;
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_is_seen_through_zookeeper() {
-    needs!(Heavy, Java);
     let wanted = zookeeper::Options {
         servers: 1,
         ..Default::default()
@@ -84,9 +84,9 @@ async fn work_is_seen_through_zookeeper() {
     work_is_seen(options).await;
 }
 
+#[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_is_seen_through_postgresql() {
-    needs!(Heavy, Postgres);
     let store = Postgres::start().await.unwrap();
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&store.url(store.port));

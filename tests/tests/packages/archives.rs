@@ -88,9 +88,9 @@ fn assert_holds(file: &Path, parts: &[&str]) {
     }
 }
 
+#[needs(Dpkg)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() {
-    needs!(Dpkg);
     let packages = Packages::build();
     let folder = packages.folder.path();
     let mut sums = Command::new("sha256sum");
@@ -176,9 +176,9 @@ fn isolated(flags: &[&str], script: &str) -> Command {
     command
 }
 
+#[needs(Heavy, Spark, Dpkg, UserNamespaces)]
 #[test]
 fn each_package_runs_a_scala_and_a_python_job_without_the_repository() {
-    needs!(Heavy, Spark, Dpkg, UserNamespaces);
     let python = Need::Spark.python();
     let packages = Packages::build();
     for prefix in packages.unpack() {
@@ -196,9 +196,9 @@ fn each_package_runs_a_scala_and_a_python_job_without_the_repository() {
     }
 }
 
+#[needs(Heavy, Spark)]
 #[test]
 fn a_package_for_one_spark_has_its_job_api_and_no_class_data_archive() {
-    needs!(Heavy, Spark);
     let home = spark::home(&Need::Spark.python()).unwrap();
     let packages = Packages::build_with(&["--format=tar", "--spark-home", home.to_str().unwrap()]);
     let files = output(
@@ -210,9 +210,9 @@ fn a_package_for_one_spark_has_its_job_api_and_no_class_data_archive() {
     assert!(!files.contains("classes.jsa"), "{files}");
 }
 
+#[needs(Heavy, Dpkg, Mounts)]
 #[test]
 fn dpkg_installs_upgrades_and_removes_without_losing_a_context_or_data() {
-    needs!(Heavy, Dpkg, Mounts);
     // Only root may create these namespaces.
     let mut session = isolated(&[], "dpkg.sh");
     let packages = Packages::build();

@@ -57,9 +57,9 @@ fn the_chart_has_the_version_of_the_program() {
     assert!(chart.lines().any(|found| found == line), "{chart}");
 }
 
+#[needs(Helm)]
 #[test]
 fn the_chart_refuses_incomplete_or_unsafe_values() {
-    needs!(Helm);
     let home = tempfile::tempdir().unwrap();
     output(&mut helm(
         home.path(),
@@ -80,9 +80,9 @@ fn the_chart_refuses_incomplete_or_unsafe_values() {
     }
 }
 
+#[needs(Helm)]
 #[test]
 fn the_chart_sets_driver_access_only_if_it_is_not_the_default() {
-    needs!(Helm);
     let home = tempfile::tempdir().unwrap();
     let render = |values| output(&mut template(home.path(), values));
     assert!(render("driverAccess=servers").contains(" doyen.driver-access = servers\n"));
@@ -92,9 +92,9 @@ fn the_chart_sets_driver_access_only_if_it_is_not_the_default() {
     }
 }
 
+#[needs(Helm)]
 #[test]
 fn the_times_of_probes_and_of_a_stop_can_be_set() {
-    needs!(Helm);
     let home = tempfile::tempdir().unwrap();
     let render =
         |values, version| output(template(home.path(), values).args(["--kube-version", version]));
@@ -110,9 +110,9 @@ fn the_times_of_probes_and_of_a_stop_can_be_set() {
     assert!(render(values, "1.29.0").contains("preStop: { exec"));
 }
 
+#[needs(Helm)]
 #[test]
 fn every_store_and_login_of_the_chart_passes_config_check() {
-    needs!(Helm);
     let folder = tempfile::tempdir().unwrap();
     let secrets = folder.path().join("secrets");
     create_token(&secrets);
@@ -206,9 +206,9 @@ async fn assert_pod_is_admitted(kubernetes: &Kubernetes, set: &Value) {
         .unwrap();
 }
 
+#[needs(Heavy, Postgres, Kubernetes, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chart_installs_into_an_api_server_and_its_configuration_runs_a_cluster() {
-    needs!(Heavy, Postgres, Kubernetes, Helm);
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let release = |arguments: &[&str]| release(&kubernetes, folder.path(), arguments);

@@ -32,9 +32,9 @@ fn bash_completes_commands_and_flags_but_no_internal_command() {
     assert!(error.contains("bash") && error.contains("zsh"), "{error}");
 }
 
+#[needs(Jdk)]
 #[test]
 fn each_public_command_has_a_man_page_with_its_examples() {
-    needs!(Jdk);
     let folder = tempfile::tempdir().unwrap();
     let pages = folder.path().join("man1");
     for program in [find_doyen(), &built("doyen-sim")] {

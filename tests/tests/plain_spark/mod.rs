@@ -52,60 +52,60 @@ async fn compare(mut options: Options, arguments: &[&str]) {
     stop_clean(cluster, context.as_slice()).await;
 }
 
+#[needs(Spark, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_short_run_agrees() {
-    needs!(Spark, Connect);
     compare(options(Need::Connect), &["--short", "sequences", "values"]).await;
 }
 
+#[needs(Heavy, Connect, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_run_agrees() {
-    needs!(Heavy, Connect, Jdk);
     compare(options(Need::Connect), &["caches", "sequences", "values"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequences_agree_with_hive() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &["--hive", "sequences"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequences_agree_with_delta() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &[&delta_option(), "sequences"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_share_the_connections_of_iceberg_but_not_its_cache() {
-    needs!(Heavy, Connect);
     let iceberg = format!("--iceberg={}", fetch("2.12/1.7.1")[0].display());
     compare(options(Need::Connect), &[&iceberg, "iceberg"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_see_what_they_see_under_spark_submit() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &["submit"]).await;
 }
 
+#[needs(Connect4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spark_4_1_agrees() {
-    needs!(Connect4, Jdk);
     let checks = ["--short", "caches", "sequences", "values", "jdbc"];
     compare(options(Need::Connect4), &checks).await;
 }
 
+#[needs(Connect4_3, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spark_4_3_agrees() {
-    needs!(Connect4_3, Jdk);
     let checks = ["caches", "sequences", "values", "submit", "jdbc"];
     compare(options(Need::Connect4_3), &checks).await;
 }
 
+#[needs(Heavy, Connect, Java21)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_agree_on_a_spark_3_without_hadoop_and_with_java_21() {
-    needs!(Heavy, Connect, Java21);
     let folder = tempfile::tempdir().unwrap();
     let mut options = options(Need::Connect);
     let home = folder.path().join("spark");

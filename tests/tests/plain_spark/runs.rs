@@ -5,15 +5,15 @@ use doyen_tests::hosts::Host;
 use doyen_tests::needs::Need;
 use doyen_tests::services::spark;
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whole_runs_agree() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &["runs"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whole_runs_agree_with_executors_and_delta() {
-    needs!(Heavy, Connect);
     let (python, folder) = (Need::Connect.python(), tempfile::tempdir().unwrap());
     let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
     let standalone = standalone.unwrap();
@@ -23,32 +23,32 @@ async fn whole_runs_agree_with_executors_and_delta() {
     compare(options(Need::Connect), &arguments).await;
 }
 
+#[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whole_runs_agree_on_spark_4_1() {
-    needs!(Connect4);
     compare(options(Need::Connect4), &["--short", "runs"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_table_of_methods_holds() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &["surface"]).await;
 }
 
+#[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_wait_returns_after_a_cancellation() {
-    needs!(Heavy, Connect);
     compare(options(Need::Connect), &["cancellations"]).await;
 }
 
+#[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn methods_and_cancellations_hold_on_spark_4_1() {
-    needs!(Connect4);
     compare(options(Need::Connect4), &["surface", "cancellations"]).await;
 }
 
+#[needs(Connect4_3)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn methods_and_cancellations_hold_on_spark_4_3() {
-    needs!(Connect4_3);
     compare(options(Need::Connect4_3), &["surface", "cancellations"]).await;
 }

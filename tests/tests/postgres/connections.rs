@@ -43,9 +43,9 @@ async fn expect_refusal(api: &Api, cause: &str) {
     expect_warning(api, cause, true).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_limit_of_a_role_or_database_is_named_until_it_is_raised() {
-    needs!(Postgres);
     let server = server().await;
     let cluster = site(&ordinary_user(&server), 1).await;
     let api = cluster.api(0);
@@ -77,18 +77,18 @@ async fn overfill(cluster: Cluster, cause: &str) {
     stop_clean(cluster, &[]).await;
 }
 
+#[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn max_connections_is_named_in_a_cluster() {
-    needs!(Heavy, Postgres);
     let mut server = server().await;
     // Three are reserved for superusers.
     server.set_max_connections(7).await.unwrap();
     overfill(site(&ordinary_user(&server), 3).await, "max_connections").await;
 }
 
+#[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_limits_of_pgbouncer_are_named() {
-    needs!(Heavy, Postgres, PgBouncer);
     for limit in ["default_pool_size", "max_client_conn"] {
         let (server, line) = (server().await, format!("{limit} = 2"));
         let (_pooler, port) = server.pgbouncer_with("session", &line).await.unwrap();
@@ -96,9 +96,9 @@ async fn the_limits_of_pgbouncer_are_named() {
     }
 }
 
+#[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
-    needs!(Heavy, Postgres);
     let server = server().await;
     let (mut options, url) = (Options::new(find_doyen(), 1), ordinary_user(&server));
     options.extra = format!("doyen {{ binary-store = postgres, postgres.url = \"{url}\" }}\n");

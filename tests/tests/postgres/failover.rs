@@ -57,9 +57,9 @@ impl Pair {
     }
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_primary_that_hangs_is_left_and_not_used_again_when_it_returns() {
-    needs!(Postgres);
     let pair = Pair::start().await;
     let store = pair.store();
     pair.replicate(&store, "before").await;
@@ -82,9 +82,9 @@ async fn a_primary_that_hangs_is_left_and_not_used_again_when_it_returns() {
     assert_eq!(store.rolled_back().now_or_never(), None);
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_primary_that_turns_read_only_is_left() {
-    needs!(Postgres);
     let pair = Pair::start().await;
     let store = pair.store();
     pair.replicate(&store, "before").await;
@@ -99,9 +99,9 @@ async fn a_primary_that_turns_read_only_is_left() {
     assert_eq!(store.trouble(), None);
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_commits_are_found_even_after_others_have_committed_more() {
-    needs!(Postgres);
     let pair = Pair::start().await;
     let witness = pair.store();
     pair.replicate(&witness, "kept").await;
@@ -139,9 +139,9 @@ async fn lost_commits_are_found_even_after_others_have_committed_more() {
     cleared.await.unwrap();
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_lost_commits_all_processes_exit_and_restarted_servers_report_it() {
-    needs!(Postgres);
     let mut pair = Pair::start().await;
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&pair.url());
@@ -179,9 +179,9 @@ async fn after_lost_commits_all_processes_exit_and_restarted_servers_report_it()
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_server() {
-    needs!(Postgres);
     let mut pair = Pair::start().await;
     let mut options = Options::new(find_doyen(), 1);
     options.use_postgres(&pair.url());

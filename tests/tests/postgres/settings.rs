@@ -13,9 +13,9 @@ use tokio::time::timeout;
 /// For a store that is expected to be refused: each read waits this long for a connection.
 const SHORT: Duration = Duration::from_millis(200);
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
-    needs!(Postgres);
     let server = server().await;
     let defaults = "CREATE PUBLICATION everything FOR ALL TABLES;
         ALTER DATABASE postgres SET synchronous_commit = off;
@@ -42,9 +42,9 @@ async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
     }
 }
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn what_cannot_work_is_reported_with_its_cause() {
-    needs!(Postgres);
     let server = server().await;
     for statement in [
         "CREATE DATABASE latin ENCODING LATIN1 TEMPLATE template0",
@@ -74,9 +74,9 @@ async fn what_cannot_work_is_reported_with_its_cause() {
     reports(&store, "fsync = off").await;
 }
 
+#[needs(Postgres, PgBouncer)]
 #[tokio::test]
 async fn pgbouncer_works_in_session_mode_and_is_refused_in_transaction_mode() {
-    needs!(Postgres, PgBouncer);
     let server = server().await;
     let (_transactions, port) = server.pgbouncer("transaction").await.unwrap();
     reports(&store(&server, port, SHORT), "pool_mode = session").await;

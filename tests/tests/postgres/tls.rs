@@ -22,9 +22,9 @@ fn url(server: &Postgres, query: &str) -> String {
     format!("{}?{query}", server.url(server.port))
 }
 
+#[needs(Postgres)]
 #[tokio::test]
 async fn each_sslmode_checks_what_libpq_checks() {
-    needs!(Postgres);
     let mut server = server().await;
     commit(&open(&url(&server, "sslmode=prefer")).unwrap(), "plain").await;
     reports(

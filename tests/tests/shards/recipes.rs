@@ -31,9 +31,9 @@ fn scripts<const N: usize>(name: &str) -> [String; N] {
     scripts.collect::<Vec<String>>().try_into().unwrap()
 }
 
+#[needs(Actionlint)]
 #[test]
 fn actionlint_accepts_the_workflow() {
-    needs!(Actionlint);
     let actionlint = conda::program("actionlint", "actionlint", &mut |_| ()).unwrap();
     let output = Command::new(actionlint).arg(recipe(WORKFLOW)).output();
     let output = output.unwrap();
@@ -90,9 +90,9 @@ fn the_scripts_of_the_jobs_fail_a_pod_only_if_it_has_no_report() {
     volume.shell(&merge_script).expect(3, &missing);
 }
 
+#[needs(Heavy, Kubernetes, Kubectl)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kubernetes_api_server_accepts_the_jobs_as_restricted_pods() {
-    needs!(Heavy, Kubernetes, Kubectl);
     let folder = tempfile::tempdir().unwrap();
     let cluster = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let kubectl = |arguments: &str| {

@@ -35,9 +35,9 @@ async fn server(pool: &str) -> (Cluster, JobApi) {
     (Cluster::start(options).await.unwrap(), job_api)
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_and_a_named_session_get_warm_spares_without_a_trace_of_the_warm_up() {
-    needs!(Heavy, Spark);
     let (cluster, job_api) = server("size = 2").await;
     let (api, jar) = (cluster.api(0), job_api.jar("tests/jobs/Spares.scala"));
     api.upload_jar("jar", jar.unwrap()).await.unwrap();
@@ -93,9 +93,9 @@ async fn a_context_and_a_named_session_get_warm_spares_without_a_trace_of_the_wa
     assert!(cold.contains("spark.home differs from pool p"), "{cold}");
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spare_does_not_start_with_hives_embedded_metastore() {
-    needs!(Heavy, Spark);
     let (cluster, _) = server("size = 1, settings.spark.session.hive.enabled = true").await;
     let has_settled = |pool: &serde_json::Value| pool["ready"] == 1 || pool["error"].is_object();
     let pool = pool_when(&cluster.api(0), START_WITHIN, has_settled).await;

@@ -128,50 +128,50 @@ async fn with_zookeeper(release: Release) {
     upgrade_and_roll_back(release, options, |index| format!("bin-{index}/doyen")).await;
 }
 
+#[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_1_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_1_0, Spark, HaProxy);
     with_the_embedded_store(Release::V0_1_0).await;
 }
 
+#[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_1_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_1_0, Spark, HaProxy);
     with_zookeeper(Release::V0_1_0).await;
 }
 
+#[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_2_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_2_0, Spark, HaProxy);
     with_the_embedded_store(Release::V0_2_0).await;
 }
 
+#[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_2_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_2_0, Spark, HaProxy);
     with_zookeeper(Release::V0_2_0).await;
 }
 
+#[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_3_0, Spark, HaProxy);
     with_the_embedded_store(Release::V0_3_0).await;
 }
 
+#[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release0_3_0, Spark, HaProxy);
     with_zookeeper(Release::V0_3_0).await;
 }
 
+#[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release1b809747, Spark, HaProxy);
     with_the_embedded_store(Release::Commit1b809747).await;
 }
 
+#[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_with_zookeeper_no_request_fails_and_nothing_is_lost() {
-    needs!(Heavy, Release1b809747, Spark, HaProxy);
     with_zookeeper(Release::Commit1b809747).await;
 }

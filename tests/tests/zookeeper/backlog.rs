@@ -27,9 +27,9 @@ async fn commit(store: &ZooKeeperStore, transaction: Transaction) {
     );
 }
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_reported() {
-    needs!(Java);
     let ensemble = servers(1).await;
     let mut options = Options::new(find_doyen(), 1);
     options.use_zookeeper(&ensemble.connection_string());
@@ -84,9 +84,9 @@ async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_re
     stop_clean(cluster, &["fresh"]).await;
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn transactions_that_share_a_guard_on_absence_are_each_judged_by_it() {
-    needs!(Java);
     let ensemble = servers(1).await;
     let store = patient(&ensemble.connection_string(), "absent");
     commit(&store, create("first", "name/taken")).await;

@@ -28,9 +28,9 @@ fn short_lived(servers: &str, dir: &str) -> ZooKeeperStore {
     ZooKeeperStore::open(options).unwrap()
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn an_answer_lost_after_the_commit_is_unknown_and_the_record_tells_whose_it_is() {
-    needs!(Java);
     let servers = servers(3).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "lost");
@@ -55,9 +55,9 @@ async fn an_answer_lost_after_the_commit_is_unknown_and_the_record_tells_whose_i
     assert_eq!(again, CommitOutcome::Refused { operation: 0 });
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn events_come_again_after_every_reconnect_and_everything_is_said() {
-    needs!(Java);
     let servers = servers(1).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "watch");
@@ -76,9 +76,9 @@ async fn events_come_again_after_every_reconnect_and_everything_is_said() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_connection_that_hangs_bounds_every_call_and_a_long_one_costs_the_session() {
-    needs!(Java);
     let servers = servers(3).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "hang");
@@ -115,9 +115,9 @@ async fn a_connection_that_hangs_bounds_every_call_and_a_long_one_costs_the_sess
     events_come(&mut changes, &other, "c/2/seen").await;
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_cut_longer_than_a_session_gives_a_new_client_that_watches_again() {
-    needs!(Java);
     let servers = servers(1).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = short_lived(&proxy.address().to_string(), "cut");
@@ -147,9 +147,9 @@ async fn a_cut_longer_than_a_session_gives_a_new_client_that_watches_again() {
 
 /// After a cut the store takes a new client before it hears of the session's end. One that was held
 /// up, as by SIGSTOP, hears of it at once.
+#[needs(Java)]
 #[tokio::test]
 async fn a_client_that_was_held_up_hears_that_its_session_expired_and_watches_again() {
-    needs!(Java);
     let servers = servers(3).await;
     let store = short_lived(&servers.connection_string(), "held");
     let other = super::support::store(&servers.connection_string(), "held");
@@ -177,9 +177,9 @@ async fn a_client_that_was_held_up_hears_that_its_session_expired_and_watches_ag
     assert_eq!(store.store_id().await, id);
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn the_leader_of_three_is_killed_and_nothing_acknowledged_is_lost() {
-    needs!(Java);
     let mut servers = servers(3).await;
     let store = store(&servers.connection_string(), "leader");
     commit_at_last(&store, "warm").await;
@@ -218,9 +218,9 @@ async fn the_leader_of_three_is_killed_and_nothing_acknowledged_is_lost() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_stopped_server_of_three_is_left_for_another_within_seconds() {
-    needs!(Java);
     let mut servers = servers(3).await;
     // Each in turn: one of them is the store's, one leads.
     let store = store(&servers.connection_string(), "stopped");
@@ -250,9 +250,9 @@ async fn a_stopped_server_of_three_is_left_for_another_within_seconds() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn without_quorum_nothing_is_answered_and_seconds_after_it_everything_is() {
-    needs!(Java);
     let mut servers = servers(3).await;
     let store = store(&servers.connection_string(), "quorum");
     commit_at_last(&store, "before").await;

@@ -56,9 +56,9 @@ async fn is_degraded(api: &Api, path: &str) {
     .unwrap();
 }
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_minute() {
-    needs!(Java);
     let mut ensemble = servers(3).await;
     let mut options = options(&ensemble, 3);
     // The default of 30 s would leave a slow machine's ZooKeeper 10 s to start.
@@ -124,9 +124,9 @@ async fn missing_from_list(api: &Api, jobs: &[String]) -> (bool, Vec<String>) {
     (reply.headers.contains_key("doyen-stale"), missing.collect())
 }
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
-    needs!(Java);
     let mut ensemble = servers(1).await;
     let cluster = Cluster::start(options(&ensemble, 2)).await.unwrap();
     let (writer, reader) = (cluster.api(0), cluster.api(1));
@@ -156,9 +156,9 @@ async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_waits_for_zookeeper_and_says_which() {
-    needs!(Java);
     let mut ensemble = servers(1).await;
     let mut cluster = Cluster::prepare(options(&ensemble, 1)).unwrap();
     ensemble.kill(0);

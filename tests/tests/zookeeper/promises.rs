@@ -17,9 +17,9 @@ use futures_util::StreamExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+#[needs(Java)]
 #[tokio::test]
 async fn the_store_in_zookeeper_passes_the_conformance_suite() {
-    needs!(Java);
     let servers = servers(1).await;
     let one = servers.connection_string();
     let first = store(&one, "conform");
@@ -27,9 +27,9 @@ async fn the_store_in_zookeeper_passes_the_conformance_suite() {
     check_metadata(|| Arc::new(patient(&one, "conform"))).await;
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn the_conformance_suite_passes_on_an_ensemble_of_three() {
-    needs!(Java);
     let servers = servers(3).await;
     let followers = servers.followers().await;
     commit_at_last(&store(&followers, "jobserver/db"), "warm").await;
@@ -39,9 +39,9 @@ async fn the_conformance_suite_passes_on_an_ensemble_of_three() {
     check_faults(|| Arc::new(store(&address, "faults")), proxy.disturb()).await;
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_commit_and_a_read_take_so_long() {
-    needs!(Java);
     let servers = servers(1).await;
     let store = patient(&servers.connection_string(), "times");
     commit_at_last(&store, "c/1/pulse").await;
@@ -74,9 +74,9 @@ async fn a_commit_and_a_read_take_so_long() {
 
 /// What a store has read before is answered after a barrier alone: never from before a commit that
 /// another process was told of (rule B2).
+#[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_sees_every_commit_that_was_answered_whoever_made_it() {
-    needs!(Java);
     let servers = servers(3).await;
     let writer = patient(&servers.connection_string(), "seen");
     let reader = patient(&servers.followers().await, "seen");
@@ -106,9 +106,9 @@ async fn a_read_sees_every_commit_that_was_answered_whoever_made_it() {
 }
 
 /// A driver watches its own part. What others write does not reach it, and is read anew each time.
+#[needs(Java)]
 #[tokio::test]
 async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
-    needs!(Java);
     let servers = servers(1).await;
     let one = servers.connection_string();
     let (writer, mut options) = (patient(&one, "part"), ZooKeeperOptions::new(&one, "part"));
@@ -136,9 +136,9 @@ async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
-    needs!(Java);
     let servers = servers(1).await;
     let [writer, reader] = [(); 2].map(|()| patient(&servers.connection_string(), "large"));
     let folder = Key::new("c/1/many");
@@ -169,9 +169,9 @@ async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn stores_of_different_folders_and_chroots_do_not_see_each_other() {
-    needs!(Java);
     let servers = servers(1).await;
     let one = servers.connection_string();
     let (a, b) = (store(&one, "a"), store(&one, "b"));
@@ -187,9 +187,9 @@ async fn stores_of_different_folders_and_chroots_do_not_see_each_other() {
     assert!(reason.contains("does not exist"), "{reason}");
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn what_one_user_made_is_closed_to_others_who_are_told_what_to_give() {
-    needs!(Java);
     let servers = servers(1).await;
     let one = servers.connection_string();
     let folder = tempfile::tempdir().unwrap();
@@ -212,9 +212,9 @@ async fn what_one_user_made_is_closed_to_others_who_are_told_what_to_give() {
     }
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_server_before_3_6_is_refused_by_name() {
-    needs!(Java);
     let options = Options {
         servers: 1,
         is_old: true,
@@ -247,9 +247,9 @@ async fn nobody_there_is_said_within_the_time_of_a_call() {
     assert_eq!(store.store_id().await, None);
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_transaction_at_its_bound_fits_and_one_over_it_is_not_sent() {
-    needs!(Java);
     let servers = servers(1).await;
     let store = store(&servers.connection_string(), "bounds");
     commit_at_last(&store, "warm").await;
@@ -273,9 +273,9 @@ async fn a_transaction_at_its_bound_fits_and_one_over_it_is_not_sent() {
     commit_at_last(&store, "after").await;
 }
 
+#[needs(Java)]
 #[tokio::test]
 async fn a_record_of_another_program_is_read_as_written_by_nobody() {
-    needs!(Java);
     let servers = servers(1).await;
     let one = servers.connection_string();
     let store = store(&one, "db");

@@ -21,9 +21,9 @@ xg==
 -----END CERTIFICATE-----
 ";
 
+#[needs(Java)]
 #[tokio::test]
 async fn tls_and_sasl_let_in_whom_they_should_and_quotas_are_told() {
-    needs!(Java);
     let options = Options {
         servers: 1,
         is_secured: true,
@@ -98,9 +98,9 @@ async fn tls_and_sasl_let_in_whom_they_should_and_quotas_are_told() {
 }
 
 /// The steps of the book's page on ZooKeeper.
+#[needs(Java)]
 #[tokio::test]
 async fn a_digest_password_is_changed_while_the_store_is_in_use() {
-    needs!(Java);
     let servers = servers(1).await;
     let address = servers.connection_string();
     let folder = tempfile::tempdir().unwrap();

@@ -18,7 +18,7 @@ pub(super) struct Test {
     /// Its crate's folder and its module path, as [`source_path`] derives them from a file name.
     pub(super) source_path: String,
     pub(super) needs: Vec<Need>,
-    /// It has `#[ignore]`.
+    /// It has `#[ignore]` for another reason than its needs, and never runs.
     pub(super) is_ignored: bool,
 }
 
@@ -123,6 +123,7 @@ fn source_path(file: &str, function: &str) -> String {
 pub(super) fn assign(tests: &mut [Test], mut declared: BTreeMap<String, Vec<Need>>) -> Vec<String> {
     for test in tests {
         test.needs = declared.remove(&test.source_path).unwrap_or_default();
+        test.is_ignored &= test.needs.is_empty();
     }
     declared.into_keys().collect()
 }

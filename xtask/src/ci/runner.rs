@@ -66,7 +66,7 @@ impl Runner {
         }
         let filters = filters(&self.tests, &selected);
         let filtered = |verb: &str| {
-            let mut call = self.call(&format!("{verb} --profile {profile}"));
+            let mut call = self.call(&format!("{verb} --run-ignored all --profile {profile}"));
             // Before the user's arguments, which may end with `--` and libtest's.
             call.arguments.splice(2..2, filters.iter().cloned());
             call

@@ -10,7 +10,7 @@ use std::process::Command;
 const INNER: &str = "server/crates/*";
 
 /// Each crate of ours, and which others of ours it may depend on.
-const ARROWS: [(&str, &[&str]); 8] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("doyen-core", &[]),
     ("doyen-runtime", &["doyen-core"]),
     ("doyen-sim", &["doyen-core", "doyen-runtime"]),
@@ -18,8 +18,16 @@ const ARROWS: [(&str, &[&str]); 8] = [
     ("doyen", &["doyen-core", "doyen-runtime", INNER]),
     (
         "doyen-tests",
-        &["doyen", "doyen-core", "doyen-runtime", "doyen-sim", INNER],
+        &[
+            "doyen",
+            "doyen-core",
+            "doyen-runtime",
+            "doyen-sim",
+            "doyen-test-macros",
+            INNER,
+        ],
     ),
+    ("doyen-test-macros", &[]),
     ("xtask", &["doyen-core", "doyen-tests"]),
     (
         "doyen-fuzz",

@@ -1,12 +1,13 @@
-//! A test that passes has run: it states its needs in its first line and does not skip itself.
+//! A test that passes has run: it states its needs in an attribute and does not skip itself.
 
 use super::source::code;
 use super::{Complaint, Source};
-use crate::declarations::{declaration, test_functions};
+use crate::declarations::test_functions;
 
 /// The comment that allows a `return` in a test, followed by the reason.
 const ALLOWED: &str = "// Not a skip: ";
-const REMEDY: &str = "state a prerequisite in the test's first line, with `needs!`";
+const DECLARATIONS: [&str; 2] = ["#[needs(", "#[ignore = \"needs "];
+const REMEDY: &str = "state a prerequisite above the test, with `#[needs]`";
 
 pub(super) fn check(source: &Source) -> Vec<Complaint> {
     let mut complaints = Vec::new();
@@ -25,7 +26,14 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
     }
     let is_test_code = source.path.contains("tests");
     for (line, number) in source.text.lines().zip(1..) {
-        if declaration(line).is_some() && !tests.iter().any(|test| test.line == number) {
+        let is_declaration = DECLARATIONS
+            .iter()
+            .any(|start| line.trim().starts_with(start));
+        if is_declaration
+            && !tests
+                .iter()
+                .any(|test| (test.first_line..test.line).contains(&number))
+        {
             complain(number, format!("the runner does not see this: {REMEDY}"));
         }
         let prints_a_skip = line.to_lowercase().contains("println!(\"skipped");
@@ -62,13 +70,20 @@ mod tests {
             ("let Some(a) = b() else { @ };", "a.rs:3: a test returns"),
             ("if a {\n        @;\n    }", "a.rs:4: a test returns"),
             ("eprintln!(\"SKIPPED: no Java\");", "skips itself"),
-            ("a();\n    needs!(Java);", "a.rs:4: the runner does not"),
-            ("// needs: Jvaa", "`Jvaa` is no need"),
+            (
+                "}\n#[needs(Java)]\nfn helper() {",
+                "a.rs:4: the runner does not",
+            ),
+            ("}\n#[needs(Jvaa)]\n#[test]\nfn b() {", "`Jvaa` is no need"),
         ] {
             let found = complaints(&body.replace('@', "return"));
             assert!(found.len() == 1 && found[0].contains(part), "{found:?}");
         }
-        for body in ["needs!(Java);", "@; // Not a skip: b", "a(|| { @ 1; });"] {
+        for body in [
+            "}\n#[needs(Java)]\n#[test]\nfn b() {",
+            "@; // Not a skip: b",
+            "a(|| { @ 1; });",
+        ] {
             assert_eq!(complaints(&body.replace('@', "return")), [""; 0]);
         }
     }

@@ -285,8 +285,8 @@ impl Drop for Mount<'_> {
 }
 
 #[tokio::test]
+#[ignore = "needs Mounts"]
 async fn a_read_only_data_directory_is_refused_with_its_path() {
-    // needs: Mounts
     let data = Data::new();
     let _mount = Mount::new(data.path(), "ro,size=1m");
     let text = EmbeddedStore::open(data.path(), program())
@@ -302,8 +302,8 @@ async fn a_read_only_data_directory_is_refused_with_its_path() {
 }
 
 #[tokio::test]
+#[ignore = "needs Mounts"]
 async fn on_a_full_disk_commits_are_not_sent_which_is_told_and_reads_go_on() {
-    // needs: Mounts
     let data = Data::new();
     let mount = Mount::new(data.path(), "size=2m");
     let client = data.patient();

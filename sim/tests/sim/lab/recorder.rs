@@ -154,8 +154,8 @@ fn placeholders_change_no_decision_of_a_simulated_server() {
 }
 
 #[test]
+#[ignore = "needs Heavy"]
 fn placeholders_change_no_decision_in_any_story_of_a_rule() {
-    // needs: Heavy
     check_placeholders(40, &["rule-"]);
 }
 

@@ -49,9 +49,9 @@ async fn create_etl(api: &Api) {
     created.expect(&[200]).unwrap();
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test]
 async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
-    needs!(Heavy, Spark);
     let site = Site::start("").await;
     let bob = site.user("bob", &[]);
     for (api, sql, words) in [
@@ -67,9 +67,9 @@ async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
     site.alice.delete_context("team").await.unwrap();
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test]
 async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
-    needs!(Heavy, Spark);
     let site = Site::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);

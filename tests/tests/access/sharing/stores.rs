@@ -64,9 +64,9 @@ async fn teams_share_the_embedded_store() {
     one_server_honours_what_the_other_changed(Options::new(find_doyen(), 2)).await;
 }
 
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_share_zookeeper() {
-    needs!(Heavy, Java);
     let wanted = zookeeper::Options {
         servers: 1,
         ..Default::default()
@@ -77,9 +77,9 @@ async fn teams_share_zookeeper() {
     one_server_honours_what_the_other_changed(options).await;
 }
 
+#[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_share_postgresql() {
-    needs!(Postgres);
     let store = Postgres::start().await.unwrap();
     let mut options = Options::new(find_doyen(), 2);
     options.use_postgres(&store.url(store.port));

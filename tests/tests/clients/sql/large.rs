@@ -17,9 +17,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(12);
 /// More than the buffers of a connection hold. A second evaluation would give other rows.
 const WIDE: &str = "select id, repeat(uuid(), 28) as text from range(0, 40000, 1, 3)";
 
+#[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
-    needs!(Heavy, Spark, Clients);
     let times = format!(
         "akka.http.server {{ request-timeout = 10s, idle-timeout = {}s }}",
         IDLE_TIMEOUT.as_secs()
@@ -49,9 +49,9 @@ async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_from_cluster_mode_outlive_a_server_and_a_backup() {
-    needs!(Heavy, Spark, Clients);
     let (spark_python, folder) = (Need::Spark.python(), tempfile::tempdir().unwrap());
     let spark = Standalone::start(&spark_python, &Host::local(), folder.path()).await;
     let spark = spark.unwrap();

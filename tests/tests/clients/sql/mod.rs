@@ -154,15 +154,15 @@ async fn check_all(python: PathBuf) -> Site {
     site
 }
 
+#[needs(Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_run_and_keep_their_values() {
-    needs!(Spark, Clients);
     check_all(Need::Spark.python()).await.stop().await;
 }
 
+#[needs(Spark4, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_run_on_spark_4() {
-    needs!(Spark4, Clients);
     let site = check_all(Need::Spark4.python()).await;
     let variant = "select array(parse_json('1')) as v";
     site.fails(variant, &["column v", "to_json"]).await;

@@ -138,21 +138,21 @@ async fn doors_and_restart(python: PathBuf) {
     site.stop().await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_door_warns_and_a_lost_table_is_built_again() {
-    needs!(Heavy, Spark);
     doors_and_restart(Need::Spark.python()).await;
 }
 
+#[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_tables_are_built_again_on_spark_4() {
-    needs!(Spark4);
     doors_and_restart(Need::Spark4.python()).await;
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_embedded_metastore_warns_with_several_servers() {
-    needs!(Heavy, Spark);
     let site = Site::without_context(Need::Spark.python(), 2, "").await;
     let words = "embedded metastore in one server's data directory";
     let line = "contexts create sql --set spark.session.hive.enabled=true";
@@ -189,9 +189,9 @@ async fn metastore(site: &Site) -> (Started, String) {
 }
 
 /// A local folder stands for HDFS. The second context has another name, and so no folder of the first.
+#[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tables_of_the_books_examples_outlive_their_context() {
-    needs!(Heavy, Spark, Jdk);
     let small = "spark.context-settings.spark.databricks.delta.snapshotPartitions = 1";
     let site = Site::without_context(Need::Spark.python(), 2, small).await;
     let (user, (running, address)) = (&site.user, metastore(&site).await);

@@ -122,9 +122,9 @@ async fn run_container(site: &Site, pod: &Value, secrets: &[Value]) -> Running {
     Running::start(command, folder, "container").unwrap()
 }
 
+#[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_get_secret_variables_that_no_specification_shows() {
-    needs!(Heavy, Spark, Kubernetes);
     let site = Site::start().await;
     site.grant_the_books_role().await;
     let client = [

@@ -49,34 +49,34 @@ pub(super) async fn queue_and_kill(
     killed[0]["diagnostics"].to_string()
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_by_user_shows_the_applications_of_proxy_users_too() {
-    needs!(Heavy, Spark);
     let site = Site::start_with(&with_acls(&[BY_USER]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_that_hides_the_application_fails_the_creation_after_one_submission() {
-    needs!(Heavy, Spark);
     let options = with_acls(&[BY_USER, NO_PSEUDO_AUTHENTICATION]);
     let site = Site::start_with(&options, &[]).await;
     assert_refused(&site.api, "hidden", &[], BY_USER.0).await;
     assert_eq!(site.yarn.metrics().await.unwrap()["appsSubmitted"], 1);
 }
 
+#[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kill_that_the_rest_api_denies_goes_over_rpc() {
-    needs!(Heavy, Spark);
     let site = Site::start_with(&with_acls(&[NO_PSEUDO_AUTHENTICATION]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
 }
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_kerberos_and_an_open_web_port_the_contexts_principal_kills() {
-    needs!(Heavy, Spark, Kerberos);
     let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
     let keytab = |name| {
         let file = kerberos.keytab(name, Duration::from_secs(3600)).unwrap();

@@ -223,9 +223,9 @@ fn expiry(config: &Value) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::parse(config["tokensExpireAt"].as_str()?, &Rfc3339).unwrap())
 }
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_outlives_its_first_tokens_and_one_of_a_proxy_user_reports_their_end() {
-    needs!(Heavy, Spark, Kerberos);
     let secured = Secured::start(&manual()).await;
     assert_eq!(expiry(&secured.create("own", &[]).await), None);
     // A worker on another host does not have the server's file.
@@ -262,9 +262,9 @@ async fn a_context_outlives_its_first_tokens_and_one_of_a_proxy_user_reports_the
     assert!(how.contains("killed by user anna"), "{how}");
 }
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_policy_gets_a_proxy_user_new_tokens() {
-    needs!(Heavy, Spark, Kerberos);
     let secured = Secured::start(&manual()).await;
     let settings = [AS_ANNA, ("doyen.restart.policy", "on-failure")];
     let first = expiry(&secured.create("proxied", &settings).await).unwrap();
@@ -287,9 +287,9 @@ async fn a_restart_policy_gets_a_proxy_user_new_tokens() {
     );
 }
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_direct_access_the_stores_keytab_serves_both_deploy_modes_but_no_proxy_user() {
-    needs!(Heavy, Spark, Kerberos);
     let secured = Secured::start(&manual()[..1]).await;
     for mode in ["client", "cluster"] {
         let config = secured.create(mode, &[(CLIENT_MODE.0, mode)]).await;
@@ -316,9 +316,9 @@ async fn with_direct_access_the_stores_keytab_serves_both_deploy_modes_but_no_pr
     }
 }
 
+#[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_user_in_client_mode_runs_on_the_servers_ticket_with_warnings() {
-    needs!(Heavy, Spark, Kerberos);
     let secured = Secured::start(&manual()[..2]).await;
     let (api, keytab) = (&secured.site.api, secured.keytabs.join("submitter.keytab"));
     secured.kerberos.ticket("submitter", &keytab).unwrap();

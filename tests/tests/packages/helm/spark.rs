@@ -73,9 +73,9 @@ async fn wait_for_objects(kubernetes: &Kubernetes, kind: &str, count: usize) -> 
     listed.await.unwrap()
 }
 
+#[needs(Heavy, Spark, Kubernetes, Kubectl, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_them() {
-    needs!(Heavy, Spark, Kubernetes, Kubectl, Helm);
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let install = format!(

@@ -105,9 +105,9 @@ async fn count_words(site: &Site, context: &str) {
     }
 }
 
+#[needs(Heavy, Release1b809747, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
-    needs!(Heavy, Release1b809747, Spark);
     let released = Release::Commit1b809747.program().unwrap();
     // A spare fits the servers of one version number. Under another, it is replaced.
     let versions_differ = operator::version_of(&released) != operator::version_of(find_doyen());
@@ -175,9 +175,9 @@ async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
     workload.finish(site).await;
 }
 
+#[needs(Heavy, Release0_3_0, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_new_features_cover_old_objects_and_leave_a_way_back() {
-    needs!(Heavy, Release0_3_0, Spark);
     let released = Release::V0_3_0.program().unwrap();
     let mut site = Site::start(&released, "").await;
     // 0.3.0 records no uploader of a binary.

@@ -279,8 +279,8 @@ async fn a_server_leaves_only_when_its_own_user_asks_on_its_own_host() {
 }
 
 #[tokio::test]
+#[ignore = "needs Root"]
 async fn a_server_does_not_leave_when_another_user_of_its_host_asks() {
-    // needs: Root
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let bound = listener.local_addr().unwrap();

@@ -109,8 +109,8 @@ fn a_link_of_another_user_is_not_followed() {
 }
 
 #[test]
+#[ignore = "needs Root"]
 fn a_cache_behind_a_link_of_another_user_is_refused() {
-    // needs: Root
     let folder = tempfile::tempdir().unwrap();
     let (real, link) = (folder.path().join("private"), folder.path().join("cache"));
     fs::create_dir(&real).unwrap();
