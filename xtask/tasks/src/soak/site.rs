@@ -48,7 +48,8 @@ impl Tools {
     pub(super) fn prepare(profile: Profile) -> Outcome<Self> {
         let (doyen, python) = (build_doyen(profile)?, python::connect_python()?);
         jvm::install_connect(&doyen, &python)?;
-        let classes = JobApi::install(&doyen, &python)?.compile("xtask/src/soak/jobs/Sum.scala")?;
+        let classes =
+            JobApi::install(&doyen, &python)?.compile("xtask/tasks/src/soak/jobs/Sum.scala")?;
         Ok(Self {
             doyen,
             python,

@@ -17,7 +17,7 @@ use std::process::Command;
 const CLIENT_TESTS: python::Environment = python::Environment {
     title: "schemathesis and python-sjsclient",
     folder: "clients-venv",
-    requirements: include_str!("../../../tests/tests/clients/requirements.txt"),
+    requirements: include_str!("../../../../tests/tests/clients/requirements.txt"),
     check: &["schemathesis", "--version"],
 };
 
@@ -25,7 +25,7 @@ const CLIENT_TESTS: python::Environment = python::Environment {
 const AIRFLOW: python::Environment = python::Environment {
     title: "Airflow and the livy package",
     folder: "airflow-venv",
-    requirements: include_str!("../../../tests/tests/clients/airflow.txt"),
+    requirements: include_str!("../../../../tests/tests/clients/airflow.txt"),
     check: &["python", "-c", "import livy"],
 };
 
@@ -33,14 +33,14 @@ const AIRFLOW: python::Environment = python::Environment {
 const NOTEBOOK: python::Environment = python::Environment {
     title: "sparkmagic and the livy package",
     folder: "notebook-venv",
-    requirements: include_str!("../../../tests/tests/clients/notebook.txt"),
+    requirements: include_str!("../../../../tests/tests/clients/notebook.txt"),
     check: &["python", "-c", "import livy, sparkmagic.magics"],
 };
 
 const DBT: python::Environment = python::Environment {
     title: "dbt",
     folder: "dbt-venv",
-    requirements: include_str!("../../../tests/tests/clients/dbt.txt"),
+    requirements: include_str!("../../../../tests/tests/clients/dbt.txt"),
     check: &["python", "-c", "import dbt.adapters.fabricspark"],
 };
 

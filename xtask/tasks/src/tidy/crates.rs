@@ -75,7 +75,8 @@ pub(super) fn check(metadata: &Value) -> Vec<Complaint> {
         let row = row_of(name, &package["manifest_path"]);
         let Some((_, may)) = ARROWS.iter().find(|(package, _)| *package == row) else {
             complain(
-                "has no allowed dependencies listed: add it to xtask/src/tidy/crates.rs".to_owned(),
+                "has no allowed dependencies listed: add it to xtask/tasks/src/tidy/crates.rs"
+                    .to_owned(),
             );
             continue;
         };

@@ -37,7 +37,7 @@ fn compare(edges: &str) -> Outcome<()> {
         let wanted: Vec<_> = servers.iter().filter(|(other, _)| other == name).collect();
         assert!(
             wanted.is_empty() || MAY_DIFFER.iter().any(|start| name.starts_with(start)),
-            "xtask has {name} with `{features}`, doyen has {wanted:?}: change xtask/Cargo.toml"
+            "xtask has {name} with `{features}`, doyen has {wanted:?}: change xtask/tasks/Cargo.toml"
         );
     }
     Ok(())

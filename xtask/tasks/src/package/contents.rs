@@ -50,7 +50,10 @@ const COPIED: [(&str, &str); 13] = [
     ),
     ("server/clients/python", "share/doyen/python-client"),
     ("docs/src", "share/doc/doyen/manual"),
-    ("xtask/src/package/files/README", "share/doc/doyen/README"),
+    (
+        "xtask/tasks/src/package/files/README",
+        "share/doc/doyen/README",
+    ),
 ];
 
 /// The parts that are the same in both packages, collected once.

@@ -60,7 +60,8 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
     let layers: &[&[&str]] = if in_core { &LAYERS } else { &SERVER_LAYERS };
     if layer(layers, module[0]).is_none() {
         let name = module[0];
-        let text = format!("module `{name}` has no layer: add it to xtask/src/tidy/directions.rs");
+        let text =
+            format!("module `{name}` has no layer: add it to xtask/tasks/src/tidy/directions.rs");
         return vec![Complaint::new(path, 0, text)];
     }
     let rule = if in_core { core_rule } else { server_rule };

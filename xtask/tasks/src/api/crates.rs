@@ -70,7 +70,9 @@ impl Crates {
             let read: Crate = serde_json::from_slice(&json).map_err(|e| at(e.to_string()))?;
             if read.format_version != FORMAT {
                 let found = read.format_version;
-                return Err(at(format!("format {found}: adapt xtask/src/api to it")));
+                return Err(at(format!(
+                    "format {found}: adapt xtask/tasks/src/api to it"
+                )));
             }
             let own = read.paths.iter().filter(|(_, at)| at.path[0] == *name);
             defined.extend(own.map(|(id, at)| (at.clone(), Id(position, *id))));

@@ -48,7 +48,7 @@ pub(crate) fn spark_4_python() -> Outcome<PathBuf> {
 /// # Errors
 /// As [`spark_python`].
 pub(crate) fn connect_python() -> Outcome<PathBuf> {
-    let requirements = include_str!("../../tests/tests/connect/requirements.txt");
+    let requirements = include_str!("../../../tests/tests/connect/requirements.txt");
     with_connect(&spark_python()?, "connect-venv", requirements)
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn connect_python() -> Outcome<PathBuf> {
 /// # Errors
 /// As [`spark_python`].
 pub(crate) fn connect_4_python() -> Outcome<PathBuf> {
-    let requirements = include_str!("../../tests/tests/connect/requirements-4.txt");
+    let requirements = include_str!("../../../tests/tests/connect/requirements-4.txt");
     with_connect(&spark_4_python()?, "connect4-venv", requirements)
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn connect_4_python() -> Outcome<PathBuf> {
 /// # Errors
 /// As [`spark_python`].
 pub(crate) fn connect_4_3_python() -> Outcome<PathBuf> {
-    let requirements = include_str!("../../tests/tests/connect/requirements-4.txt");
+    let requirements = include_str!("../../../tests/tests/connect/requirements-4.txt");
     let spark = pyspark("pyspark43-venv", "pyspark==4.3.0")?;
     with_connect(&spark, "connect43-venv", requirements)
 }
