@@ -1,10 +1,9 @@
 //! The workspace's programs other than `doyen`.
 
 use crate::Outcome;
-use crate::program::{root, target};
+use crate::program::target;
 use crate::running::run;
 use std::path::PathBuf;
-use std::process::Command;
 
 /// The program of the package `name`, such as `doyen-sim`. With `DOYEN_BIN`, the one beside that is
 /// used as it is; else it is built.
@@ -26,8 +25,6 @@ pub fn build_package(name: &str) -> Outcome<PathBuf> {
     if let Some(program) = beside.filter(|program| program.is_file()) {
         return Ok(program);
     }
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--quiet", "--package", name, "--target-dir"]);
-    run(cargo.arg(target()).current_dir(root()))?;
+    run(&mut xtask::build::programs(&[name]))?;
     Ok(target().join("debug").join(name))
 }

@@ -15,6 +15,16 @@ pub const SCALA_EXAMPLES: &str = "server/drivers/examples/jvm/src/main/scala";
 pub const EXAMPLES: &str = "server/drivers/examples/jvm/src";
 const JOB_API: &str = "server/drivers/jvm/api";
 
+/// Settings for a Spark that runs a few small jobs, perhaps on a busy machine. The optimising compiler
+/// and a class data archive would cost more than they save.
+pub const SHORT_RUN: &str = r#"spark.context-settings {
+  context-init-timeout = 300s
+  spark.driver.extraJavaOptions = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+  spark.sql.shuffle.partitions = 4
+  doyen.class-data-sharing = off
+}
+"#;
+
 /// The class files of a jar, by their paths in it.
 pub type Classes = Vec<(String, Vec<u8>)>;
 

@@ -37,6 +37,8 @@ macro_rules! define {
 define! {
     /// Minutes of time: only `--full` selects the test.
     Heavy,
+    /// All processors, for load that must not be refused. `.config/nextest.toml` runs the test alone.
+    Alone,
     /// Java, and PySpark 3.5 in `DOYEN_TEST_PYTHON`.
     Spark,
     /// Java, and PySpark 4 in `DOYEN_TEST_PYTHON_4`. Only `--full` selects the test.
@@ -46,8 +48,10 @@ define! {
     /// The packages of `tests/tests/clients/airflow.txt` in `DOYEN_TEST_AIRFLOW_PYTHON`.
     Airflow,
     /// As `Spark`, with the packages of its Connect client, in `DOYEN_TEST_CONNECT_PYTHON`.
+    ConnectClient,
+    /// The same with Java 17 or older, without which Spark 3.5 sends that client no rows.
     Connect,
-    /// The same for Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`. Only `--full` selects the test.
+    /// The client of Spark 4, in `DOYEN_TEST_CONNECT_PYTHON_4`. Only `--full` selects the test.
     Connect4,
     /// The same for Spark 4.3, in `DOYEN_TEST_CONNECT_PYTHON_4_3`.
     Connect4_3,
@@ -69,6 +73,8 @@ define! {
     Java,
     /// Java with its compiler.
     Jdk,
+    /// Java 17 or older, for the Arrow in Spark 3.5.
+    Java17,
     /// Java 21, from conda-forge.
     Java21,
     /// The user root.
@@ -130,9 +136,10 @@ impl Need {
     /// What is missing, and the remedy.
     pub fn check(self, say: &mut dyn FnMut(&str)) -> Outcome<()> {
         match self {
-            Self::Heavy => Ok(()),
+            Self::Heavy | Self::Alone => Ok(()),
             Self::Spark | Self::Spark4 => self.find_program().and_then(|_| Self::Java.check(say)),
-            Self::Connect | Self::Connect4 | Self::Connect4_3 => {
+            Self::Connect => Self::ConnectClient.check(say).and(Self::Java17.check(say)),
+            Self::ConnectClient | Self::Connect4 | Self::Connect4_3 => {
                 self.find_program().and(Self::Java.check(say))
             }
             Self::Clients => self.find_program().map(drop),
@@ -149,6 +156,10 @@ impl Need {
             Self::Jdk => run(Command::new(java_program().with_file_name("javac")).arg("-version"))
                 .map(drop)
                 .map_err(remedy("apt-get install openjdk-17-jdk-headless")),
+            Self::Java17 => holds(
+                xtask::machine::require_java()? <= 17,
+                "Spark 3.5's Arrow fails on this Java; remedy: set JAVA_HOME to a Java 17",
+            ),
             Self::Java21 => conda::program(conda::JAVA_21, "java", say).map(drop),
             Self::Root => holds(
                 rustix::process::geteuid().is_root(),
@@ -221,7 +232,7 @@ impl Need {
             Self::Spark4 => Some("DOYEN_TEST_PYTHON_4"),
             Self::Clients => Some("DOYEN_TEST_CLIENTS_PYTHON"),
             Self::Airflow => Some("DOYEN_TEST_AIRFLOW_PYTHON"),
-            Self::Connect => Some("DOYEN_TEST_CONNECT_PYTHON"),
+            Self::Connect | Self::ConnectClient => Some("DOYEN_TEST_CONNECT_PYTHON"),
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
             Self::Connect4_3 => Some("DOYEN_TEST_CONNECT_PYTHON_4_3"),
             Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),

@@ -6,6 +6,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
+use xtask::build::cargo;
+
+pub use xtask::build::{root, target};
 
 /// A release from which upgrades are tested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,19 +56,6 @@ impl Profile {
             Self::Release => "release",
         }
     }
-}
-
-/// The folder of the repository.
-#[must_use]
-pub fn root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.parent().unwrap_or(here).to_path_buf()
-}
-
-/// The folder that cargo builds in.
-#[must_use]
-pub fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
 /// Builds `doyen` and says where it is. `DOYEN_BIN` names one that is used as it is.
@@ -133,28 +123,20 @@ fn released_doyen(commit: &str) -> Outcome<PathBuf> {
     Ok(program)
 }
 
-fn cargo() -> Command {
-    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-}
-
 fn build(profile: Profile, what: [&str; 2], file: &str) -> Outcome<PathBuf> {
-    let mut cargo = cargo();
-    cargo
-        .current_dir(root())
-        .args(["build", "--quiet", "--package", "doyen"])
-        // Whatever the user's own configuration of cargo says.
-        .arg("--target-dir")
-        .arg(target())
-        .args(what);
-    if profile == Profile::Release {
-        cargo.arg("--release");
-    }
+    let mut cargo = match profile {
+        Profile::Debug => xtask::build::programs(&[]),
+        Profile::Release => {
+            let mut cargo = cargo();
+            cargo.args(["build", "--release", "--package", "doyen"]);
+            cargo
+        }
+    };
+    cargo.args(what);
     let status = cargo.status()?;
     let program = target().join(profile.folder()).join(file);
     if !status.success() {
-        return Err(trouble(format!(
-            "`cargo build --package doyen` ended with {status}"
-        )));
+        return Err(trouble(format!("the build of {file} ended with {status}")));
     }
     if !program.is_file() {
         return Err(trouble(format!("cargo built no {}", program.display())));

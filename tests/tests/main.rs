@@ -1,6 +1,6 @@
 //! Whole programs on real parts: one program of tests, so that those that wait run beside others.
 //!
-//! One topic a file: `cargo test -p doyen-tests site::`.
+//! One topic a file: `cargo xtask test -- site::`.
 #![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
 
 #[macro_use(needs)]
@@ -22,6 +22,7 @@ mod containers;
 mod data;
 mod deploy;
 mod doctor;
+mod doors;
 mod driver_access;
 mod drivers;
 mod explain;

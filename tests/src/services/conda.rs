@@ -48,7 +48,10 @@ pub fn has_micromamba() -> Outcome<()> {
 }
 
 /// The environment that holds this package and its dependencies.
-fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
+///
+/// # Errors
+/// `micromamba` is not in `PATH`, or the installation fails.
+pub fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     let root = target().join("services/conda");
     let prefix = root.join(package.replace(['=', ' '], "-"));
     let is_installed = || prefix.join(INSTALLED).is_file();
@@ -73,6 +76,9 @@ fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Outcome<PathBuf> {
     create.args(["create", "--yes", "--quiet", "--override-channels"]);
     create.args(["--channel", "conda-forge", "--prefix"]);
     create.arg(&prefix).args(package.split(' '));
+    // It would list the environment, and lock its process, in the user's home.
+    create.env("MAMBA_REGISTER_ENVS", "false");
+    create.env("XDG_CACHE_HOME", root.join(".cache"));
     run(create.env("MAMBA_ROOT_PREFIX", root.join(".cache")))?;
     fs::write(prefix.join(INSTALLED), "")?;
     Ok(prefix)

@@ -124,13 +124,19 @@ fn unpack(package: &str, folder: &Path) -> Outcome<()> {
         .prefix(".fetch-")
         .tempdir_in(parent)?;
     let wanted = ["install", "--simulate", "--no-install-recommends", package];
-    let plan = apt(&wanted, partial.path()).or_else(|error| {
-        // An image may come without the lists of packages.
-        apt(&["update"], partial.path())
-            .and_then(|_| apt(&wanted, partial.path()))
-            .map_err(|_| error)
+    let lists = parent.join(".lists");
+    let lists_option = format!("-oDir::State::Lists={}", lists.display());
+    let mut options = vec!["-oDir::Cache::pkgcache=", "-oDir::Cache::srcpkgcache="];
+    let plan = apt(&wanted, partial.path()).or_else(|_| {
+        // An image may come without the lists of packages. A private copy needs no root.
+        options.push(&lists_option);
+        fs::create_dir_all(lists.join("partial"))?;
+        let lock = fs::File::create(parent.join(".lock"))?;
+        lock.lock()?;
+        apt(&[&options[..], &["update"]].concat(), partial.path())?;
+        apt(&[&options[..], &wanted].concat(), partial.path())
     })?;
-    let mut download = vec!["download"];
+    let mut download = [&options[..], &["download"]].concat();
     download.extend(to_install(&plan));
     apt(&download, partial.path())?;
     let root = partial.path().join("root");

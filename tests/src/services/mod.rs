@@ -29,6 +29,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
+pub use xtask::machine::java_program;
+
 /// A server that runs on after the program that started it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
@@ -127,16 +129,6 @@ where
     };
     let said = format!("{}\n{}", server.stdout(), server.stderr());
     Err(trouble(format!("{error}\n{}", tail(said.trim_end(), 12))))
-}
-
-/// The Java that servers and Spark are started with: that of `JAVA_HOME`, else the one in `PATH`.
-#[must_use]
-pub fn java_program() -> PathBuf {
-    let home = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
-    home.map_or_else(
-        || PathBuf::from("java"),
-        |home| PathBuf::from(home).join("bin/java"),
-    )
 }
 
 /// [`java_program`]; `None` when it cannot be run.

@@ -51,7 +51,7 @@ impl Packages {
         let folder = tempfile::tempdir().unwrap();
         symlink(find_doyen(), folder.path().join("doyen")).unwrap();
         symlink(built("doyen-sim"), folder.path().join("doyen-sim")).unwrap();
-        let mut xtask = Command::new(built("xtask"));
+        let mut xtask = Command::new(built("doyen-tasks"));
         xtask
             .args(["package", "--fast"])
             .args(options)

@@ -1,18 +1,16 @@
 //! `book`: builds the book with mdBook and checks its links with lychee.
 
 use crate::Verdict;
-use crate::say::{self, Step};
+use crate::say;
+use crate::tidy::TOP_PAGES;
 use doyen_tests::running::run;
+use doyen_tests::services::conda;
 use doyen_tests::{Outcome, program, trouble};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// conda-forge has both prebuilt; compiling them takes minutes.
-const PACKAGES: [&str; 2] = ["mdbook=0.5.2", "lychee=0.23.0"];
-
-/// Pages outside the book whose links are checked too.
-const TOP_PAGES: [&str; 2] = ["README.md", "CHANGELOG.md"];
+const PACKAGES: &str = "mdbook=0.5.2 lychee=0.23.0";
 
 /// mdBook and lychee.
 struct Tools {
@@ -29,19 +27,7 @@ impl Tools {
             let folder = PathBuf::new();
             return Ok((works("mdbook") && works("lychee")).then_some(Self { folder }));
         }
-        let prefix = program::target().join("book-tools");
-        let (marker, wanted) = (prefix.join(".doyen-complete"), PACKAGES.join(" "));
-        if !fs::read_to_string(&marker).is_ok_and(|text| text == wanted) {
-            let step = Step::begin("mdBook and lychee in target/book-tools");
-            if prefix.exists() {
-                fs::remove_dir_all(&prefix)?;
-            }
-            let mut create = Command::new("micromamba");
-            create.args(["create", "--quiet", "--yes", "--channel", "conda-forge"]);
-            run(create.arg("--prefix").arg(&prefix).args(PACKAGES))?;
-            fs::write(&marker, wanted)?;
-            step.done("installed");
-        }
+        let prefix = conda::environment(PACKAGES, &mut |text| say::note(text))?;
         let folder = prefix.join("bin");
         Ok(Some(Self { folder }))
     }
@@ -98,6 +84,7 @@ pub(crate) fn main() -> Outcome<Verdict> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[doyen_tests::needs(BookTools)]
     #[test]

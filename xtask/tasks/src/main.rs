@@ -4,60 +4,34 @@ mod api;
 mod bench;
 mod book;
 mod chaos;
-mod chromium;
 mod ci;
 mod declarations;
-mod demo;
 mod madsim;
 mod package;
-mod python;
-mod say;
 mod services;
 mod sim;
 mod soak;
 mod tidy;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use doyen_tests::Outcome;
+use doyen_tests::task::{Verdict, block_on, exit_code, python, say};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Development tasks for Doyen.
-///
-/// Each task builds and installs what it needs. Progress goes to standard error. With --json, the
-/// last line of standard output is one JSON object; docs/src/reference/benchmark-output.md lists
-/// its fields.
 #[derive(Parser)]
-#[command(name = "cargo xtask", bin_name = "cargo xtask", after_help = EXAMPLES)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask", override_help = xtask::HELP)]
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,
 }
 
-const EXAMPLES: &str = "Examples:
-  cargo xtask demo                       three servers, Spark jobs and a failover
-  cargo xtask demo --engine process      the same without Spark, Java or downloads
-  cargo xtask demo --keep                leave the servers running afterwards
-  cargo xtask ci                         everything that CI checks
-  cargo xtask ci --full --resume         every part that has not passed on this commit
-  cargo xtask package                    a tarball and a .deb in target/package
-  cargo xtask bench failover --fault kill --rounds 300 --json
-  cargo xtask bench idle --json
-  cargo xtask services up zookeeper --servers 3
-  cargo xtask chaos --minutes 10 --seed 1
-  cargo xtask soak --minutes 60 --json   a month in an hour: does anything keep growing?
-  cargo xtask sim run --seeds 0..10000   10,000 simulated clusters under faults
-  cargo xtask sim mutants --sample 20    how many random bugs in core the simulator finds
-
-Exit codes: 0 success, 1 failure, 2 invalid usage.";
-
 #[derive(Subcommand)]
 enum Verb {
-    /// Start three servers, run jobs, kill the oldest server and show what happens.
-    Demo(demo::Options),
+    /// Test the crates, a failover of real servers, Spark through each API, and a short simulation.
+    Check(ci::check::Options),
     /// Run what CI runs: format, lints, docs, licences, tests and simulations.
     Ci(ci::Options),
-    /// Run the tests: one step of `ci`.
+    /// Run chosen tests, with their prerequisites.
     Test(ci::TestOptions),
     /// Run cargo with the madsim build flags, in a separate target directory:
     /// `cargo xtask madsim test -p doyen-sim`.
@@ -206,25 +180,10 @@ impl DriverAccess {
     }
 }
 
-/// How a verb ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    /// Success.
-    Good,
-    /// It ran and found a problem, which it has reported.
-    Bad,
-}
-
-impl Verdict {
-    const fn of(good: bool) -> Self {
-        if good { Self::Good } else { Self::Bad }
-    }
-}
-
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = match arguments.verb {
-        Verb::Demo(options) => block_on(demo::run(options)),
+        Verb::Check(options) => ci::check::run(&options),
         Verb::Ci(options) => ci::run(&options),
         Verb::Test(options) => ci::test(&options),
         Verb::Sim(options) => return sim::main(&options),
@@ -262,31 +221,20 @@ fn main() -> ExitCode {
     exit_code(outcome, ExitCode::FAILURE)
 }
 
-/// Reports an error, which gets the code `on_error`.
-fn exit_code(outcome: Outcome<Verdict>, on_error: ExitCode) -> ExitCode {
-    match outcome {
-        Ok(Verdict::Good) => ExitCode::SUCCESS,
-        Ok(Verdict::Bad) => ExitCode::FAILURE,
-        Err(error) => {
-            say::note(format!("error: {error}"));
-            on_error
-        }
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+    use std::collections::BTreeSet;
 
-/// Runs to the end, or until Ctrl-C or SIGTERM, which end it as a failure: owners of processes and
-/// folders are dropped and clean up.
-fn block_on(work: impl Future<Output = Outcome<Verdict>>) -> Outcome<Verdict> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder.worker_threads(2).enable_all().build()?;
-    runtime.block_on(async {
-        let mut terminate =
-            tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-        tokio::select! {
-            biased;
-            _ = tokio::signal::ctrl_c() => Err(doyen_tests::trouble("interrupted")),
-            _ = terminate.recv() => Err(doyen_tests::trouble("terminated")),
-            outcome = work => outcome,
-        }
-    })
+    #[test]
+    fn the_launcher_lists_every_command() {
+        let command = Arguments::command();
+        let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+        let ours: BTreeSet<_> = shown
+            .map(clap::Command::get_name)
+            .chain(["demo", "help"])
+            .collect();
+        assert_eq!(ours, xtask::commands().collect(), "see xtask/src/help.txt");
+    }
 }

@@ -29,7 +29,7 @@ fn a_service_is_started_once_and_stopped_by_its_own_pid() {
 }
 
 fn services(target: &Path, arguments: &[&str]) -> Vec<Value> {
-    let output = Command::new(env!("CARGO_BIN_EXE_xtask"))
+    let output = Command::new(env!("CARGO_BIN_EXE_doyen-tasks"))
         .arg("services")
         .args(arguments)
         .arg("--json")

@@ -29,6 +29,11 @@ impl Test {
         matches!(package, Some("doyen-core" | "doyen-sim" | "doyen-config"))
     }
 
+    /// Whether it is in `tests/tests`.
+    pub(super) fn is_whole_program(&self) -> bool {
+        self.binary == "doyen-tests::programs"
+    }
+
     /// Whether only `--full` selects it.
     pub(super) fn is_heavy(&self) -> bool {
         let heavy = [Need::Heavy, Need::Spark4, Need::Connect4, Need::Connect4_3];

@@ -60,7 +60,7 @@ fn package(doyen: &Path, folder: &Path) -> Outcome<()> {
     let built = program::target().join("debug");
     symlink(built.join("doyen-sim"), scratch.path().join("doyen-sim"))?;
     symlink(doyen.canonicalize()?, scratch.path().join("doyen"))?;
-    let mut xtask = Command::new(built.join("xtask"));
+    let mut xtask = Command::new(built.join("doyen-tasks"));
     xtask.args([
         "package",
         "--format=tar",

@@ -1,48 +1,21 @@
 //! Provides what tests need, and finds out what this machine cannot provide.
 
 use super::catalog::Test;
+use super::environments::Packages;
 use super::steps::MISSING;
 use crate::say::Step;
-use crate::{chromium, python};
-use doyen_tests::Outcome;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{Profile, build_doyen};
-use doyen_tests::running::run;
 use doyen_tests::services::debian::apt;
+use doyen_tests::{Outcome, browser, trouble};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What the tests of clients and of the OpenAPI document run.
-const CLIENT_TESTS: python::Environment = python::Environment {
-    title: "schemathesis and python-sjsclient",
-    folder: "clients-venv",
-    requirements: include_str!("../../../../tests/tests/clients/requirements.txt"),
-    check: &["schemathesis", "--version"],
-};
-
-/// Clients of Livy's batches.
-const AIRFLOW: python::Environment = python::Environment {
-    title: "Airflow and the livy package",
-    folder: "airflow-venv",
-    requirements: include_str!("../../../../tests/tests/clients/airflow.txt"),
-    check: &["python", "-c", "import livy"],
-};
-
-/// Clients of Livy's sessions.
-const NOTEBOOK: python::Environment = python::Environment {
-    title: "sparkmagic and the livy package",
-    folder: "notebook-venv",
-    requirements: include_str!("../../../../tests/tests/clients/notebook.txt"),
-    check: &["python", "-c", "import livy, sparkmagic.magics"],
-};
-
-const DBT: python::Environment = python::Environment {
-    title: "dbt",
-    folder: "dbt-venv",
-    requirements: include_str!("../../../../tests/tests/clients/dbt.txt"),
-    check: &["python", "-c", "import dbt.adapters.fabricspark"],
-};
+/// The variable that allows installing packages on the machine, outside `target/`.
+const MAY_INSTALL: &str = "DOYEN_TEST_INSTALL_PACKAGES";
+/// Chromium recommends a whole desktop, of which it needs only a font.
+const CHROMIUM: [&str; 3] = ["chromium", "chromium-driver", "fonts-liberation"];
 
 /// The tests that the command line asks for.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,19 +58,13 @@ impl Provided {
 
     /// Why the runner leaves this test out, if it does.
     pub(super) fn reason_to_skip(&self, test: &Test) -> Option<String> {
-        let is_spark = |need: &Need| {
-            matches!(
-                need,
-                Need::Spark | Need::Spark4 | Need::Connect | Need::Connect4 | Need::Connect4_3
-            )
-        };
         if test.is_ignored {
             return Some("#[ignore]: measurements, and child processes of other tests".to_owned());
         }
         if test.is_heavy() && !self.scope.full {
             return Some("heavy, or on Spark 4; --full runs them".to_owned());
         }
-        if self.scope.without_spark && test.needs.iter().any(is_spark) {
+        if self.scope.without_spark && test.needs.iter().copied().any(is_spark) {
             return Some("--without-spark".to_owned());
         }
         let mut needs = test.needs.iter();
@@ -106,47 +73,75 @@ impl Provided {
     }
 
     fn provide(&mut self, need: Need) -> Outcome<()> {
-        let program = match need {
-            Need::Heavy => return Ok(()),
-            Need::Spark => python::spark_python()?,
-            Need::Spark4 => python::spark_4_python()?,
-            Need::Connect => python::connect_python()?,
-            Need::Connect4 => python::connect_4_python()?,
-            Need::Connect4_3 => python::connect_4_3_python()?,
-            Need::Clients => CLIENT_TESTS.programs()?.join("python"),
-            Need::Airflow => AIRFLOW.programs()?.join("python"),
-            Need::Notebook => NOTEBOOK.programs()?.join("python"),
-            Need::Dbt => DBT.programs()?.join("python"),
+        if is_spark(need) {
+            xtask::machine::require_java()?;
+        }
+        let found = match (need, Packages::of(need)) {
+            (Need::Heavy | Need::Alone, _) => Ok(None),
+            // A version that the machine lacks leaves tests out. A failed download is an error.
+            (_, Some(packages)) => match check_versions(need, &packages) {
+                Ok(()) => Ok(Some(packages.install()?)),
+                Err(why) => Err(why),
+            },
             // Built here, so that it does not count against the time limit of a test.
-            Need::Release0_1_0
-            | Need::Release0_2_0
-            | Need::Release0_3_0
-            | Need::Release1b809747 => return check(need),
-            Need::Optimised => optimised()?,
-            _ => {
-                let found = match need {
-                    Need::Browser => chromium::install(),
-                    _ => check(need),
-                };
-                let why = found.err().map(|why| why.to_string().replace('\n', " "));
-                self.missing.extend(why.map(|why| (need, why)));
-                return Ok(());
-            }
+            (
+                Need::Release0_1_0
+                | Need::Release0_2_0
+                | Need::Release0_3_0
+                | Need::Release1b809747,
+                _,
+            ) => return check(need),
+            (Need::Optimised, _) => Ok(Some(optimised()?)),
+            (Need::Browser, _) if !browser::is_installed() => install_packages(&CHROMIUM)
+                .and_then(|()| check(need))
+                .map(|()| None),
+            _ => check(need).map(|()| None),
         };
-        let variable = need.variable().map(|name| (name, program));
-        self.environment.extend(variable);
+        match found {
+            Ok(program) => self.environment.extend(need.variable().zip(program)),
+            Err(why) => {
+                _ = self
+                    .missing
+                    .insert(need, why.to_string().replace('\n', " "))
+            }
+        }
         Ok(())
     }
 }
 
-/// Installs those of Debian's packages that are missing, if this is root.
-pub(super) fn install_packages(packages: &[&str]) -> Outcome<()> {
-    let is_installed = run(Command::new("dpkg").arg("--status").args(packages));
-    if is_installed.is_err() && rustix::process::geteuid().is_root() {
-        let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
-        apt(&["update"], Path::new("."))?;
-        apt(&install, Path::new("."))?;
+const fn is_spark(need: Need) -> bool {
+    use Need::{Connect, Connect4, Connect4_3, ConnectClient, Spark, Spark4};
+    matches!(
+        need,
+        Spark | Spark4 | ConnectClient | Connect | Connect4 | Connect4_3
+    )
+}
+
+fn check_versions(need: Need, packages: &Packages) -> Outcome<()> {
+    if need == Need::Connect {
+        Need::Java17.check(&mut |_| ())?;
     }
+    packages.own.require_python()
+}
+
+/// Installs those of Debian's packages that are missing, if the user has asked for that. Other
+/// distributions have other names, so there the step that needs a package finds out.
+pub(super) fn install_packages(packages: &[&str]) -> Outcome<()> {
+    let status = Command::new("dpkg").arg("--status").args(packages).output();
+    if !status.is_ok_and(|output| !output.status.success()) {
+        return Ok(());
+    }
+    let command = format!("apt-get install {}", packages.join(" "));
+    if std::env::var_os(MAY_INSTALL).is_none() {
+        return Err(trouble(format!(
+            "packages are missing; remedy: {command}, or set {MAY_INSTALL}=1 as root"
+        )));
+    }
+    let step = Step::begin(command);
+    let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
+    apt(&["update"], Path::new("."))?;
+    apt(&install, Path::new("."))?;
+    step.done("");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use super::call::{Call, cargo};
 use super::catalog::Test;
 use super::needs::{Provided, Scope, install_packages};
-use super::runner::Runner;
+use super::runner::{Lints, Runner};
 use super::{Steps, Tools, fuzz, guest, simulations, tables};
 use crate::sim::Flavour;
 use clap::ValueEnum;
@@ -37,13 +37,13 @@ const THROUGH_SERVERS: &[&str] = &[
 pub(super) enum Part {
     /// Format, tidy, Python lints, licences and the book
     Checks,
-    /// Tests of single crates, the Rust docs with their examples, and released Rust items
+    /// Tests of single crates, a short simulation, the Rust docs with their examples, and released Rust items
     Crates,
     /// Whole-program tests without Spark
     Programs,
     /// Tests on Spark 3.5, and the demo
     Spark,
-    /// Tests of the madsim build, and short simulations
+    /// Tests of the madsim build, and a short simulation on it
     Madsim,
     /// Heavy tests without Spark
     Heavy,
@@ -115,7 +115,7 @@ impl Part {
         let is_in = |module| test.name.split("::").any(|name| name == module);
         match (test.is_heavy(), needs(Need::Spark)) {
             (false, true) => Self::Spark,
-            (false, false) if test.binary == "doyen-tests::programs" => Self::Programs,
+            (false, false) if test.is_whole_program() => Self::Programs,
             (false, false) => Self::Crates,
             (true, _) if needs(Need::Release0_1_0) => Self::Upgrade0_1_0,
             (true, _) if needs(Need::Release0_2_0) => Self::Upgrade0_2_0,
@@ -140,10 +140,11 @@ impl Part {
     /// The first failure.
     pub(super) fn run(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
         match self {
-            Self::Checks => super::check(steps, &tools.deny),
+            Self::Checks => super::check_sources(steps, &tools.deny),
             Self::Crates => {
                 let tests = self.run_tests(steps, tools, scope);
-                tests.and(steps.calls(&[super::documents(), super::released_items()]))
+                let tests = tests.and(simulations::short_direct(steps));
+                tests.and(steps.calls(&[super::documents(Lints::On), super::released_items()]))
             }
             Self::Spark => {
                 let tests = self.run_tests(steps, tools, scope);
@@ -167,7 +168,7 @@ impl Part {
             | Self::Upgrade1b809747 => self.run_tests(steps, tools, scope),
             Self::Madsim => {
                 let tests = steps.calls(&super::madsim(&tools.nextest));
-                tests.and(simulations::short(steps))
+                tests.and(simulations::short_madsim(steps))
             }
             Self::Soak => soak(steps, tools),
             Self::Guest => guest::build(steps),
@@ -187,7 +188,9 @@ impl Part {
     }
 
     fn run_tests(self, steps: &mut Steps, tools: &Tools, scope: Scope) -> Outcome<()> {
-        let runner = steps.step("lint and build", || Runner::build(&tools.nextest, &[]))?;
+        let runner = steps.step("lint and build", || {
+            Runner::build(&tools.nextest, &[], Lints::On)
+        })?;
         let is_ours = |test: &Test| match self {
             Self::DriverAccess => is_repeated_through_servers(test),
             _ => Self::of(test) == self,
@@ -219,17 +222,20 @@ impl fmt::Display for Part {
 }
 
 fn is_repeated_through_servers(test: &Test) -> bool {
-    test.binary == "doyen-tests::programs"
+    test.is_whole_program()
         && !test.is_heavy()
         && (THROUGH_SERVERS.iter()).any(|module| test.name.starts_with(module))
 }
 
 fn soak(steps: &mut Steps, tools: &Tools) -> Outcome<()> {
-    steps.step("lint and build", || Runner::build(&tools.nextest, &[]))?;
+    steps.step("lint and build", || {
+        Runner::build(&tools.nextest, &[], Lints::On)
+    })?;
     let built = program::target().join("debug");
     let mut soak = |stores: &str, access: &str| {
         let line = format!("soak --minutes 10 --stores {stores} --driver-access {access}");
-        let call = Call::new(&built.join("xtask"), &line).env("DOYEN_BIN", built.join("doyen"));
+        let call =
+            Call::new(&built.join("doyen-tasks"), &line).env("DOYEN_BIN", built.join("doyen"));
         steps.step(&format!("soak on {stores}"), || call.run())
     };
     soak("zookeeper-hdfs", "direct").and(soak("postgres-s3", "servers"))

@@ -1,20 +1,39 @@
 //! Calls nextest with exactly the tests that can run, and counts the others as skipped.
 
+use super::Steps;
 use super::call::Call;
 use super::catalog::{self, Test};
 use super::needs::Provided;
-use super::{LINTED, Steps};
 use doyen_tests::{Outcome, program, trouble};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use xtask::build::LINTED;
 
 /// Options of `nextest run` that `nextest list` refuses.
 const RUN_ONLY: [&str; 4] = ["--no-run", "--no-capture", "--nocapture", "--no-fail-fast"];
 const PACKAGE_OPTIONS: [&str; 3] = ["-p", "--package", "--workspace"];
 
+/// Whether Clippy compiles the workspace's crates. Each choice has its own build of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lints {
+    On,
+    /// As in the demo and `cargo test`, unless the environment turns them on.
+    Off,
+}
+
+impl Lints {
+    pub(super) fn apply(self, call: Call) -> Call {
+        match self {
+            Self::On => call.envs(LINTED),
+            Self::Off => call,
+        }
+    }
+}
+
 /// A build of tests.
 pub(super) struct Runner {
     nextest: PathBuf,
+    lints: Lints,
     /// Cargo's options and name filters, as the user gave them; empty for the whole workspace.
     arguments: Vec<String>,
     pub(super) tests: Vec<Test>,
@@ -25,10 +44,11 @@ impl Runner {
     ///
     /// # Errors
     /// The build fails, or a stated need cannot be assigned to a test.
-    pub(super) fn build(nextest: &Path, arguments: &[String]) -> Outcome<Self> {
+    pub(super) fn build(nextest: &Path, arguments: &[String], lints: Lints) -> Outcome<Self> {
         let mut runner = Self {
             nextest: nextest.to_owned(),
             arguments: arguments.to_vec(),
+            lints,
             tests: Vec::new(),
         };
         runner.tests = catalog::list(runner.call("list --run-ignored all"))?;
@@ -92,8 +112,8 @@ impl Runner {
     }
 
     fn call(&self, line: &str) -> Call {
-        let call = Call::new(&self.nextest, &format!("nextest {line} --locked")).envs(LINTED);
-        // Cargo's default members have other features, so everything would be built again.
+        let call = Call::new(&self.nextest, &format!("nextest {line} --locked"));
+        let call = self.lints.apply(call);
         let selects = |word: &String| {
             PACKAGE_OPTIONS
                 .iter()

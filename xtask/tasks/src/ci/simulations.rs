@@ -23,15 +23,6 @@ const SELF_CHECKS: [(&str, &str); 5] = [
     ("conformance", "selfcheck --conformance --seeds 0..10"),
 ];
 
-/// What `ci` simulates in that build. A slow machine runs fewer seeds.
-const SHORT: [(&str, &str); 2] = [
-    ("simulate: direct", "run --seeds 0..1000 --for 40s"),
-    (
-        "simulate: madsim",
-        "run --engine madsim --seeds 0..100 --for 20s",
-    ),
-];
-
 pub(super) const CORPUS: [(&str, &str); 1] = [("named schedules", "corpus check tests/corpus")];
 
 pub(super) const SUITES: [(&str, &str); 15] = [
@@ -78,9 +69,19 @@ pub(super) fn self_checks() -> [(String, Call); 5] {
     SELF_CHECKS.map(|(name, line)| (name.to_owned(), Call::new(&program, line)))
 }
 
-/// Uses the same program.
-pub(super) fn short(steps: &mut Steps) -> Outcome<()> {
-    simulate(steps, &Flavour::Madsim.program_in("debug"), &SHORT)
+/// Uses the same program. A slow machine runs fewer seeds.
+pub(super) fn short_madsim(steps: &mut Steps) -> Outcome<()> {
+    let run = (
+        "simulate: madsim",
+        "run --engine madsim --seeds 0..100 --for 20s",
+    );
+    simulate(steps, &Flavour::Madsim.program_in("debug"), &[run])
+}
+
+/// Uses the `doyen-sim` that was built with the workspace's tests.
+pub(super) fn short_direct(steps: &mut Steps) -> Outcome<()> {
+    let run = ("simulate: direct", "run --seeds 0..1000 --for 40s");
+    simulate(steps, &Flavour::Direct.program_in("debug"), &[run])
 }
 
 /// Uses an optimised build.

@@ -58,8 +58,12 @@ impl Steps {
     }
 
     /// # Errors
-    /// Something was skipped for a missing prerequisite.
-    pub(super) fn require_prerequisites(&self) -> Outcome<()> {
+    /// `DOYEN_TEST_REQUIRE_ALL` is set, and something was skipped for a missing prerequisite.
+    pub(super) fn require_prerequisites_if_asked(&self) -> Outcome<()> {
+        std::env::var_os("DOYEN_TEST_REQUIRE_ALL").map_or(Ok(()), |_| self.require_prerequisites())
+    }
+
+    fn require_prerequisites(&self) -> Outcome<()> {
         let missing = self.skipped.keys().find(|why| why.starts_with(MISSING));
         missing.map_or(Ok(()), |why| {
             Err(trouble(format!("DOYEN_TEST_REQUIRE_ALL is set, and {why}")))

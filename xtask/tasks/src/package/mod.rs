@@ -20,6 +20,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
+use xtask::build::cargo;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["doyen", "doyen-sim"];
@@ -158,7 +159,7 @@ fn build() -> Outcome<[PathBuf; 2]> {
     let target = program::target();
     for (package, profile) in [("doyen", "release"), ("doyen-sim", "sim")] {
         let mut cargo = cargo();
-        cargo.args(["build", "--locked", "--quiet", "--profile", profile]);
+        cargo.args(["build", "--locked", "--profile", profile]);
         cargo.args(["--package", package, "--bin", package, "--target-dir"]);
         let status = cargo.arg(&target).status()?;
         if !status.success() {
@@ -166,12 +167,6 @@ fn build() -> Outcome<[PathBuf; 2]> {
         }
     }
     Ok([target.join("release/doyen"), Flavour::Direct.program()])
-}
-
-fn cargo() -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(program::root());
-    cargo
 }
 
 /// `SOURCE_DATE_EPOCH`, else the time of the last commit, else now.

@@ -103,10 +103,8 @@ fn compile(
     arguments: &[&str],
     variables: impl IntoIterator<Item = (&'static str, String)>,
 ) -> Outcome<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut build = Command::new(cargo);
-    build.current_dir(program::root());
-    build.args(["build", "--quiet", "--profile", PROFILE]);
+    let mut build = xtask::build::cargo();
+    build.args(["build", "--profile", PROFILE]);
     build.args(["--package", "doyen-sim"]);
     let status = build.args(arguments).envs(variables).status();
     let status = status.map_err(|error| trouble(format!("cargo: {error}")))?;

@@ -4,13 +4,12 @@ use super::Complaint;
 use doyen_tests::{Outcome, trouble};
 use serde_json::Value;
 use std::path::Path;
-use std::process::Command;
 
 /// Stands for every crate in `server/crates/`. Cargo allows no circle among them.
 const INNER: &str = "server/crates/*";
 
 /// Each crate of ours, and which others of ours it may depend on.
-const ARROWS: [(&str, &[&str]); 9] = [
+const ARROWS: [(&str, &[&str]); 11] = [
     ("doyen-core", &[]),
     ("doyen-runtime", &["doyen-core"]),
     ("doyen-sim", &["doyen-core", "doyen-runtime"]),
@@ -24,11 +23,14 @@ const ARROWS: [(&str, &[&str]); 9] = [
             "doyen-runtime",
             "doyen-sim",
             "doyen-test-macros",
+            "xtask",
             INNER,
         ],
     ),
     ("doyen-test-macros", &[]),
-    ("xtask", &["doyen-core", "doyen-tests"]),
+    ("xtask", &[]),
+    ("doyen-demo", &["doyen-tests", "xtask"]),
+    ("doyen-tasks", &["doyen-core", "doyen-tests", "xtask"]),
     (
         "doyen-fuzz",
         &["doyen", "doyen-core", "doyen-runtime", "doyen-sim"],
@@ -50,8 +52,7 @@ const CORE_USES: [&str; 6] = [
 /// # Errors
 /// Cargo fails.
 pub(super) fn metadata(root: &Path) -> Outcome<Value> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
+    let mut command = xtask::build::cargo();
     command
         .current_dir(root)
         .args(["metadata", "--format-version", "1", "--no-deps"]);
@@ -140,7 +141,7 @@ mod tests {
             ("doyen-core", vec!["serde", "thiserror"]),
             ("doyen-runtime", vec!["doyen-core", "tokio"]),
             ("doyen", vec!["doyen-core", "doyen-runtime", "axum"]),
-            ("xtask", vec!["doyen-tests", "clap"]),
+            ("doyen-tasks", vec!["doyen-tests", "clap"]),
         ] {
             assert_eq!(complaints(package, &dependencies), Vec::<String>::new());
         }

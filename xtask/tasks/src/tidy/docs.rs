@@ -66,6 +66,9 @@ fn check_command(line: &str) -> Result<(), String> {
     let command = command.strip_prefix("$ ").unwrap_or(command);
     let words: Vec<&str> = command.split_whitespace().collect();
     match words.as_slice() {
+        ["cargo", "xtask", "demo", arguments @ ..] => xtask::demo::Options::parse(arguments)
+            .map(drop)
+            .map_err(|why| format!("`{command}` does not work: {why}")),
         ["cargo", "xtask", arguments @ ..] => {
             match Arguments::try_parse_from(std::iter::once(&"xtask").chain(arguments)) {
                 Ok(_) => Ok(()),

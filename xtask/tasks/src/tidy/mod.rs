@@ -53,12 +53,17 @@ pub(crate) struct Source {
 }
 
 /// Folders of sources.
-const FOLDERS: [&str; 8] = [
-    "core", "runtime", "sim", "server", "tests", "fuzz", "xtask", "docs",
+const FOLDERS: [&str; 9] = [
+    "core", "runtime", "sim", "server", "tests", "fuzz", "xtask", "demo", "docs",
 ];
 
 /// Pages beside them.
-const TOP_PAGES: [&str; 2] = ["README.md", "CHANGELOG.md"];
+pub(crate) const TOP_PAGES: [&str; 4] = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+];
 
 /// # Errors
 /// Files cannot be read, or cargo does not tell the dependencies.

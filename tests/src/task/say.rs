@@ -1,30 +1,30 @@
 //! How work in progress is told: on standard error, with a moving line where that is a terminal and
 //! plain lines where it is not; results on standard output.
 
-use doyen_tests::Outcome;
+use crate::Outcome;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// A line of results.
-pub(crate) fn line(text: impl AsRef<str>) {
+pub fn line(text: impl AsRef<str>) {
     // Nobody reads on (a closed pipe): there is nobody to tell either.
     let _ = writeln!(std::io::stdout().lock(), "{}", text.as_ref());
 }
 
 /// A line of progress.
-pub(crate) fn note(text: impl AsRef<str>) {
+pub fn note(text: impl AsRef<str>) {
     let _ = writeln!(std::io::stderr().lock(), "{}", text.as_ref());
 }
 
 /// The last line for programs: one JSON object.
-pub(crate) fn json(value: &Value) {
+pub fn json(value: &Value) {
     line(value.to_string());
 }
 
 /// Something that takes a while.
-pub(crate) struct Step {
+pub struct Step {
     name: String,
     start: Instant,
     bar: Option<ProgressBar>,
@@ -32,7 +32,7 @@ pub(crate) struct Step {
 
 impl Step {
     /// Says that it begins.
-    pub(crate) fn begin(name: impl Into<String>) -> Self {
+    pub fn begin(name: impl Into<String>) -> Self {
         let name = name.into();
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new_spinner().with_message(name.clone());
@@ -54,7 +54,7 @@ impl Step {
     }
 
     /// Says how far it is; only shown on a terminal.
-    pub(crate) fn progress(&self, text: &str) {
+    pub fn progress(&self, text: &str) {
         if let Some(bar) = &self.bar {
             let text: String = text.chars().take(70).collect();
             bar.set_message(format!("{}: {text}", self.name));
@@ -62,7 +62,7 @@ impl Step {
     }
 
     /// Says that it is done, what came of it and how long it took.
-    pub(crate) fn done(self, result: impl AsRef<str>) -> Duration {
+    pub fn done(self, result: impl AsRef<str>) -> Duration {
         let took = self.start.elapsed();
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -77,7 +77,7 @@ impl Step {
     }
 
     /// Says that it failed.
-    pub(crate) fn failed(self) {
+    pub fn failed(self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
@@ -93,7 +93,7 @@ impl Step {
 ///
 /// # Errors
 /// Those of the work.
-pub(crate) async fn step<T>(
+pub async fn step<T>(
     name: impl Into<String>,
     work: impl Future<Output = Outcome<T>>,
 ) -> Outcome<T> {

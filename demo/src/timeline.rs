@@ -1,10 +1,10 @@
 //! What happened around the kill, in order, from the survivors' logs and the calls' own times.
 
 use super::Moment;
-use crate::say;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::events::Event;
 use doyen_tests::load::{Sample, gap_ms, millis, sum_up};
+use doyen_tests::task::say;
 use std::time::Instant;
 
 /// Prints it.

@@ -1,4 +1,4 @@
-//! `cargo xtask demo` on a host without Java, and the lines that `--keep` prints.
+//! The lines that `cargo xtask demo --keep` prints.
 #![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
 
 use doyen_tests::fixtures::SOON;
@@ -9,32 +9,9 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 #[test]
-fn without_java_the_demo_says_what_to_install_before_it_starts_anything() {
-    let empty = tempfile::tempdir().unwrap();
-    // Nothing can be built or started either: Java is asked for first.
-    let output = Command::new(env!("CARGO_BIN_EXE_xtask"))
-        .arg("demo")
-        .env("PATH", empty.path())
-        .env_remove("JAVA_HOME")
-        .output()
-        .unwrap();
-    let words = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{words}");
-    for part in [
-        "cannot run java",
-        "openjdk-17",
-        "JAVA_HOME",
-        "--engine process",
-    ] {
-        assert!(words.contains(part), "no `{part}` in: {words}");
-    }
-    assert!(output.stdout.is_empty(), "it went on: {output:?}");
-}
-
-#[test]
 fn what_keep_prints_can_be_played_and_ended_as_it_says() {
-    let output = Command::new(env!("CARGO_BIN_EXE_xtask"))
-        .args(["demo", "--engine", "process", "--keep", "--json"])
+    let output = Command::new(env!("CARGO_BIN_EXE_doyen-demo"))
+        .args(["--engine", "process", "--keep", "--json"])
         .env("DOYEN_BIN", find_doyen())
         .output()
         .unwrap();

@@ -1,9 +1,9 @@
 //! The demo's text and jobs, for both engines.
 
 use super::Engine;
-use crate::say::step;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::prepare_spark_context;
+use doyen_tests::task::say::step;
 use doyen_tests::{Outcome, program, trouble};
 use serde_json::{Value, json};
 use std::fs;

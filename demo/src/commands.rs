@@ -1,8 +1,8 @@
 //! The demo's Spark script and query, run by the commands that users type.
 
-use crate::say::{self, Step};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::running::run;
+use doyen_tests::task::say::{self, Step};
 use doyen_tests::{Outcome, program, trouble};
 use std::process::Command;
 

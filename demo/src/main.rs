@@ -1,24 +1,24 @@
-//! `demo`: the whole system at work, and its oldest server killed while calls go on.
+//! `cargo xtask demo`: the whole system at work, and its oldest server killed while calls go on.
 
 mod commands;
 mod jobs;
+mod next_steps;
 mod timeline;
 
-use crate::say::{self, Step, step};
-use crate::{Verdict, python};
-use clap::{Args, ValueEnum};
 use doyen_tests::cluster::{Cluster, Options as ClusterOptions};
 use doyen_tests::events::now_ms;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::load::{Jobs, Load, Plan, Sample, gap_ms, sum_up};
-use doyen_tests::program::{Profile, build_doyen};
-use doyen_tests::{Outcome, leftovers, procfs, trouble, wait};
+use doyen_tests::task::say::{self, Step, step};
+use doyen_tests::task::{Verdict, block_on, exit_code, python};
+use doyen_tests::{Outcome, jvm, leftovers, procfs, trouble, wait};
 use jobs::Work;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::thread;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use xtask::demo::{Engine, Options};
 
 /// How long the long job lasts: it must outlive the failover and the killed server's return.
 const LONG_JOB_SECONDS: u64 = 20;
@@ -29,25 +29,6 @@ const AFTER: Duration = Duration::from_secs(3);
 const QUICK: &str = "quick";
 /// The context of the main jobs.
 const MAIN: &str = "demo";
-
-#[derive(Args, Clone, Debug)]
-pub(crate) struct Options {
-    /// What runs the jobs: Spark (needs Java 11 and Python 3), or processes (needs Python 3 only).
-    #[arg(long, value_enum, default_value_t = Engine::Spark)]
-    engine: Engine,
-    /// Leave the servers up at the end, and say how to play with them.
-    #[arg(long)]
-    keep: bool,
-    /// End with one JSON object on one line.
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Engine {
-    Spark,
-    Process,
-}
 
 /// What the demo found.
 #[derive(Debug, Default)]
@@ -60,14 +41,31 @@ struct Findings {
     leftovers: usize,
 }
 
+fn main() -> ExitCode {
+    let options = Options::parse(std::env::args_os().skip(1));
+    let options = options.map_err(|error| trouble(error.to_string()));
+    exit_code(
+        options.and_then(|options| block_on(run(options))),
+        ExitCode::FAILURE,
+    )
+}
+
+/// `DOYEN_BIN`, else the program that xtask has built beside this one.
+fn doyen() -> Outcome<PathBuf> {
+    match std::env::var_os("DOYEN_BIN") {
+        Some(given) => std::path::absolute(given),
+        None => Ok(std::env::current_exe()?.with_file_name("doyen")),
+    }
+}
+
 /// # Errors
 /// Something that the demo needs is missing, or a step of it does not do what it should.
-pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
+async fn run(options: Options) -> Outcome<Verdict> {
     let start = Instant::now();
     let (mut cluster, work) = set_up(&options).await?;
     let mut findings = play(&mut cluster, &work).await?;
     if options.keep {
-        say_how_to_play(cluster);
+        next_steps::use_the_servers(cluster);
     } else {
         findings.leftovers = tear_down(cluster).await?;
     }
@@ -78,6 +76,9 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     } else {
         "The demo failed: see above."
     });
+    if good && !options.keep {
+        next_steps::use_the_program(&doyen()?, options.engine)?;
+    }
     if options.json {
         say::json(&json!({
             "ok": good,
@@ -93,34 +94,13 @@ pub(crate) async fn run(options: Options) -> Outcome<Verdict> {
     Ok(Verdict::of(good))
 }
 
-/// Builds `doyen`, and installs PySpark meanwhile if the engine needs it. Returns the program and the
-/// Python.
-fn prepare(engine: Engine) -> Outcome<(PathBuf, Option<PathBuf>)> {
-    let needs_spark = engine == Engine::Spark;
-    if needs_spark {
-        // Said before anything takes time.
-        python::require_java()?;
-    }
-    thread::scope(|scope| {
-        let build = scope.spawn(|| build_doyen(Profile::Debug));
-        let python = needs_spark.then(python::spark_python).transpose();
-        if let Err(error) = &python {
-            say::note(format!("{error}\nThe demo stops when doyen is built."));
-        }
-        let building = Step::begin("build doyen");
-        let program = build.join().map_err(|_| trouble("the build panicked"))??;
-        building.done("");
-        Ok((program, python?))
-    })
-}
-
 async fn set_up(options: &Options) -> Outcome<(Cluster, Work)> {
-    let (program, python) = prepare(options.engine)?;
+    let program = doyen()?;
+    let python = (options.engine == Engine::Spark)
+        .then(python::spark_python)
+        .transpose()?;
     let mut cluster = ClusterOptions::new(&program, 3);
-    cluster.extra = format!(
-        "spark.context-settings.context-init-timeout = {}s\n",
-        jobs::SPARK_SOON.as_secs()
-    );
+    jvm::SHORT_RUN.clone_into(&mut cluster.extra);
     let mut jar = Vec::new();
     if let Some(python) = &python {
         cluster.use_spark(python)?;
@@ -361,41 +341,4 @@ async fn tear_down(mut cluster: Cluster) -> Outcome<usize> {
         say::line(format!("left over (killed now): {leftover}"));
     }
     Ok(left.len() + files)
-}
-
-fn say_how_to_play(cluster: Cluster) {
-    let ports: Vec<u16> = (0..cluster.len())
-        .map(|index| cluster.server(index).http)
-        .collect();
-    let urls: Vec<String> = ports
-        .iter()
-        .map(|port| format!("http://127.0.0.1:{port}"))
-        .collect();
-    let pids: Vec<String> = (0..cluster.len())
-        .filter_map(|index| cluster.server(index).pid())
-        .map(|pid| pid.to_string())
-        .collect();
-    let stores: Vec<String> = leftovers::with_verb(cluster.path(), "store")
-        .iter()
-        .map(|store| store.pid.to_string())
-        .collect();
-    let folder = cluster.keep();
-    let (first, second) = (ports[0], ports[1]);
-    // Each line that is set in works as it stands; a test follows them.
-    say::line(format!(
-        "\nLeft up. Folder: {}; servers: {}\n\
-         \x20 curl -s http://127.0.0.1:{first}/cluster\n\
-         \x20 curl -s http://127.0.0.1:{second}/contexts\n\
-         \x20 curl -s 'http://127.0.0.1:{second}/jobs?limit=5'\n\
-         \x20 curl -s -X POST 'http://127.0.0.1:{first}/contexts/mine?doyen.engine=process'\n\
-         \x20 curl -s -X POST 'http://127.0.0.1:{second}/jobs?cp=quick&mainClass=quick&context=mine&sync=true'\n\
-         To end it: the contexts, the servers, which take 2 s to drain, and their store.\n\
-         \x20 for c in mine {MAIN} {QUICK}; do curl -s -X DELETE http://127.0.0.1:{second}/contexts/$c; done\n\
-         \x20 kill {}; sleep 5; kill {}; sleep 1; rm -r {}",
-        folder.display(),
-        urls.join(", "),
-        pids.join(" "),
-        stores.join(" "),
-        folder.display(),
-    ));
 }

@@ -1,0 +1,179 @@
+//! Private Python environments under `target/`.
+
+use crate::{build, machine};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Error, Result};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// Ends the range of Pythons of packages that are known to fail on no later one.
+pub const OR_LATER: u32 = 30;
+
+/// The Spark of the demo and of most tests.
+pub const PYSPARK: Environment = Environment {
+    title: "PySpark",
+    folder: "pyspark-venv",
+    requirements: "pyspark==3.5.6",
+    // Its copy of cloudpickle cannot serialise a function on 3.14.
+    pythons: 8..=13,
+    check: &["python", "-c", "import pyspark; print(pyspark.__version__)"],
+};
+
+/// Holds the requirements of an environment whose installation has finished.
+const MARKER: &str = ".doyen-complete";
+
+/// A private environment with some packages.
+#[derive(Debug)]
+pub struct Environment {
+    /// What it is for.
+    pub title: &'static str,
+    /// Its folder under `target/`.
+    pub folder: &'static str,
+    /// What pip is to install, as `requirements.txt` has it. If it begins with `# complete`, nothing else.
+    pub requirements: &'static str,
+    /// The minor versions of Python 3 on which the packages work.
+    pub pythons: RangeInclusive<u32>,
+    /// A call that works if the packages do: a program of the environment, and its arguments.
+    pub check: &'static [&'static str],
+}
+
+impl Environment {
+    /// The folder of its programs.
+    #[must_use]
+    pub fn programs(&self) -> PathBuf {
+        self.path().join("bin")
+    }
+
+    /// Whether it has these requirements, and its Python still exists.
+    #[must_use]
+    pub fn is_installed(&self) -> bool {
+        let installed = fs::read_to_string(self.path().join(MARKER));
+        installed.is_ok_and(|text| text == self.requirements)
+            && self.programs().join("python").exists()
+    }
+
+    /// # Errors
+    /// It is not installed, and the machine has no Python for it.
+    pub fn require_python(&self) -> Result<()> {
+        match self.is_installed() {
+            true => Ok(()),
+            false => self.base_python().map(drop),
+        }
+    }
+
+    /// Installs it, unless that is done. `progress` gets pip's lines.
+    ///
+    /// # Errors
+    /// Python is missing or pip fails: each with the remedy.
+    pub fn install(&self, progress: &dyn Fn(&str)) -> Result<()> {
+        let folder = self.path();
+        fs::create_dir_all(build::target())?;
+        let lock = File::create(folder.with_extension("lock"))?;
+        lock.lock()?;
+        if self.is_installed() {
+            return Ok(());
+        }
+        let remedy = format!("remove {} and try again", folder.display());
+        let mut venv = Command::new(self.base_python()?);
+        venv.args(["-m", "venv", "--clear"]).arg(&folder);
+        follow(venv, progress, &remedy)?;
+        let offline =
+            "pip needs its package index; without it: `demo --engine process`, `cargo test`";
+        follow(self.pip(&folder)?, progress, offline)?;
+        if let [program, arguments @ ..] = self.check {
+            let mut check = Command::new(self.programs().join(program));
+            check.args(arguments);
+            follow(check, progress, &remedy)?;
+        }
+        fs::write(folder.join(MARKER), self.requirements)
+    }
+
+    fn path(&self) -> PathBuf {
+        build::target().join(self.folder)
+    }
+
+    fn base_python(&self) -> Result<String> {
+        machine::find_python(&self.pythons).map_err(|problem| {
+            let versions = match self.pythons.clone().into_inner() {
+                (min, OR_LATER) => format!("3.{min} or later"),
+                (min, max) => format!("3.{min} to 3.{max}"),
+            };
+            Error::other(format!(
+                "{problem}. For {}, install Python {versions} with its `venv` module (Debian: \
+                 `apt install python3-venv`), as `python3` or `python3.N` in PATH",
+                self.title
+            ))
+        })
+    }
+
+    fn pip(&self, folder: &Path) -> Result<Command> {
+        let requirements = folder.join("requirements.txt");
+        fs::write(&requirements, self.requirements)?;
+        // PySpark comes as sources: a wheel of 350 MB is made and unpacked at once.
+        let stored = folder.join("stored.cfg");
+        fs::write(&stored, "[bdist_wheel]\ncompression = stored\n")?;
+        let mut pip = Command::new(self.programs().join("python"));
+        pip.env("DIST_EXTRA_CONFIG", stored);
+        // Its cache is outside `target/`. The variable also reaches the pip that fetches build tools.
+        pip.env("PIP_NO_CACHE_DIR", "1");
+        // Bytecode is made when it is first used.
+        pip.args(["-m", "pip", "install", "--no-input", "--no-compile"]);
+        pip.args(["--disable-pip-version-check", "--progress-bar", "off", "-r"]);
+        pip.arg(requirements);
+        pip.args(
+            self.requirements
+                .starts_with("# complete")
+                .then_some("--no-deps"),
+        );
+        Ok(pip)
+    }
+}
+
+/// Runs a command, and passes its lines on. An error has the remedy and the last lines.
+fn follow(mut command: Command, progress: &dyn Fn(&str), remedy: &str) -> Result<()> {
+    let name = command.get_program().display().to_string();
+    // Standard output and error go into one pipe.
+    let (reader, writer) = std::io::pipe()?;
+    command
+        .stdin(Stdio::null())
+        .stdout(writer.try_clone()?)
+        .stderr(writer);
+    let spawned = command.spawn();
+    // The command holds the pipe's other end, which must close for the reading below to end.
+    drop(command);
+    let mut child =
+        spawned.map_err(|e| Error::other(format!("cannot run {name}: {e}; {remedy}")))?;
+    let mut last = Vec::new();
+    for line in BufReader::new(reader).lines().map_while(Result::ok) {
+        progress(&line);
+        last.push(line);
+    }
+    let status = child.wait()?;
+    if status.success() {
+        return Ok(());
+    }
+    let words = last[last.len().saturating_sub(8)..].join("\n");
+    Err(Error::other(format!(
+        "{name} ended with {status}; {remedy}\n{words}"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_command_tells_its_last_words_and_the_remedy() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo one; echo two >&2; exit 4"]);
+        let error = follow(command, &|_| (), "do this").unwrap_err().to_string();
+        assert!(error.contains("do this\none\ntwo"), "{error}");
+        let missing = Command::new("/no/such/program");
+        let error = follow(missing, &|_| (), "do that").unwrap_err().to_string();
+        assert!(
+            error.contains("/no/such/program") && error.contains("do that"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! `check`: the README's test command. It reuses the demo's build, and needs neither root nor any
+//! server but Spark.
+
+use super::catalog::Test;
+use super::needs::{Provided, Scope};
+use super::runner::{Lints, Runner};
+use super::{Steps, Tools, simulations, summarised};
+use crate::{Verdict, say};
+use clap::Args;
+use doyen_tests::needs::Need;
+use doyen_tests::{Outcome, trouble};
+
+/// The whole-program tests that it runs.
+const MODULES: [&str; 3] = ["basics::", "doors::", "failover::"];
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Options {
+    /// Leave out the tests that need Spark and Java.
+    #[arg(long)]
+    without_spark: bool,
+}
+
+/// Whether `check` runs this test. `ci --after-check` runs exactly the others.
+pub(super) fn includes(test: &Test) -> bool {
+    match test.is_whole_program() {
+        true => MODULES.iter().any(|module| test.name.starts_with(module)),
+        false => test.needs.is_empty(),
+    }
+}
+
+/// # Errors
+/// The step that failed, and why.
+pub(crate) fn run(options: &Options) -> Outcome<Verdict> {
+    let scope = Scope {
+        full: false,
+        without_spark: options.without_spark,
+    };
+    let nextest = Tools::install()?.nextest;
+    let mut left = String::new();
+    let verdict = summarised(|steps| {
+        let build = || Runner::build(&nextest, &[], Lints::Off);
+        let runner = steps.step("build the tests", build)?;
+        left = left_to_ci(&runner.tests);
+        run_tests(steps, &runner, scope)?;
+        simulations::short_direct(steps)
+    })?;
+    say::line(format!("\nThe check passed.\n{left}"));
+    Ok(verdict)
+}
+
+fn run_tests(steps: &mut Steps, runner: &Runner, scope: Scope) -> Outcome<()> {
+    let ours = runner.tests.iter().filter(|test| includes(test));
+    let has_tests = |module: &str| {
+        ours.clone()
+            .any(|test| test.is_whole_program() && test.name.starts_with(module))
+    };
+    if let Some(module) = MODULES.into_iter().find(|module| !has_tests(module)) {
+        return Err(trouble(format!("no test is named {module}…")));
+    }
+    let provided = steps.step("prerequisites", || Provided::for_tests(ours, scope))?;
+    let tests = runner.select(includes, "waiting", &provided, steps)?;
+    let tests = tests.ok_or_else(|| trouble("no test is selected"))?;
+    steps.require_prerequisites_if_asked()?;
+    steps.step("tests", || tests.run())
+}
+
+fn left_to_ci(tests: &[Test]) -> String {
+    let others = tests
+        .iter()
+        .filter(|test| !includes(test) && !test.is_ignored);
+    let (heavy, quick): (Vec<_>, Vec<_>) = others.partition(|test| test.is_heavy());
+    let on_spark = quick
+        .iter()
+        .filter(|test| test.needs.contains(&Need::Spark));
+    format!(
+        "It leaves to `cargo xtask ci`: lints, docs, madsim and {} more tests, {} of them on Spark, \
+         others with ZooKeeper, HDFS, PostgreSQL or a browser.\n\
+         It leaves to `cargo xtask ci --full`: fuzzing, long simulations and {} heavy tests.",
+        quick.len(),
+        on_spark.count(),
+        heavy.len()
+    )
+}

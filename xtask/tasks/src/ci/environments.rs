@@ -1,0 +1,100 @@
+//! The Python environment that provides each need.
+
+use crate::python::{self, CONNECT};
+use doyen_tests::Outcome;
+use doyen_tests::needs::Need;
+use std::path::PathBuf;
+use xtask::venv::{Environment, PYSPARK};
+
+const PYSPARK_4: Environment = Environment {
+    folder: "pyspark4-venv",
+    requirements: "pyspark==4.1.3",
+    pythons: 10..=13,
+    ..PYSPARK
+};
+
+const PYSPARK_4_3: Environment = Environment {
+    folder: "pyspark43-venv",
+    requirements: "pyspark==4.3.0",
+    pythons: 11..=13,
+    ..PYSPARK
+};
+
+const CONNECT_4: Environment = Environment {
+    folder: "connect4-venv",
+    requirements: include_str!("../../../../tests/tests/connect/requirements-4.txt"),
+    ..CONNECT
+};
+
+const CONNECT_4_3: Environment = Environment {
+    folder: "connect43-venv",
+    ..CONNECT_4
+};
+
+/// What the tests of clients and of the OpenAPI document run.
+const CLIENT_TESTS: Environment = Environment {
+    title: "schemathesis and python-sjsclient",
+    folder: "clients-venv",
+    requirements: include_str!("../../../../tests/tests/clients/requirements.txt"),
+    pythons: 11..=13,
+    check: &["schemathesis", "--version"],
+};
+
+/// Clients of Livy's batches.
+const AIRFLOW: Environment = Environment {
+    title: "Airflow and the livy package",
+    folder: "airflow-venv",
+    requirements: include_str!("../../../../tests/tests/clients/airflow.txt"),
+    pythons: 11..=13,
+    check: &["python", "-c", "import livy"],
+};
+
+/// Clients of Livy's sessions.
+const NOTEBOOK: Environment = Environment {
+    title: "sparkmagic and the livy package",
+    folder: "notebook-venv",
+    requirements: include_str!("../../../../tests/tests/clients/notebook.txt"),
+    pythons: 11..=13,
+    check: &["python", "-c", "import livy, sparkmagic.magics"],
+};
+
+const DBT: Environment = Environment {
+    title: "dbt",
+    folder: "dbt-venv",
+    requirements: include_str!("../../../../tests/tests/clients/dbt.txt"),
+    pythons: 11..=13,
+    check: &["python", "-c", "import dbt.adapters.fabricspark"],
+};
+
+/// An environment, and the one from which it takes PySpark.
+pub(super) struct Packages {
+    pub(super) own: Environment,
+    spark: Option<Environment>,
+}
+
+impl Packages {
+    /// `None` if the need is not one of Python packages.
+    pub(super) fn of(need: Need) -> Option<Self> {
+        let (own, spark) = match need {
+            Need::Spark => (PYSPARK, None),
+            Need::Spark4 => (PYSPARK_4, None),
+            Need::Connect | Need::ConnectClient => (CONNECT, Some(PYSPARK)),
+            Need::Connect4 => (CONNECT_4, Some(PYSPARK_4)),
+            Need::Connect4_3 => (CONNECT_4_3, Some(PYSPARK_4_3)),
+            Need::Clients => (CLIENT_TESTS, None),
+            Need::Airflow => (AIRFLOW, None),
+            Need::Notebook => (NOTEBOOK, None),
+            Need::Dbt => (DBT, None),
+            _ => return None,
+        };
+        Some(Self { own, spark })
+    }
+
+    /// Returns their Python.
+    pub(super) fn install(&self) -> Outcome<PathBuf> {
+        match &self.spark {
+            Some(spark) => python::with_spark(&self.own, &python::install(spark)?.join("python")),
+            None => Ok(python::install(&self.own)?.join("python")),
+        }
+    }
+}
