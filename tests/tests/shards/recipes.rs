@@ -33,10 +33,13 @@ fn scripts<const N: usize>(name: &str) -> [String; N] {
 
 #[needs(Actionlint)]
 #[test]
-fn actionlint_accepts_the_workflow() {
+fn actionlint_accepts_the_workflows() {
     let actionlint = conda::program("actionlint", "actionlint", &mut |_| ()).unwrap();
-    let output = Command::new(actionlint).arg(recipe(WORKFLOW)).output();
-    let output = output.unwrap();
+    let own = fs::read_dir(root().join(".github/workflows")).unwrap();
+    let files = own
+        .map(|entry| entry.unwrap().path())
+        .chain([recipe(WORKFLOW)]);
+    let output = Command::new(actionlint).args(files).output().unwrap();
     let findings = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{findings}");
 }
