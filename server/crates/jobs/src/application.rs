@@ -4,16 +4,26 @@
 //! | --- | --- |
 //! | `main_class` | its kind, with the class or the file's name |
 //! | `class_path` | the files that lie in the binary store, which keeps them while the job has not ended |
-//! | `config` | a [`Spec`] under the key `sparkSubmit` |
+//! | `config` | a [`Spec`] under the key `sparkSubmit`, and `requestedSettings` for people |
 
 use crate::driver_variables;
 use anyhow::{anyhow, bail};
+use doyen_core::records::job::INLINE_BYTES_MAX;
 use doyen_core::records::restart::RestartPolicy;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The `doyen.engine` of a context in which one application starts Spark itself. Only the server sets it.
 pub const ENGINE: &str = "application";
+/// Begins the name of an uploaded file, in a request and in a class path.
+pub const UPLOAD_PREFIX: &str = "upload:";
+/// The setting that `--name` stands for.
+pub const NAME_SETTING: &str = "spark.app.name";
+/// The setting that `--supervise` stands for.
+pub const POLICY_SETTING: &str = "doyen.restart.policy";
+/// The key beside `sparkSubmit` with the settings as they were requested, if `conf` lacks some.
+pub(crate) const REQUESTED_SETTINGS: &str = "requestedSettings";
 
 const NAME_BYTES_MAX: usize = 200;
 /// For these classes `spark-submit` takes options among the application's arguments, such as another
@@ -111,7 +121,20 @@ impl Spec {
     }
 
     pub fn to_config(&self) -> String {
-        serde_json::json!(Config { spark_submit: self }).to_string()
+        json!(Config { spark_submit: self }).to_string()
+    }
+
+    /// The same, with the requested settings, masked. Only descriptions read those, so they
+    /// never push a configuration out of its job's record: then only the name is kept, or nothing.
+    pub fn to_config_with(&self, requested: Value) -> String {
+        let name = requested.get(NAME_SETTING);
+        let name = name.map(|name| json!({NAME_SETTING: name}));
+        let mut configs = [requested]
+            .into_iter()
+            .chain(name)
+            .map(|settings| json!({"sparkSubmit": self, REQUESTED_SETTINGS: settings}).to_string());
+        let fitting = configs.find(|config| config.len() <= INLINE_BYTES_MAX);
+        fitting.unwrap_or_else(|| self.to_config())
     }
 
     /// Whether it is a script, which Spark too tells by the name.

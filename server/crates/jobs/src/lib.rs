@@ -9,6 +9,7 @@
 pub mod application;
 pub mod connect;
 pub mod context_files;
+pub mod description;
 mod driver_variables;
 pub mod settings;
 pub mod statement;

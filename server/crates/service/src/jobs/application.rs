@@ -16,6 +16,7 @@ use bytes::Bytes;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_config::context_settings::grace;
+use doyen_config::spark_settings::masked;
 use doyen_core::identity::ContextId;
 use doyen_core::input::RequestKey;
 use doyen_core::records::context::ContextRecord;
@@ -24,7 +25,9 @@ use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::orphans::settings_object;
 use doyen_core::records::quota::Account;
 use doyen_core::store::transaction::Query;
-use doyen_jobs::application::{Resource, Spec, check_name};
+use doyen_jobs::application::{
+    NAME_SETTING, POLICY_SETTING, Resource, Spec, UPLOAD_PREFIX, check_name,
+};
 use doyen_stores::records::record;
 use futures_util::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -35,8 +38,6 @@ use tokio_util::io::ReaderStream;
 
 pub use doyen_jobs::application::SparkApplication;
 
-/// The scheme of what [`upload`] returns: `upload:<SHA-256>/<name>`.
-const UPLOAD: &str = "upload:";
 const PROXY_USER: &str = "spark.proxy.user";
 /// A binary store that hangs must not hold up a job's state.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -153,6 +154,7 @@ pub async fn prepare(
         Some(name) => (shared_place(service, caller, name, &conf, key).await?, None),
         None => own_place(service, caller, &conf).await?,
     };
+    let requested = conf.clone();
     let supervise = supervision::take_policy(service, &place, &mut conf)?;
     let grace = grace::of(conf.remove(grace::SETTING).map(Into::into).as_ref());
     let grace = grace.map_err(|error| Error::Invalid(error.to_string()))?;
@@ -180,7 +182,7 @@ pub async fn prepare(
     let main_class = JobKind::Application(spec.class.as_ref().unwrap_or(&spec.file.name)).encode();
     let entries = files.class_path.iter().map(|entry| entry.name.clone());
     class_path::check(&main_class, &entries.collect::<Vec<_>>())?;
-    let config = spec.to_config();
+    let config = config_of(&spec, requested);
     if supervise.is_some() {
         supervision::check_size(&config)?;
     }
@@ -195,6 +197,20 @@ pub async fn prepare(
         config,
         place,
     })
+}
+
+/// For its description, a job also keeps the settings that went into its context or its restart policy.
+fn config_of(spec: &Spec, mut requested: BTreeMap<String, String>) -> String {
+    requested.remove(grace::SETTING);
+    if requested == spec.conf {
+        return spec.to_config();
+    }
+    let mut shown = masked("", &serde_json::json!(requested));
+    // Its owner keeps a name that looks like a secret; other readers get it masked.
+    if let Some(name) = requested.remove(NAME_SETTING) {
+        shown[NAME_SETTING] = name.into();
+    }
+    spec.to_config_with(shown)
 }
 
 /// Makes the job, and waits until it is accepted. It needs no caller: [`prepare`] has checked. With the
@@ -256,7 +272,7 @@ pub async fn upload<E: From<Error>>(
     };
     let (hash, bytes) = store(service, content, expected).await?;
     private_uploads::record_owner(service, caller, &hash, bytes, account).await?;
-    Ok(format!("{UPLOAD}{hash}/{name}"))
+    Ok(format!("{UPLOAD_PREFIX}{hash}/{name}"))
 }
 
 /// Spark's application id (Livy's `appId`) and UI of a job that the caller has got from this service.
@@ -301,7 +317,7 @@ impl Application {
         let number = |count: Option<u32>| count.map(|count| count.to_string());
         let mut conf = self.conf.clone();
         for (key, value) in [
-            ("spark.app.name", self.name.clone()),
+            (NAME_SETTING, self.name.clone()),
             ("spark.yarn.queue", self.queue.clone()),
             ("spark.jars.packages", list(&self.packages)),
             ("spark.jars.repositories", list(&self.repositories)),
@@ -313,7 +329,7 @@ impl Application {
             (PROXY_USER, self.proxy_user.clone()),
             (grace::SETTING, self.grace_period.clone()),
             (
-                "doyen.restart.policy",
+                POLICY_SETTING,
                 self.supervise.then(|| "on-failure".to_owned()),
             ),
         ] {
@@ -432,7 +448,7 @@ impl<'a> Files<'a> {
     }
 
     async fn named(&mut self, text: &str) -> Result<Resource, Error> {
-        if let Some(rest) = text.strip_prefix(UPLOAD) {
+        if let Some(rest) = text.strip_prefix(UPLOAD_PREFIX) {
             let is_hash = |hash: &str| {
                 hash.len() == 64 && hash.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
             };
@@ -497,7 +513,7 @@ impl<'a> Files<'a> {
     fn uploaded(&mut self, name: &str, hash: String) -> Result<Resource, Error> {
         // No binary has this name in practice, so that none counts as in use by this job.
         let entry = ClassPathEntry {
-            name: format!("{UPLOAD}{name}"),
+            name: format!("{UPLOAD_PREFIX}{name}"),
             binary_type: BinaryType::Uri,
             hash: Some(hash),
         };
@@ -531,4 +547,47 @@ async fn store<E: From<Error>>(
     let until = Instant::now() + service.settings.gateway_hold;
     upload::store(service, &hash, spooled, expected.account, until).await?;
     Ok((hash, bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doyen_core::records::job::INLINE_BYTES_MAX;
+    use doyen_jobs::description::{Description, StoredJob};
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_job_keeps_its_name_and_restart_limits_but_no_secret_of_its_context() {
+        let spec = br#"{"sparkSubmit": {"file": {"from": "upload:a.py", "name": "a.py"}}}"#;
+        let spec = Spec::parse(spec).unwrap();
+        let stored = |requested: Value| -> Value {
+            let config = config_of(&spec, serde_json::from_value(requested).unwrap());
+            assert!(config.len() <= INLINE_BYTES_MAX && !config.contains("sesame"));
+            Spec::parse(config.as_bytes()).unwrap();
+            serde_json::from_str(&config).unwrap()
+        };
+        let described = |config: &Value| {
+            let kind = JobKind::Application("a.py");
+            let found = Description::of(StoredJob {
+                kind,
+                config,
+                shared_context: None,
+            });
+            (found.command_line(masked).unwrap(), found.title)
+        };
+        let name = "tokenize day=3";
+        for length in [1, INLINE_BYTES_MAX] {
+            let asked = json!({NAME_SETTING: name, "password": "sesame", "a": "x".repeat(length)});
+            assert_eq!(described(&stored(asked)).1, name);
+        }
+        for (policy, end) in [
+            ("on-failure", "--supervise"),
+            ("always", "--conf doyen.restart.policy=always"),
+        ] {
+            let mut config = stored(json!({POLICY_SETTING: policy, "doyen.restart.backoff": "3s"}));
+            config["sparkSubmit"]["supervise"] = json!({});
+            let expected = format!("doyen run a.py --conf doyen.restart.backoff=3s {end}");
+            assert_eq!(described(&config).0, expected);
+        }
+    }
 }

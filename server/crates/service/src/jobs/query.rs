@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+pub use doyen_jobs::description::query_text as statements;
+
 /// Drivers up to 0.4.0 would ignore a [`Session`]. They run this instead of the query.
 const FOR_OLDER_DRIVERS: &str = "SELECT raise_error('the query has not run: this context was \
     started by a release of Doyen without conf, variables and env. Create the context again')";
@@ -34,12 +36,6 @@ pub fn config(sql: &str, parameters: &impl Serialize, session: &Session) -> Stri
         }),
     };
     Value::from_iter([("doyen", query)]).to_string()
-}
-
-/// The statements in a configuration.
-pub fn statements(config: &Value) -> Option<&str> {
-    let query = &config["doyen"];
-    query.get("statements").unwrap_or(&query["sql"]).as_str()
 }
 
 /// Refuses a query whose session breaks a rule of `doyen.locks`. Other jobs pass.

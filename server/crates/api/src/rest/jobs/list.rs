@@ -1,6 +1,6 @@
 //! `GET /jobs`.
 
-use super::report::JobReport;
+use super::report::{JobDescription, JobReport};
 use crate::App;
 use crate::http::reply::{self, Failure, Outcome, Remembered};
 use crate::http::request::ApiRequest;
@@ -9,9 +9,11 @@ use axum::http::header::LINK;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use doyen_core::time::Stamp;
+use doyen_service::jobs::content::headlines;
 use doyen_service::jobs::list::{self, JobQuery};
 use doyen_service::selection::Search;
 use doyen_support::typed_time;
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
@@ -20,13 +22,32 @@ const NEXT_CURSOR: HeaderName = HeaderName::from_static("doyen-next-cursor");
 const LIMIT_DEFAULT: usize = 50;
 /// A longer list is encoded off the thread that serves HTTP.
 const ENCODED_IN_PLACE_MAX: usize = 1_000;
+/// Each description costs a read of its job.
+const DESCRIBED_MAX: usize = 100;
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> Outcome {
-    let mut page = list::list(&app.service, &request.caller, &parse(&request.query)?).await?;
+    let mut query = parse(&request.query)?;
+    let describes = request.query.boolean("describe")? == Some(true);
+    if describes {
+        query.limit = query.limit.min(DESCRIBED_MAX);
+    }
+    let mut page = list::list(&app.service, &request.caller, &query).await?;
+    let headlines = match describes {
+        true => headlines(&app.service, &request.caller, &page.jobs).await?,
+        false => BTreeMap::new(),
+    };
     let next = page.next.take();
     let is_long = page.jobs.len() > ENCODED_IN_PLACE_MAX;
     let encode = move || {
-        let reports: Vec<_> = page.jobs.iter().map(JobReport::of).collect();
+        let reports = page.jobs.iter().map(|job| {
+            let mut report = JobReport::of(job);
+            report.description = headlines.get(&job.id).map(|headline| JobDescription {
+                title: &headline.title,
+                ..JobDescription::default()
+            });
+            report
+        });
+        let reports: Vec<_> = reports.collect();
         reply::holding(reply::json(StatusCode::OK, &reports), Some(page.memory))
     };
     let mut response = match is_long {

@@ -16,10 +16,11 @@ use axum::http::StatusCode;
 use doyen_core::records::job::JobState;
 use doyen_service::Error;
 use doyen_service::jobs::application::spark_application;
+use doyen_service::jobs::content::{Content, has_description};
 use doyen_service::jobs::{self, JobConfig, Killed};
 use doyen_service::logs::output_report;
 use doyen_support::gather::{Gathered, gather};
-use report::{JobReport, with_result};
+use report::{JobDescription, JobReport, with_result};
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -56,9 +57,30 @@ pub(super) async fn get(app: &App, request: &ApiRequest) -> Outcome {
         false => None,
     };
     let output = output_report(&app.service, &job.record).await;
+    let mut content = None;
+    if request.query.boolean("describe")? == Some(true)
+        && has_description(jobs::shown_kind(&job.record))
+    {
+        let whole = Box::pin(jobs::record(
+            &app.service,
+            &request.caller,
+            request.segment(1),
+        ))
+        .await?;
+        content = Some(Box::pin(Content::read(&app.service, &request.caller, &whole)).await);
+    }
+    let description = content
+        .as_ref()
+        .map(|content| content.describe(&job.record, None));
     Ok(match (result, output) {
         (Ok(result), Ok(output)) => {
-            with_result(&JobReport::in_full(&job, progress, spark, output), result)
+            let mut report = JobReport::in_full(&job, progress, spark, output);
+            report.description = description.as_ref().map(|description| JobDescription {
+                title: &description.title,
+                language: description.code.map(|code| code.label()),
+                code: description.code.map(|code| code.text),
+            });
+            with_result(&report, result)
         }
         // A stale response would show the job as running.
         (Err(error), _) | (_, Err(error)) => reply::of_error(error),

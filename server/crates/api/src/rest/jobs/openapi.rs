@@ -30,6 +30,11 @@ pub(crate) fn list() -> Description {
             "A part of the main class, or of the name of a binary or the context.",
         )
         .query("idPrefix", &string(), "The first characters of their ids.")
+        .query(
+            "describe",
+            &boolean(false),
+            "Add `description`. A page then has at most 100 jobs.",
+        )
         .query("since", &time, "Started at or after this time, or age.")
         .query("until", &time, "Started before this time, or age.")
         .query(
@@ -109,7 +114,9 @@ pub(crate) fn callback() -> Description {
 }
 
 pub(crate) fn get() -> Description {
-    of_existing("Get a job and its result").json(200, &schema("Job"), "The job.")
+    of_existing("Get a job and its result")
+        .query("describe", &boolean(false), "Add `description`.")
+        .json(200, &schema("Job"), "The job.")
 }
 
 pub(crate) fn kill() -> Description {

@@ -72,6 +72,25 @@ pub(crate) struct JobReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     application: Option<ApplicationState>,
+    /// Only with `describe=true`, and not for the kind `job`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) description: Option<JobDescription<'a>>,
+}
+
+/// What a job runs, as far as the caller may read it.
+#[derive(Default, Serialize, ToSchema)]
+pub(super) struct JobDescription<'a> {
+    /// An application's name, or the beginning of the SQL or code; otherwise the job's `title`.
+    pub(super) title: &'a str,
+    /// `SQL`, `Python` or `Scala`, if there is `code`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) language: Option<&'a str>,
+    /// Only for a query or a statement that is read by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) code: Option<&'a str>,
 }
 
 /// The version of a binary that a job runs, fixed at its submission.
@@ -143,6 +162,7 @@ impl<'a> JobReport<'a> {
             result: error_of(job).map(Exception::from),
             progress: None,
             application: None,
+            description: None,
         }
     }
 
