@@ -4,11 +4,12 @@
 mod akka;
 mod doyen;
 mod spark;
+mod suggestion;
+
+pub use suggestion::nearest;
 
 use super::aliases::{current_name, older_name};
-use super::key::Effect::Used;
 use super::key::{KeyDoc, Kind};
-use strsim::levenshtein as distance;
 
 /// Every key that is known.
 pub(super) fn all() -> impl Iterator<Item = &'static KeyDoc> {
@@ -42,40 +43,10 @@ pub fn row(path: &str) -> Option<&'static KeyDoc> {
     })
 }
 
-/// A known key that differs by more characters was not meant.
-const DISTANCE_MAX: usize = 3;
-
-/// The known key that an unknown one was most likely meant to be.
-#[must_use]
-pub fn nearest(path: &str) -> Option<&'static str> {
-    // A limit in a wrong block; `contexts` alone would suggest `spark.contexts`.
-    if matches!(path.rsplit('.').next(), Some("contexts" | "jobs" | "bytes"))
-        && path.split('.').any(|part| part.starts_with("quota"))
-    {
-        return Some("doyen.quotas");
-    }
-    let longest = all().map(|row| row.key.len()).max().unwrap_or_default();
-    if path.len() > longest + DISTANCE_MAX {
-        return None;
-    }
-    let last = |key: &str| key.rsplit('.').next().unwrap_or_default().to_owned();
-    all()
-        .filter(|row| row.effect == Used)
-        .flat_map(|row| older_name(row.key).into_iter().chain([row.key]))
-        .map(|key| {
-            let whole = distance(path, key);
-            // A right name in a wrong place is a likely mistake too.
-            let name = distance(&last(path), &last(key)) + 2;
-            (whole.min(name), current_name(key))
-        })
-        .min_by_key(|(distance, key)| (*distance, *key))
-        .filter(|(distance, _)| *distance <= DISTANCE_MAX)
-        .map(|(_, key)| key)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key::Effect::Used;
     use std::collections::BTreeSet;
 
     #[test]
@@ -84,30 +55,6 @@ mod tests {
         assert_eq!(keys.len(), all().count());
         for row in all() {
             assert!(row.effect != Used || !row.meaning.is_empty(), "{}", row.key);
-        }
-    }
-
-    #[test]
-    fn misspelt_keys_find_their_neighbour() {
-        for (wrong, right) in [
-            ("spark.jobserver.prot", Some("spark.jobserver.port")),
-            (
-                "custom-downing.stable-afer",
-                Some("custom-downing.stable-after"),
-            ),
-            (
-                "spark.jobserver.masters",
-                Some("spark.jobserver.ha.masters"),
-            ),
-            ("doyen.data_dir", Some("doyen.data-dir")),
-            ("doyen.access.quotas.default.contexts", Some("doyen.quotas")),
-            (
-                "doyen.times.pulze",
-                Some("doyen.times.store-heartbeat-interval"),
-            ),
-            ("nothing.like.this.at.all", None),
-        ] {
-            assert_eq!(nearest(wrong), right, "{wrong}");
         }
     }
 
