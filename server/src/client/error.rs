@@ -17,6 +17,9 @@ pub(crate) enum Error {
     /// No server took the request before the retries ran out.
     #[error("{0}")]
     Unavailable(String),
+    /// No URL leads to a server that could take the request, so none has got it.
+    #[error("{0}")]
+    Unusable(String),
     /// The job that was waited for failed or was killed.
     #[error("{0}")]
     JobFailed(String),
@@ -34,7 +37,7 @@ impl Error {
             Self::Usage(_) => exit::USAGE,
             Self::Failed(_) => exit::FAILED,
             Self::Denied(_) => exit::DENIED,
-            Self::Unavailable(_) => exit::UNAVAILABLE,
+            Self::Unavailable(_) | Self::Unusable(_) => exit::UNAVAILABLE,
             Self::JobFailed(_) => exit::JOB_FAILED,
             Self::TimedOut(_) => exit::TIMED_OUT,
             Self::Interrupted(_) => exit::INTERRUPTED,

@@ -2,10 +2,11 @@
 
 use super::error::Error;
 use super::http::Client;
-use super::message::Response;
+use super::message::{CHECK_URL, Response};
 use doyen_support::errors::{has_cause, root_cause};
 use doyen_support::retry::{Retry, RetryPolicy};
 use reqwest::StatusCode;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 use url::Url;
 
@@ -41,7 +42,12 @@ impl Failure {
     pub(crate) fn of_transport(server: &Url, error: &reqwest::Error) -> Self {
         let (server, cause) = (server.as_str().trim_end_matches('/'), root_cause(error));
         let is_tls = has_cause(error, |_: &rustls::Error| true);
-        let is_not_http = has_cause(error, hyper::Error::is_parse);
+        // HTTP/2 or SSH may greet before the request is sent. hyper has no predicate for that.
+        let speaks_first = cause == "received unexpected message from connection";
+        let is_not_http = speaks_first || has_cause(error, hyper::Error::is_parse);
+        let is_not_tls = has_cause(error, |cause: &rustls::Error| {
+            matches!(cause, rustls::Error::InvalidMessage(_))
+        });
         // The signature is bad if a trusted authority has the same name, such as `localhost`.
         let untrusted = [
             rustls::CertificateError::UnknownIssuer,
@@ -57,10 +63,17 @@ impl Failure {
                 "TLS to {server} failed: its certificate is from an authority that is not trusted \
                  ({kind:?}); give that authority's certificate with --ca-file or DOYEN_CA_FILE"
             )
+        } else if is_not_tls {
+            format!("{server} does not speak TLS; use http://, or {CHECK_URL}")
         } else if is_tls {
             format!("TLS to {server} failed: {cause}; check https://, --ca-file and --cert-file")
         } else if is_not_http {
-            format!("{server} does not speak plain HTTP: {cause}; check the port, or use https://")
+            format!("{server} does not speak plain HTTP; use https://, or {CHECK_URL}")
+        } else if is_unanswered(error) {
+            format!(
+                "{server} closes the connection without an answer, as a cluster port does, or a \
+                 server that stops; {CHECK_URL}"
+            )
         } else if error.is_connect() {
             format!("no server answers at {server}: {cause}; is it running?")
         } else {
@@ -68,7 +81,7 @@ impl Failure {
         };
         Self {
             is_permanent: is_tls || is_not_http,
-            may_have_effect: !error.is_connect(),
+            may_have_effect: !error.is_connect() && !is_not_http,
             ..Self::new(reason)
         }
     }
@@ -82,9 +95,24 @@ impl Failure {
             is_overload,
             may_have_effect: !is_overload,
             retry_after: Duration::from_secs(seconds.unwrap_or(0)),
-            ..Self::new(format!("{server}: {message} (HTTP {status})"))
+            ..Self::new(match response.code() {
+                "wait-timeout" => message,
+                _ => format!("{server}: {message} (HTTP {status})"),
+            })
         }
     }
+}
+
+/// Whether the peer has accepted the connection, and closed it before a response began.
+fn is_unanswered(error: &reqwest::Error) -> bool {
+    let closed = [
+        ErrorKind::ConnectionReset,
+        ErrorKind::BrokenPipe,
+        ErrorKind::UnexpectedEof,
+    ];
+    error.is_request()
+        && (has_cause(error, hyper::Error::is_incomplete_message)
+            || has_cause(error, |cause: &io::Error| closed.contains(&cause.kind())))
 }
 
 /// What a response means for its request.
@@ -122,6 +150,7 @@ pub(crate) struct Retries<'a> {
     retry: Option<Retry>,
     overload: Retry,
     round: Vec<Failure>,
+    has_progressed: bool,
     may_have_effect: bool,
 }
 
@@ -132,12 +161,14 @@ impl<'a> Retries<'a> {
             retry: None,
             overload: OVERLOAD_BACKOFF.start(),
             round: Vec::new(),
+            has_progressed: false,
             may_have_effect: false,
         }
     }
 
     /// The request has made progress, so the time for retries starts again.
     pub(crate) fn reset(&mut self) {
+        self.has_progressed = true;
         self.retry = None;
         self.overload = OVERLOAD_BACKOFF.start();
         self.round.clear();
@@ -165,7 +196,11 @@ impl<'a> Retries<'a> {
         let round = std::mem::take(&mut self.round);
         let reasons: Vec<&str> = round.iter().map(|f| f.reason.as_str()).collect();
         let reasons = reasons.join("\ndoyen: ");
-        if left.is_zero() || round.iter().all(|failure| failure.is_permanent) {
+        let is_permanent = round.iter().all(|failure| failure.is_permanent);
+        if is_permanent && !self.may_have_effect && !self.has_progressed {
+            return Err(Error::Unusable(reasons));
+        }
+        if left.is_zero() || is_permanent {
             return Err(Error::Unavailable(reasons));
         }
         let seconds = self.client.retry_for.as_secs();

@@ -2,7 +2,7 @@
 
 use super::error::Error;
 use bytes::Bytes;
-use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -10,6 +10,9 @@ use std::path::PathBuf;
 use url::Url;
 
 const ERROR_CODE: &str = "doyen-error";
+/// The remedy if something else than the REST API answers.
+pub(super) const CHECK_URL: &str =
+    "check that --url or DOYEN_URL names Doyen's REST API, by default http://HOST:8090";
 
 /// A request to any of the servers.
 #[derive(Clone, Debug)]
@@ -104,7 +107,7 @@ pub(crate) struct Response {
 impl Response {
     /// Itself if it is a success, else what the server said.
     pub(crate) fn success(self) -> Result<Self, Error> {
-        if self.status.is_success() {
+        if is_success(self.status, &self.headers) {
             Ok(self)
         } else {
             Err(self.error())
@@ -124,7 +127,10 @@ impl Response {
         let remedy = match (code, status) {
             ("token-expired", _) => "; get a new one",
             (_, 401) => "; log in with --token-file, or --user and --password-file",
-            (_, 405) => "; the server is probably older than this command",
+            _ if self.is_misdirected() => &format!("; {CHECK_URL}"),
+            (_, 404 | 405) if self.reason().is_none() => {
+                &format!("; {CHECK_URL}, and that the server is not older than this command")
+            }
             ("unknown-binary", _) => "; `doyen binaries` lists the uploaded binaries",
             ("unknown-context", _) => "; `doyen contexts` lists the running contexts",
             _ => "",
@@ -145,7 +151,7 @@ impl Response {
         if challenges.any(|value| value.to_str().is_ok_and(|it| it.contains("has expired"))) {
             return "token-expired";
         }
-        let message = self.message();
+        let message = self.reason().unwrap_or_else(|| self.message());
         let beginnings = [
             ("in progress", "in-progress"),
             ("Ask timed out", "wait-timeout"),
@@ -161,7 +167,9 @@ impl Response {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let url = &self.url;
-            Error::Failed(format!("{url} does not answer as a doyen server: {error}"))
+            Error::Failed(format!(
+                "{url} does not answer as a doyen server: {error}; {CHECK_URL}"
+            ))
         })
     }
 
@@ -169,25 +177,90 @@ impl Response {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// The reason in an error response, whichever shape it has.
+    /// The reason in an error response, whichever shape it has. It is never the source of a page.
     pub(crate) fn message(&self) -> String {
-        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
-        let result = &body["result"];
-        let reason = result.as_str().or(result["message"].as_str());
-        match (body["status"].as_str(), reason) {
-            (Some("ERROR") | None, Some(reason)) => reason.to_owned(),
-            (Some(label), Some(reason)) => format!("{label}: {reason}"),
-            (_, None) => match String::from_utf8_lossy(&self.body).trim() {
-                "" => self.status.to_string(),
-                text => doyen_support::text::cut(text, 1_000),
-            },
+        let server = self.url.origin().ascii_serialization();
+        if let Some(target) = self
+            .header("location")
+            .filter(|_| self.status.is_redirection())
+        {
+            let target = target.split('?').next().unwrap_or_default();
+            return format!("{server} answers with a redirect to {target}");
         }
+        if is_page(&self.headers) {
+            let title = self.status.canonical_reason().unwrap_or_default();
+            return match self.is_misdirected() {
+                true => format!("{server} answers with a web page"),
+                false => format!("{server} answers: {title}"),
+            };
+        }
+        self.reason().map(in_plain_words).unwrap_or_else(|| {
+            let text = doyen_support::text::cut(&String::from_utf8_lossy(&self.body), 1_000);
+            match text.split_whitespace().collect::<Vec<_>>().as_slice() {
+                [] => self.status.to_string(),
+                words => words.join(" "),
+            }
+        })
     }
+
+    /// The reason, if the body is an error of the REST API.
+    fn reason(&self) -> Option<String> {
+        let body: Value = serde_json::from_slice(&self.body).ok()?;
+        let result = &body["result"];
+        let reason = result.as_str().or(result["message"].as_str())?;
+        Some(match body["status"].as_str() {
+            Some("ERROR") | None => reason.to_owned(),
+            Some(label) => format!("{label}: {reason}"),
+        })
+    }
+
+    /// The REST API sends no redirects and no pages, but a proxy before it has pages for its limits.
+    fn is_misdirected(&self) -> bool {
+        let is_limit = matches!(self.status.as_u16(), 408 | 413 | 414 | 429 | 431);
+        self.status.is_redirection() || (is_page(&self.headers) && !is_limit)
+    }
+}
+
+/// Whether the REST API has done what was asked. Many web sites have a page for any request.
+pub(crate) fn is_success(status: StatusCode, headers: &HeaderMap) -> bool {
+    status.is_success() && !is_page(headers)
+}
+
+/// The end of a wait, without Akka's words for it and the advice for callers of the REST API.
+fn in_plain_words(reason: String) -> String {
+    let Some((_, rest)) = reason
+        .split_once(": ")
+        .filter(|_| reason.starts_with("Ask timed out"))
+    else {
+        return reason;
+    };
+    let (state, advice) = rest.split_once("; ask GET ").unwrap_or((rest, ""));
+    format!("{state}{}", advice.trim_start_matches(|c| c != '.'))
+}
+
+fn is_page(headers: &HeaderMap) -> bool {
+    headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_end_of_a_wait_is_told_in_plain_words() {
+        let body = r#"{"result": "Ask timed out: job j is still running; ask GET /jobs/j. Why"}"#;
+        let response = Response {
+            url: Url::parse("http://host").unwrap(),
+            status: StatusCode::INTERNAL_SERVER_ERROR,
+            headers: HeaderMap::new(),
+            body: body.into(),
+            is_repeat: false,
+        };
+        assert_eq!(response.message(), "job j is still running. Why");
+        assert_eq!(response.code(), "wait-timeout");
+    }
 
     #[test]
     fn names_stay_one_segment_below_the_prefix_of_the_server() {

@@ -7,7 +7,7 @@ use super::output::{self, cell};
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
 use crate::client::http::Client;
-use crate::client::message::{Body, Request};
+use crate::client::message::{Body, Request, is_success};
 use clap::{Args, Subcommand};
 use doyen_support::text;
 use indicatif::HumanBytes;
@@ -184,7 +184,7 @@ async fn download(
         let before = written;
         let failure = match client.open(&request).await? {
             Err(failure) => failure,
-            Ok(response) if response.status().is_success() => {
+            Ok(response) if is_success(response.status(), response.headers()) => {
                 match copy(client, response, &mut written, &mut write).await? {
                     None => return Ok(written),
                     Some(failure) => failure,

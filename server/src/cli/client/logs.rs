@@ -5,7 +5,7 @@ use super::{ids, output};
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries, Verdict, verdict};
 use crate::client::http::Client;
-use crate::client::message::Request;
+use crate::client::message::{Request, is_success};
 use doyen_stores::logs::streams::Stream;
 use std::time::{Duration, Instant};
 
@@ -124,11 +124,14 @@ pub(super) async fn read(
         let request = request.clone().query("from", Some(offset));
         let part = match client.open(&request).await? {
             Err(failure) => Part::Broken(failure),
-            Ok(response) if response.status().is_success() && ignores_stream(&response) => {
+            Ok(response)
+                if is_success(response.status(), response.headers())
+                    && ignores_stream(&response) =>
+            {
                 let why = "is of an earlier release, which has only the merged log";
                 Part::Broken(Failure::new(format!("{} {why}", client.server())))
             }
-            Ok(response) if response.status().is_success() => {
+            Ok(response) if is_success(response.status(), response.headers()) => {
                 let part = copy(client, response, &mut offset, &mut ending, follow, sink).await?;
                 if offset > before || start.elapsed() > HEALTHY_AFTER {
                     retries.reset();

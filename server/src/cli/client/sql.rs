@@ -7,7 +7,7 @@ use crate::client::connection::read_bounded;
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries};
 use crate::client::http::Client;
-use crate::client::message::{Body, Request};
+use crate::client::message::{Body, Request, is_success};
 use arrow_array::RecordBatch;
 use arrow_buffer::Buffer;
 use arrow_ipc::reader::StreamDecoder;
@@ -97,7 +97,7 @@ async fn print(client: &Client, id: &str, mut printer: Printer) -> Result<(), Er
             .query("offset", Some(before));
         let failure = match client.open(&request).await? {
             Err(failure) => failure,
-            Ok(response) if response.status().is_success() => {
+            Ok(response) if is_success(response.status(), response.headers()) => {
                 match copy(client, response, &mut printer).await? {
                     None => return Ok(()),
                     Some(failure) => failure,

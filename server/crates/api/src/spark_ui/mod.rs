@@ -17,7 +17,7 @@ use crate::http::{browser, held};
 use crate::ui_link::{Link, UiPage};
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT_ENCODING, REFRESH};
+use axum::http::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, REFRESH};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
@@ -33,7 +33,7 @@ use doyen_service::limits::Pool;
 use doyen_service::spark_ui::{Located, locate};
 use doyen_support::net::tunnel::{NoUi, ServerTls};
 use doyen_support::time::now;
-use maud::Markup;
+use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,7 +112,12 @@ async fn answer(State(door): State<Arc<Door>>, request: Request) -> Response {
         return proxy::preflight();
     }
     if ![Method::GET, Method::HEAD].contains(&request.method) {
-        return reply::wrong_method(&[Method::GET, Method::HEAD]);
+        // A page, like every answer here: that tells a client of the REST API its mistake.
+        let text = html! { p { "This port only shows Spark's UI." } };
+        let mut page = notice::page(StatusCode::METHOD_NOT_ALLOWED, &text);
+        page.headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return page;
     }
     let outcome = Box::pin(door.route(request, connection)).await;
     as_page(outcome).await

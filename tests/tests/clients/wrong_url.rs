@@ -1,0 +1,88 @@
+//! A `--url` that does not lead to the REST API gets one line that says so.
+
+use super::support::{User, url};
+use doyen_tests::fixtures::{cluster_with, stop_clean};
+use doyen_tests::ports;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
+use tokio::net::TcpListener;
+
+const PAGE: &str = "<!doctype html>\n<style>p { color: red }</style>\n<p>Welcome</p>";
+/// One for each way in which a command sends a request or reads a response.
+const COMMANDS: [&str; 9] = [
+    "jobs",
+    "members --json",
+    "logs some-job",
+    "kill some-job",
+    "binaries delete echo",
+    "data download file -o -",
+    "contexts create etl",
+    "sql --context etl select",
+    "run app.py",
+];
+
+/// The URL of a server that gives one response to every request.
+async fn foreign(status: &str, header: &str, body: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let length = body.len();
+    let response = format!(
+        "HTTP/1.1 {status}\r\n{header}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let _ = stream.read_u8().await;
+            let _ = stream.write_all(response.as_bytes()).await;
+            let _ = copy(&mut stream, &mut sink()).await;
+        }
+    });
+    url
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_url_of_anything_but_the_rest_api_gets_one_clear_line() {
+    let ports = ports::free(2).unwrap();
+    let (ui, connect) = (ports[0], ports[1]);
+    let settings = format!("doyen.spark-ui.port = {ui}\ndoyen.connect.port = {connect}");
+    let cluster = cluster_with(1, &settings).await;
+    let (rest, members) = (url(&cluster, 0), cluster.server(0).address());
+    let (html, json) = ("Content-Type: text/html", "Content-Type: application/json");
+    for (url, words) in [
+        (format!("http://127.0.0.1:{ui}"), "a web page"),
+        (
+            format!("http://127.0.0.1:{connect}"),
+            "does not speak plain HTTP",
+        ),
+        (rest.replace("http:", "https:"), "use http://"),
+        (format!("{rest}/console"), "--url"),
+        (format!("{rest}/api"), "--url"),
+        (foreign("200 OK", html, PAGE).await, "a web page"),
+        (foreign("404 Not Found", html, PAGE).await, "a web page"),
+        (foreign("403 Forbidden", html, PAGE).await, "a web page"),
+        (
+            foreign("302 Found", "Location: /login?state=1", "").await,
+            "a redirect to /login ",
+        ),
+        (
+            foreign("404 Not Found", json, "{\n\"error\": 1\n}").await,
+            "--url",
+        ),
+    ] {
+        let user = User::new(std::slice::from_ref(&url));
+        user.write("app.py", "pass\n");
+        for command in COMMANDS {
+            let ended = user.run(command).await;
+            let said = &ended.stderr;
+            let is_clear = said.lines().count() == 1 && said.contains(words) && !said.contains('<');
+            let has_failed = ended.code != Some(0) && ended.stdout.is_empty();
+            assert!(is_clear && has_failed, "{command} at {url}: {ended:?}");
+        }
+    }
+    // That port is silent to strangers, like a proxy whose servers restart, so the command retries.
+    for scheme in ["http", "https"] {
+        let user = User::new(&[format!("{scheme}://{members}")]);
+        let ended = user.run("jobs --retry-for 0").await;
+        ended.fails(69, "as a cluster port does");
+        assert_eq!(ended.stderr.lines().count(), 1, "{ended:?}");
+    }
+    stop_clean(cluster, &[]).await;
+}
